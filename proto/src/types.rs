@@ -20,6 +20,7 @@ impl Offset {
     pub const NONE: Offset = Offset(u64::MAX);
 
     /// The offset `count` records later. Saturates at [`Offset::NONE`].
+    #[inline]
     pub fn plus(self, count: u64) -> Offset {
         Offset(self.0.saturating_add(count))
     }
@@ -52,6 +53,7 @@ impl Timestamp {
     pub const MIN: Timestamp = Timestamp(i64::MIN);
 
     /// The time `nanos` nanoseconds later. Saturates.
+    #[inline]
     pub fn plus_nanos(self, nanos: i64) -> Timestamp {
         Timestamp(self.0.saturating_add(nanos))
     }

@@ -5,7 +5,6 @@ use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::wire::Note;
@@ -404,16 +403,8 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// the receiver reconnects, until [`give_up_after`](crate::ReceiverBuilder::give_up_after) if that is set.
     #[inline]
     pub fn recv(&mut self) -> Result<Option<Record>, Error> {
-        match self.0.try_next() {
-            Some(next) => {
-                if self.0.needs_flush() {
-                    Rt::block_on(poll_fn(|cx| {
-                        self.0.flush(cx);
-                        Poll::Ready(())
-                    }));
-                }
-                next
-            }
+        match self.0.next_view() {
+            Some(view) => Ok(Some(view.to_record())),
             None => Rt::block_on(poll_fn(|cx| self.0.poll_recv(cx))),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
+use netchan_proto::batch::RecordView;
 use netchan_proto::{ChannelName, Position, Positions, Record, Start};
 
 use crate::api::failure::Failure;
@@ -79,7 +80,10 @@ impl<Rt: Runtime> Receiver<Rt> {
     /// Cancel safe: no record is lost.
     #[inline]
     pub async fn recv(&mut self) -> Result<Option<Record>, Error> {
-        poll_fn(|cx| self.poll_recv(cx)).await
+        if let Some(view) = self.next_view() {
+            return Ok(Some(view.to_record()));
+        }
+        poll_fn(|cx| self.poll_recv_slow(cx)).await
     }
 
     /// Returns the next record if it is there without waiting. The connection works only during calls, so
@@ -97,6 +101,20 @@ impl<Rt: Runtime> Receiver<Rt> {
     /// Like [`recv`](Self::recv).
     #[inline]
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
+        match self.next_view() {
+            Some(view) => Poll::Ready(Ok(Some(view.to_record()))),
+            None => self.poll_recv_slow(cx),
+        }
+    }
+
+    /// The next record, if it needs no work on the connection.
+    #[inline(always)]
+    pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
+        if self.pending_error.is_some() { None } else { self.driver().machine.next_view() }
+    }
+
+    #[inline(never)]
+    fn poll_recv_slow(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         loop {
             if let Some(next) = self.try_next() {
                 if self.needs_flush() {
@@ -187,12 +205,12 @@ impl<Rt: Runtime> Receiver<Rt> {
 
     /// Whether a confirmation should be sent before the program continues. True once for each.
     #[inline]
-    pub(crate) fn needs_flush(&mut self) -> bool {
+    fn needs_flush(&mut self) -> bool {
         self.driver().machine.take_confirmed()
     }
 
     /// Writes what can be written without waiting.
-    pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
+    fn flush(&mut self, cx: &mut Context<'_>) {
         self.driver().flush(cx);
     }
 

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::compression::Compression;
 use super::header::{BatchError, BatchHeader, HEADER_LEN, PRODUCER_PREFIX, RAW_PREFIX, RECORD_PREFIX};
-use super::record::{NO_KEY, Record, TAGGED, Tags};
+use super::record::{NO_KEY, Record, TAG_PREFIX, TAGGED, Tags};
 use crate::crc::crc32c;
 use crate::limits::MAX_BODY;
-use crate::types::ProducerId;
+use crate::types::{Offset, ProducerId, Timestamp};
 
 /// A batch whose checksums have been verified. Cheap to clone.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl Batch {
             Ok(body) => (body, None),
             Err(error) => (Bytes::new(), Some(error)),
         };
-        Records { header: self.header, body, failed, at: 0, index: 0, last_time: None, last_offset: None }
+        Records { header: self.header, body, failed, at: 0, index: 0, min_time: 0, min_offset: 0 }
     }
 }
 
@@ -103,8 +103,9 @@ pub struct Records {
     failed: Option<BatchError>,
     at: usize,
     index: u32,
-    last_time: Option<u32>,
-    last_offset: Option<u32>,
+    /// The lowest deltas that the next record may have.
+    min_time: u64,
+    min_offset: u32,
 }
 
 impl Iterator for Records {
@@ -112,79 +113,107 @@ impl Iterator for Records {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        if self.index == self.header.record_count {
+        if self.is_done() {
             return None;
         }
-        let record = self.step();
-        if record.is_none() {
-            self.index = self.header.record_count;
-            return Some(Err(self.failed.take().unwrap_or(BatchError::Record)));
+        if let Some(record) = self.next_if(|_, _| true) {
+            return Some(Ok(record.to_record()));
         }
-        record.map(Ok)
+        self.index = self.header.record_count;
+        Some(Err(self.failed.take().unwrap_or(BatchError::Record)))
     }
 }
 
 impl Records {
     /// Whether all records have been returned.
     #[must_use]
+    #[inline]
     pub fn is_done(&self) -> bool {
         self.index == self.header.record_count
     }
 
-    #[inline]
-    fn word(&mut self) -> Option<u32> {
-        let word = self.body.get(self.at..self.at + 4)?.try_into().ok()?;
-        self.at += 4;
-        Some(u32::from_le_bytes(word))
-    }
-
-    #[inline]
-    fn step(&mut self) -> Option<Record> {
-        let length = self.word()?;
-        let time_delta = self.word()?;
-        let offset_delta = if self.header.sparse { self.word()? } else { self.index };
-        let last = self.index + 1 == self.header.record_count;
-        let time_holds = self.last_time.is_none_or(|before| before < time_delta)
-            && (self.index > 0 || time_delta == 0 || self.header.sparse)
-            && (!last || self.header.sparse || time_delta == self.header.last_time_delta);
-        let offset_holds = self.last_offset.is_none_or(|before| before < offset_delta)
-            && offset_delta < self.header.offset_span;
-        if !(time_holds && offset_holds) {
+    /// Takes the next record if it is valid and `is_wanted` accepts its offset and time. Otherwise nothing changes, and
+    /// [`next`](Self::next) returns that record or the error.
+    #[inline(always)]
+    pub fn next_if(&mut self, is_wanted: impl FnOnce(Offset, Timestamp) -> bool) -> Option<RecordView<'_>> {
+        if self.is_done() {
             return None;
         }
-        let end = self.at.checked_add((length & !TAGGED) as usize)?;
-        if end > self.body.len() || (last && end != self.body.len()) {
+        let header = &self.header;
+        let mut rest = self.body.get(self.at..)?;
+        let (length, time_delta) = (take_word(&mut rest)?, take_word(&mut rest)?);
+        let offset_delta = if header.sparse { take_word(&mut rest)? } else { self.index };
+        let is_last = self.index + 1 == header.record_count;
+        let time_holds = u64::from(time_delta) >= self.min_time
+            && (self.index > 0 || time_delta == 0 || header.sparse)
+            && (!is_last || header.sparse || time_delta == header.last_time_delta);
+        let offset_holds = (self.min_offset..header.offset_span).contains(&offset_delta);
+        let (record, after) = rest.split_at_checked((length & !TAGGED) as usize)?;
+        if !(time_holds && offset_holds) || (is_last && !after.is_empty()) {
             return None;
         }
-        let tags = if length & TAGGED == 0 { None } else { Some(Box::new(self.tags(end)?)) };
-        let payload = self.body.slice(self.at..end);
+        let (key_len, tags_len) = if length & TAGGED == 0 { (NO_KEY, 0) } else { tag_lengths(record)? };
+        let offset = header.base_offset.plus(u64::from(offset_delta));
+        let timestamp = header.base_time.plus_nanos(i64::from(time_delta));
+        if !is_wanted(offset, timestamp) {
+            return None;
+        }
+        let (start, end) = (self.body.len() - rest.len(), self.body.len() - after.len());
         self.at = end;
         self.index += 1;
-        self.last_time = Some(time_delta);
-        self.last_offset = Some(offset_delta);
-        Some(Record {
-            offset: self.header.base_offset.plus(u64::from(offset_delta)),
-            timestamp: self.header.base_time.plus_nanos(i64::from(time_delta)),
-            payload,
-            tags,
-        })
+        (self.min_time, self.min_offset) = (u64::from(time_delta) + 1, offset_delta + 1);
+        Some(RecordView { offset, timestamp, body: &self.body, start, end, key_len, tags_len })
     }
+}
 
-    /// Decodes key and headers, and moves `at` to the payload.
-    fn tags(&mut self, end: usize) -> Option<Tags> {
-        let key_len = self.word()?;
-        let headers_len = self.word()? as usize;
-        let key_bytes = if key_len == NO_KEY { 0 } else { key_len as usize };
-        let headers_at = self.at.checked_add(key_bytes)?;
-        let payload_at = headers_at.checked_add(headers_len)?;
-        if payload_at > end {
-            return None;
-        }
-        let key = (key_len != NO_KEY).then(|| self.body.slice(self.at..headers_at));
-        let headers = self.body.slice(headers_at..payload_at);
-        self.at = payload_at;
-        Some(Tags { key, headers })
+#[inline]
+fn take_word(bytes: &mut &[u8]) -> Option<u32> {
+    let (word, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(u32::from_le_bytes(*word))
+}
+
+/// The length of a tagged record's key, and of all that precedes its payload.
+#[inline]
+fn tag_lengths(mut record: &[u8]) -> Option<(u32, usize)> {
+    let (key_len, headers_len) = (take_word(&mut record)?, take_word(&mut record)?);
+    let key_bytes = if key_len == NO_KEY { 0 } else { key_len as usize };
+    let len = key_bytes.checked_add(headers_len as usize).filter(|len| *len <= record.len())?;
+    Some((key_len, TAG_PREFIX + len))
+}
+
+/// A valid record in its batch.
+///
+/// It stays in registers, whereas each function that passes a [`Record`] on copies it, which takes longer than decoding it.
+/// So the outermost function should call [`to_record`](Self::to_record).
+#[derive(Clone, Copy, derive_more::Debug)]
+pub struct RecordView<'a> {
+    /// The record's offset in the channel.
+    pub offset: Offset,
+    timestamp: Timestamp,
+    #[debug(skip)]
+    body: &'a Bytes,
+    start: usize,
+    end: usize,
+    key_len: u32,
+    /// Bytes before the payload; 0 without key and headers.
+    tags_len: usize,
+}
+
+impl RecordView<'_> {
+    /// The record, which shares the batch's memory.
+    #[must_use]
+    #[inline(always)]
+    pub fn to_record(self) -> Record {
+        let RecordView { offset, timestamp, body, start, end, key_len, tags_len } = self;
+        let tags = (tags_len > 0).then(|| tags(body.slice(start + TAG_PREFIX..start + tags_len), key_len));
+        Record { offset, timestamp, payload: body.slice(start + tags_len..end), tags }
     }
+}
+
+fn tags(mut bytes: Bytes, key_len: u32) -> Box<Tags> {
+    let key = (key_len != NO_KEY).then(|| bytes.split_to(key_len as usize));
+    Box::new(Tags { key, headers: bytes })
 }
 
 #[cfg(test)]
@@ -193,7 +222,7 @@ mod tests {
     use crate::batch::digest::Digest;
     use crate::batch::record::{AsRecord, NewRecord};
     use crate::batch::{BatchBuilder, BatchKind, Stamp, seal_batch};
-    use crate::types::{Epoch, Offset, Timestamp};
+    use crate::types::Epoch;
     use proptest::prelude::*;
 
     const SEED: [u8; 16] = [7; 16];
@@ -223,6 +252,19 @@ mod tests {
         let batch = Batch::verify(builder.finish(stamp()).1, &SEED).unwrap();
         assert_eq!(batch.producer(), Some((ProducerId([5; 16]), 77)));
         assert_eq!(batch.records().next().unwrap().unwrap().payload, "x");
+    }
+
+    #[test]
+    fn a_record_that_is_not_wanted_stays_the_next() {
+        let stored = build(&[NewRecord::new("a").key("k"), NewRecord::new("b")]);
+        let batch = Batch::verify(stored, &SEED).unwrap();
+        let (mut records, all) = (batch.records(), batch.records().map(Result::unwrap));
+        for record in all {
+            assert!(records.next_if(|_, _| false).is_none());
+            let view = records.next_if(|offset, time| (offset, time) == (record.offset, record.timestamp));
+            assert_eq!(view.unwrap().to_record(), record);
+        }
+        assert!(records.next_if(|_, _| true).is_none() && records.next().is_none());
     }
 
     // NC-BAT-027

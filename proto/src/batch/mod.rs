@@ -23,7 +23,7 @@ mod stream;
 
 pub use self::builder::{BatchBuilder, Stamp, seal_batch};
 pub(crate) use self::decode::records_of;
-pub use self::decode::{Batch, Records};
+pub use self::decode::{Batch, RecordView, Records};
 pub use self::header::{
     BatchError, BatchHeader, BatchKind, HEADER_LEN, MAGIC, PRODUCER_PREFIX, RECORD_PREFIX, header_crc,
 };

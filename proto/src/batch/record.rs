@@ -81,6 +81,7 @@ impl Record {
     }
 
     /// A borrowed form of the record, for sending it again.
+    #[inline]
     pub fn as_ref(&self) -> RecordRef<'_> {
         let (key, headers) = match &self.tags {
             Some(tags) => (tags.key.as_deref(), &*tags.headers),
@@ -174,6 +175,7 @@ impl RecordRef<'_> {
     ///
     /// # Errors
     /// [`RecordTooLarge`] tells which part is too long.
+    #[inline]
     pub fn check(&self) -> Result<(), RecordTooLarge> {
         let within = |part, len, limit| {
             if len > limit { Err(RecordTooLarge { part, len, limit }) } else { Ok(()) }
@@ -183,11 +185,13 @@ impl RecordRef<'_> {
         within("headers", self.headers.len(), MAX_HEADERS)
     }
 
+    #[inline]
     pub(crate) fn is_tagged(&self) -> bool {
         self.key.is_some() || !self.headers.is_empty()
     }
 
     /// Length of the record after its prefix: lengths, key, headers and payload.
+    #[inline]
     pub(crate) fn body_len(&self) -> usize {
         let tags = if self.is_tagged() {
             TAG_PREFIX + self.key.map_or(0, <[u8]>::len) + self.headers.len()
@@ -219,6 +223,7 @@ pub trait AsRecord {
 macro_rules! bytes_are_records {
     ($($ty:ty),*) => {$(
         impl AsRecord for $ty {
+            #[inline]
             fn as_record(&self) -> RecordRef<'_> {
                 RecordRef { payload: self.as_ref(), ..RecordRef::default() }
             }
@@ -234,6 +239,7 @@ impl<const N: usize> AsRecord for [u8; N] {
 }
 
 impl AsRecord for RecordRef<'_> {
+    #[inline]
     fn as_record(&self) -> RecordRef<'_> {
         *self
     }

@@ -9,6 +9,7 @@ pub(crate) mod subscription;
 
 use std::task::Waker;
 
+use netchan_proto::batch::RecordView;
 use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
 use netchan_proto::wire::Roles;
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
@@ -59,6 +60,12 @@ impl ReceiverCore {
                 return next;
             }
         }
+    }
+
+    /// The next record, if it has arrived and nothing else is to be done for it. Otherwise call [`next`](Self::next).
+    #[inline(always)]
+    pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
+        self.subscription.next_view()
     }
 
     /// Comes closer to the next record; `None` if there may be one now.

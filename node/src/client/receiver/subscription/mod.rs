@@ -18,7 +18,7 @@ mod pause;
 use std::time::Duration;
 
 use netchan_proto::batch::compression::CompressionError;
-use netchan_proto::batch::{Batch, BatchError, Records};
+use netchan_proto::batch::{Batch, BatchError, RecordView, Records};
 use netchan_proto::limits::MAX_DATA;
 use netchan_proto::subscription::awaited::Awaited;
 use netchan_proto::subscription::{Delivery, Subscription, SubscriptionError};
@@ -270,6 +270,18 @@ impl ChannelSubscription {
             return Some(record);
         }
         None
+    }
+
+    /// As [`next_record`](Self::next_record), if there is nothing to skip, end or confirm. That holds for nearly all records.
+    #[inline(always)]
+    pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
+        let batch =
+            self.batch.as_mut().filter(|batch| batch.end < self.next_awaited && !self.has_confirmed)?;
+        let (offsets, times) = (batch.from..self.end_offset, self.start_time..self.end_time.time);
+        let view =
+            batch.records.next_if(|offset, time| offsets.contains(&offset) && times.contains(&time))?;
+        (self.position.offset, self.position.epoch) = (view.offset.plus(1), batch.epoch);
+        Some(view)
     }
 
     /// Opens the next batch, or gives what comes in place of records; [`Next::Idle`] if frames are needed first. `None`:
