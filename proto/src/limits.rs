@@ -150,8 +150,8 @@ pub const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// Longest delay between reconnection attempts.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Bytes that a connection encrypts at a time: two full TLS records. What the peer does not accept of them is held.
-pub const TLS_WRITE: usize = 32 << 10;
+/// Bytes that a connection encrypts at a time: eight full TLS records. What the peer does not accept of them is held.
+pub const TLS_WRITE: usize = 128 << 10;
 /// Nodes that were met by TLS and are remembered.
 pub const MAX_KNOWN_NODES: usize = 4096;
 /// Connections that a node serves at the same time.
