@@ -413,28 +413,23 @@ impl JobGroup {
         lock(&self.state).encode_call(job, messages);
     }
 
-    /// A worker's answer to this attempt, or to any if that is 0. `false` if it comes too late.
+    /// A worker's answers. `each` gets each job's number, and whether its answer came in time.
     pub(crate) fn answer(
         &self,
         worker: WorkerId,
-        number: u64,
-        attempt: u32,
-        answer: Answer,
+        answers: impl IntoIterator<Item = (Assigned, Answer)>,
         now: Instant,
-    ) -> bool {
-        self.change(|state| {
-            let is_done = answer == Answer::Done;
-            if !state.group.answer(worker, number, attempt, answer, now) {
-                return false;
-            }
-            if number < UNSTORED {
-                state.version += 1;
-            }
-            if is_done {
-                state.callers.done(number);
-            }
-            true
-        })
+        mut each: impl FnMut(u64, bool),
+    ) {
+        self.change(|State { group, version, callers, .. }| {
+            group.answer_all(worker, answers, now, |number, accepted| {
+                *version += u64::from(accepted.is_some() && number < UNSTORED);
+                if accepted == Some(&Answer::Done) {
+                    callers.done(number);
+                }
+                each(number, accepted.is_some());
+            });
+        });
     }
 
     /// A worker's result of this attempt is stored, and its job done. `false` if it comes too late.

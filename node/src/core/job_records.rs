@@ -37,15 +37,23 @@ pub(crate) struct JobRecords(Mutex<Vec<Arc<LogPart>>>);
 
 impl JobRecords {
     /// The record at `offset`. If it is missing: the offset of the next one, or after the part of the log in which it would be.
-    /// Blocks.
+    /// `last` keeps the record's part for the next call. Blocks.
     ///
     /// # Errors
     /// As [`Log::read`].
-    pub(crate) fn read(&self, log: &Log, offset: Offset) -> Result<Result<Record, Offset>, LogError> {
-        let part = self.part(log, offset)?;
-        Ok(match part.records.binary_search_by_key(&offset, |record| record.offset) {
-            Ok(index) => Ok(part.records[index].clone()),
-            Err(after) => Err(part.records.get(after).map_or(part.end, |record| record.offset)),
+    pub(crate) fn read<'a>(
+        &self,
+        log: &Log,
+        offset: Offset,
+        last: &'a mut Option<Arc<LogPart>>,
+    ) -> Result<Result<&'a Record, Offset>, LogError> {
+        let part = match last.take().filter(|part| part.covers(offset)) {
+            Some(part) => last.insert(part),
+            None => last.insert(self.part(log, offset)?),
+        };
+        Ok(match part.from(offset).first() {
+            Some(record) if record.offset == offset => Ok(record),
+            next => Err(next.map_or(part.end, |record| record.offset)),
         })
     }
 
@@ -55,7 +63,7 @@ impl JobRecords {
     /// As [`Log::read`].
     pub(crate) fn part(&self, log: &Log, offset: Offset) -> Result<Arc<LogPart>, LogError> {
         let mut parts = lock(&self.0);
-        if let Some(index) = parts.iter().rposition(|part| (part.from..part.end).contains(&offset)) {
+        if let Some(index) = parts.iter().rposition(|part| part.covers(offset)) {
             parts[index..].rotate_left(1);
             return Ok(Arc::clone(&parts[parts.len() - 1]));
         }
@@ -101,9 +109,18 @@ impl LogPart {
         Ok(part)
     }
 
+    fn covers(&self, offset: Offset) -> bool {
+        (self.from..self.end).contains(&offset)
+    }
+
     /// The records from `offset` on.
     pub(crate) fn from(&self, offset: Offset) -> &[Record] {
-        &self.records[self.records.partition_point(|record| record.offset < offset)..]
+        // A search is needed only where records are missing.
+        let index = usize::try_from(offset.0.saturating_sub(self.from.0)).unwrap_or(usize::MAX);
+        match self.records.get(index) {
+            Some(record) if record.offset == offset => &self.records[index..],
+            _ => &self.records[self.records.partition_point(|record| record.offset < offset)..],
+        }
     }
 
     /// The offset after it.

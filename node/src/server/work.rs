@@ -109,7 +109,7 @@ impl WorkOrder {
     /// Encodes the jobs that the worker gets next. It holds no others, so that those for which its connection has no room can be done
     /// by others.
     fn next_jobs(&self, group: &JobGroup, messages: &mut Vec<u8>) -> Result<(), ErrorFrame> {
-        let mut jobs = VecDeque::new();
+        let (mut jobs, mut part) = (VecDeque::new(), None);
         while messages.len() < JOBS_BYTES {
             if jobs.is_empty() {
                 jobs.extend(group.take(self.worker, self.now, JOBS_AT_ONCE));
@@ -121,7 +121,7 @@ impl WorkOrder {
                 continue;
             }
             let offset = Offset(job.number);
-            let (from, to) = match group.records().read(group.log(), offset) {
+            let (from, to) = match group.records().read(group.log(), offset, &mut part) {
                 Ok(Ok(record)) => {
                     jobs.pop_front();
                     let time = record.timestamp;
@@ -187,15 +187,15 @@ fn bury(node: &NodeCore, group: &JobGroup, now: Instant) {
 }
 
 fn store_dead(group: &JobGroup, to: &Log, dead: &Dead) -> Result<(), ErrorFrame> {
-    let offset = Offset(dead.number);
-    let record = match group.records().read(group.log(), offset) {
+    let (offset, mut part) = (Offset(dead.number), None);
+    let record = match group.records().read(group.log(), offset, &mut part) {
         Ok(Ok(record)) => record,
         Ok(Err(_)) | Err(LogError::Trimmed { .. } | LogError::Damaged { .. }) => return Ok(()),
         Err(error) => return Err(error_frame(error)),
     };
     let mut labels = labels(group, offset);
     labels.extend([(ATTEMPTS, dead.attempts.to_string()), (REASON, dead.reason.clone())]);
-    append(to, &with_labels(&record, &labels).as_record())?;
+    append(to, &with_labels(record, &labels).as_record())?;
     to.sync().map(drop).map_err(error_frame)
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{Answer, MessageFlow, RestoredAt, UNSTORED, WorkerId, WorkerOptions};
+use netchan_proto::groups::{Answer, Assigned, MessageFlow, RestoredAt, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::limits::SMALL_WINDOW;
 use netchan_proto::wire::{CursorKey, End, ErrorFrame, Opened, ReaderKind, StreamId, Work};
 use netchan_proto::{ErrorCode, Instant, Offset};
@@ -353,66 +353,94 @@ impl Working {
         if self.settling.is_some() { now.min(begin) } else { now }
     }
 
-    /// Handles the worker's messages.
+    /// Handles the worker's messages. Answers that follow each other are passed to the group together.
     fn take_in(&mut self, flow: &mut MessageFlow, ready: &Ready, now: Instant) -> Result<(), ErrorFrame> {
-        let malformed = |error: netchan_proto::groups::message::MessageError| {
-            ErrorFrame::new(ErrorCode::MALFORMED, error.to_string())
-        };
+        let mut answers = Vec::new();
         for _ in 0..TURN_MESSAGES {
-            if self.result_bytes > MAX_RESULTS {
-                return Ok(()); // the end of the current job gives it another turn
+            let (number, attempt, answer) = match self.next_message(flow) {
+                Ok(Some(JobMessage::Done(number))) => (number, 0, Answer::Done),
+                Ok(Some(JobMessage::Failed(number, attempt, why))) => (number, attempt, Answer::Failed(why)),
+                Ok(Some(JobMessage::Later(number, attempt, delay))) => {
+                    (number, attempt, Answer::Later(delay))
+                }
+                Ok(Some(JobMessage::Returned(number, attempt))) => (number, attempt, Answer::Returned),
+                other => {
+                    self.answer(answers.drain(..), flow, now);
+                    let Some(message) = other? else { return Ok(()) };
+                    self.on_message(message, flow, now)?;
+                    continue;
+                }
+            };
+            answers.push((Assigned { number, attempt }, answer));
+        }
+        self.answer(answers.into_iter(), flow, now);
+        ready.set();
+        Ok(())
+    }
+
+    fn next_message(&self, flow: &mut MessageFlow) -> Result<Option<JobMessage>, ErrorFrame> {
+        if self.result_bytes > MAX_RESULTS {
+            return Ok(None); // the end of the current job gives it another turn
+        }
+        flow.next_message().map_err(|error| ErrorFrame::new(ErrorCode::MALFORMED, error.to_string()))
+    }
+
+    /// Handles a result, or a message that is no answer.
+    fn on_message(
+        &mut self,
+        message: JobMessage,
+        flow: &mut MessageFlow,
+        now: Instant,
+    ) -> Result<(), ErrorFrame> {
+        match message {
+            JobMessage::Back { caller, lost } => self.group.introduce(self.worker, caller, lost, now),
+            JobMessage::Working(number, attempt) => {
+                if !self.group.working(self.worker, number, attempt, now) && attempt > 0 {
+                    flow.push(&JobMessage::Late(number, 0));
+                }
             }
-            let Some(message) = flow.next_message().map_err(malformed)? else { return Ok(()) };
-            let (number, attempt, answer) = match message {
-                JobMessage::Done(number) => (number, 0, Answer::Done),
-                JobMessage::Failed(number, attempt, reason) => (number, attempt, Answer::Failed(reason)),
-                JobMessage::Later(number, attempt, delay) => (number, attempt, Answer::Later(delay)),
-                JobMessage::Returned(number, attempt) => (number, attempt, Answer::Returned),
-                JobMessage::Back { caller, lost } => {
-                    self.group.introduce(self.worker, caller, lost, now);
-                    continue;
-                }
-                JobMessage::Working(number, attempt) => {
-                    if !self.group.working(self.worker, number, attempt, now) && attempt > 0 {
-                        flow.push(&JobMessage::Late(number, 0));
-                    }
-                    continue;
-                }
-                JobMessage::Result(result) => {
-                    let number = result.offset.0;
-                    if let Some((attempt, result)) = self.group.deliver(self.worker, result) {
+            JobMessage::Result(result) => {
+                let job = Assigned { number: result.offset.0, attempt: 0 };
+                match self.group.deliver(self.worker, result) {
+                    Some((attempt, result)) => {
                         self.result_bytes += size_of(&result);
                         self.answers += 1;
                         self.results.push(StoredResult { answer: self.answers, attempt, result });
-                        continue;
                     }
-                    (number, 0, Answer::Done)
+                    None => self.answer(std::iter::once((job, Answer::Done)), flow, now),
                 }
-                JobMessage::Room(room) => {
-                    self.group.set_room(self.worker, room);
-                    continue;
-                }
-                JobMessage::Drain => {
-                    self.group.drain(self.worker);
-                    self.is_draining = true;
-                    continue;
-                }
-                _ => {
-                    return Err(ErrorFrame::new(ErrorCode::PROTOCOL, "a worker does not send this message"));
-                }
-            };
+            }
+            JobMessage::Room(room) => self.group.set_room(self.worker, room),
+            JobMessage::Drain => {
+                self.group.drain(self.worker);
+                self.is_draining = true;
+            }
+            _ => return Err(ErrorFrame::new(ErrorCode::PROTOCOL, "a worker does not send this message")),
+        }
+        Ok(())
+    }
+
+    /// Passes answers to the group. Tells the worker of those that are late, or settled without the disk.
+    fn answer(
+        &mut self,
+        answers: impl ExactSizeIterator<Item = (Assigned, Answer)>,
+        flow: &mut MessageFlow,
+        now: Instant,
+    ) {
+        if answers.len() == 0 {
+            return; // the group would count it as a sign of life
+        }
+        self.group.answer(self.worker, answers, now, |number, is_in_time| {
             let has_stored = self.settling.is_some() || self.settled < self.answers;
             self.answers += 1;
-            if !self.group.answer(self.worker, number, attempt, answer, now) {
+            if !is_in_time {
                 flow.push(&JobMessage::Late(number, self.answers));
             }
             if number >= UNSTORED && !has_stored {
                 self.settled = self.answers;
                 flow.push(&JobMessage::Settled(self.settled));
             }
-        }
-        ready.set();
-        Ok(())
+        });
     }
 
     /// Has a job store its answers and read its next jobs, unless one does.

@@ -194,28 +194,24 @@ impl JobMessage {
     }
 
     fn parse(mut bytes: Bytes) -> Result<JobMessage, MessageError> {
-        let kind = bytes.get_u8();
-        if bytes.split_to(3).iter().any(|byte| *byte != 0) {
-            return Err(MessageError("reserved"));
-        }
-        let (detail, number, time) = (bytes.get_u32_le(), bytes.get_u64_le(), Timestamp(bytes.get_i64_le()));
-        let (key_len, headers_len) = (bytes.get_u32_le(), bytes.get_u32_le() as usize);
+        let mut prefix = bytes.get(4..MESSAGE_PREFIX).ok_or(MessageError("length"))?;
+        let kind = u8::try_from(prefix.get_u32_le()).map_err(|_| MessageError("reserved"))?;
+        let (detail, number, time) =
+            (prefix.get_u32_le(), prefix.get_u64_le(), Timestamp(prefix.get_i64_le()));
+        let (key_len, headers_len) = (prefix.get_u32_le(), prefix.get_u32_le() as usize);
+        bytes.advance(MESSAGE_PREFIX);
         let key_bytes = if key_len == NO_KEY { 0 } else { key_len as usize };
         if key_bytes > MAX_KEY || headers_len > MAX_HEADERS || key_bytes + headers_len > bytes.len() {
             return Err(MessageError("length"));
         }
-        let key = (key_len != NO_KEY).then(|| bytes.split_to(key_bytes));
-        let headers = bytes.split_to(headers_len);
+        let tags = (key_len != NO_KEY || headers_len > 0).then(|| {
+            let key = (key_len != NO_KEY).then(|| bytes.split_to(key_bytes));
+            Box::new(Tags { key, headers: bytes.split_to(headers_len) })
+        });
         if bytes.len() > MAX_PAYLOAD {
             return Err(MessageError("length"));
         }
-        let has_tags = key.is_some() || !headers.is_empty();
-        let record = Record {
-            offset: Offset(number),
-            timestamp: time,
-            payload: bytes,
-            tags: has_tags.then(|| Box::new(Tags { key, headers })),
-        };
+        let record = Record { offset: Offset(number), timestamp: time, payload: bytes, tags };
         let delay = Duration::from_millis(detail.into());
         Ok(match kind {
             1 => JobMessage::Job { attempt: detail, record },
@@ -346,10 +342,9 @@ impl JobMessages {
         }
     }
 
-    fn take(&mut self, mut message: Bytes) -> Result<Option<JobMessage>, MessageError> {
+    fn take(&mut self, message: Bytes) -> Result<Option<JobMessage>, MessageError> {
         self.buffered -= message.len().min(self.buffered);
         self.consumed += message.len() as u64;
-        message.advance(4);
         JobMessage::parse(message).map(Some)
     }
 

@@ -9,6 +9,7 @@
 //! connection is lost, it waits for that worker for a moment.
 
 mod flow;
+mod job_map;
 pub mod message;
 mod open;
 mod records;
@@ -16,9 +17,11 @@ mod saved;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 pub use self::flow::MessageFlow;
+use self::job_map::JobMap;
 use self::open::{Open, OpenRecords};
 pub use self::saved::RestoredAt;
 use self::workers::{Worker, Workers};
@@ -144,7 +147,7 @@ pub struct Group {
     /// The end of what was looked at before the group was restored.
     seen: u64,
     /// What was looked at and is not finished.
-    jobs: BTreeMap<u64, Job>,
+    jobs: JobMap<Job>,
     /// How many of them are not stored.
     unstored: usize,
     next_unstored: u64,
@@ -167,7 +170,7 @@ impl Group {
             open: OpenRecords::default(),
             next: start.0,
             seen: start.0,
-            jobs: BTreeMap::new(),
+            jobs: JobMap::default(),
             unstored: 0,
             next_unstored: UNSTORED,
             keys: BTreeMap::new(),
@@ -192,7 +195,7 @@ impl Group {
             return self.assign == assign;
         }
         self.assign = assign;
-        let calls = self.jobs.split_off(&UNSTORED);
+        let calls = self.jobs_in(UNSTORED..);
         self.look_again();
         for (number, call) in calls {
             self.insert(number, call.key, call.open());
@@ -437,10 +440,34 @@ impl Group {
         answer: Answer,
         now: Instant,
     ) -> bool {
+        let mut is_accepted = false;
+        self.answer_all(worker, [(Assigned { number, attempt }, answer)], now, |_, accepted| {
+            is_accepted = accepted.is_some()
+        });
+        is_accepted
+    }
+
+    /// As [`answer`](Self::answer), for answers that came together: a job that is answered among them needs no lease first.
+    /// `each` gets each job's number, and its answer if that has an effect.
+    pub fn answer_all(
+        &mut self,
+        worker: WorkerId,
+        answers: impl IntoIterator<Item = (Assigned, Answer)>,
+        now: Instant,
+        mut each: impl FnMut(u64, Option<&Answer>),
+    ) {
         self.hear(worker);
+        for (job, answer) in answers {
+            each(job.number, self.accept(worker, job, &answer, now).then_some(&answer));
+        }
+        self.begin_queued(worker, now);
+    }
+
+    fn accept(&mut self, worker: WorkerId, job: Assigned, answer: &Answer, now: Instant) -> bool {
+        let Assigned { number, attempt } = job;
         let Some(job) = self.jobs.get(&number) else { return false };
         let State::Held { by, since, .. } = job.state else { return false };
-        let is_of_this = attempt == 0 || attempt == job.attempts || answer == Answer::Done;
+        let is_of_this = attempt == 0 || attempt == job.attempts || *answer == Answer::Done;
         if by != worker || !is_of_this {
             return false;
         }
@@ -450,17 +477,16 @@ impl Group {
                 self.done = self.done.saturating_add(1);
                 self.finish(number);
             }
-            Answer::Failed(reason) => self.fail(number, self.workers.max_attempts(worker), reason),
+            Answer::Failed(reason) => self.fail(number, self.workers.max_attempts(worker), reason.clone()),
             Answer::Later(delay) => {
                 self.release(number);
-                self.set_delayed(number, now.plus(delay));
+                self.set_delayed(number, now.plus(*delay));
             }
             Answer::Returned => {
                 self.workers.returned(worker);
                 self.put_back(worker, number);
             }
         }
-        self.begin_queued(worker, now);
         true
     }
 
@@ -643,6 +669,12 @@ impl Group {
     fn is_full(&self) -> bool {
         let limit = if self.assign == Assign::Any { MAX_GROUP_JOBS } else { MAX_GROUP_WAITING };
         self.jobs.len() - self.unstored >= limit
+    }
+
+    /// The jobs with these numbers, in ascending order.
+    fn jobs_in(&self, numbers: impl RangeBounds<u64>) -> BTreeMap<u64, Job> {
+        let jobs = self.jobs.iter().filter(|(number, _)| numbers.contains(number));
+        jobs.map(|(number, job)| (*number, *job)).collect()
     }
 
     fn insert(&mut self, number: u64, key: Option<u64>, before: Open) {

@@ -67,6 +67,15 @@ impl OpenRecords {
 
     /// These are open.
     pub(super) fn set(&mut self, range: Range<u64>, open: Open) {
+        // Records are mostly handed out in order.
+        if let Some(last) = self.runs.values_mut().next_back()
+            && *last == (Run { end: range.start, open })
+            && !range.is_empty()
+        {
+            self.len += range.end - range.start;
+            last.end = range.end;
+            return;
+        }
         if range.is_empty() || (range.end - range.start == 1 && self.get(range.start) == Some(open)) {
             return;
         }
@@ -86,6 +95,16 @@ impl OpenRecords {
     /// These are finished.
     pub(super) fn remove(&mut self, range: Range<u64>) {
         if range.is_empty() {
+            return;
+        }
+        // Records are mostly finished in order.
+        if let Some(first) = self.runs.first_entry()
+            && *first.key() == range.start
+            && first.get().end > range.end
+        {
+            self.len -= range.end - range.start;
+            let rest = first.remove();
+            self.runs.insert(range.end, rest);
             return;
         }
         let mut rest = None;

@@ -54,8 +54,7 @@ impl Group {
 
     /// The log was rolled back to `end`: the records from there on are new.
     pub fn roll_back(&mut self, end: Offset) {
-        let gone: Vec<u64> = self.jobs.range(end.0..UNSTORED).map(|(number, _)| *number).collect();
-        gone.into_iter().for_each(|number| self.finish(number));
+        self.jobs_in(end.0..UNSTORED).into_keys().for_each(|number| self.finish(number));
         self.open.remove(end.0..UNSTORED);
         (self.next, self.seen) = (self.next.min(end.0), self.seen.min(end.0));
     }
@@ -63,8 +62,8 @@ impl Group {
     /// The records before `first` are gone. Returns the first of them that nobody has finished, or works on.
     pub fn skip_to(&mut self, first: Offset) -> Option<Offset> {
         let is_held = |job: &Job| matches!(job.state, State::Held { .. });
-        let jobs = self.jobs.range(..first.0).filter(|(_, job)| !is_held(job));
-        let gone: Vec<u64> = jobs.map(|(number, _)| *number).collect();
+        let jobs = self.jobs_in(..first.0).into_iter().filter(|(_, job)| !is_held(job));
+        let gone: Vec<u64> = jobs.map(|(number, _)| number).collect();
         let unseen = [self.open.first_from(self.next), Some(self.next().0)];
         let unseen = unseen.into_iter().flatten().filter(|number| *number < first.0);
         let from = gone.first().copied().into_iter().chain(unseen).min();

@@ -23,11 +23,11 @@ fn take_at(group: &mut Group, worker: WorkerId, end: u64, now: Instant) -> Vec<(
 impl Group {
     /// What is stored agrees with the jobs.
     fn check(&self) {
-        let known = self.jobs.range(..self.next).map(|(number, job)| (*number, job.open()));
+        let known = self.jobs_in(..self.next).into_iter().map(|(number, job)| (number, job.open()));
         let open = self.open.runs().flat_map(|(range, open)| range.map(move |number| (number, open)));
         assert!(open.take_while(|(number, _)| *number < self.next).eq(known));
         assert!(self.next >= self.seen || self.open.get(self.next).is_some());
-        assert_eq!(self.jobs.range(UNSTORED..).count(), self.unstored);
+        assert_eq!(self.jobs_in(UNSTORED..).len(), self.unstored);
         let mut held = 0;
         for (number, job) in &self.jobs {
             if let State::Held { by, until, .. } = job.state {
@@ -48,6 +48,32 @@ fn after(seconds: u64) -> Instant {
 fn lose(group: &mut Group, worker: WorkerId, now: Instant) {
     group.leave(worker, true, now);
     group.wake_delayed(now.plus(RETURN_TIME));
+}
+
+#[test]
+fn answers_that_come_together_have_the_effect_of_one_after_the_other() {
+    let failed = Answer::Failed("why".into());
+    let later = Answer::Later(Duration::from_secs(99));
+    let answers = [(7, Answer::Done), (8, failed), (7, Answer::Done), (10, later), (9, Answer::Returned)];
+    let [together, single] = [answers.len(), 1].map(|at_once| {
+        let mut group = Group::new(Assign::Any, Offset(0));
+        let worker = group.join(options("a", 1));
+        for number in 0..7 {
+            take(&mut group, worker, 20);
+            assert!(group.answer(worker, number, 0, Answer::Done, NOW));
+        }
+        let mut late = Vec::new();
+        for some in answers.chunks(at_once) {
+            let some = some.iter().cloned().map(|(number, answer)| (Assigned { number, attempt: 1 }, answer));
+            group.answer_all(worker, some, after(1), |number, accepted| {
+                late.extend(accepted.is_none().then_some(number))
+            });
+            group.check();
+        }
+        assert_eq!((late, group.deadline(worker)), (vec![7], Some(after(11))));
+        (group.save(after(1), Timestamp(0)), group.counts())
+    });
+    assert_eq!(together, single);
 }
 
 // NC-WRK-020

@@ -13,7 +13,7 @@ use netchan_proto::ChannelName;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::{AsRecord, Record, Timestamp};
 
-use crate::client::jobs::worker::{Settled, TakenJob, WorkQueue};
+use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::driver::Runtime;
 use crate::error::Error;
 
@@ -54,10 +54,16 @@ impl<Rt> Job<Rt> {
         self.queue.still_working(self.job.id);
     }
 
-    /// Sends the first answer; the others have no effect.
-    pub(super) fn answer(&self, answer: JobMessage) -> Option<Arc<Settled>> {
-        let is_first = !self.is_answered.swap(true, Ordering::AcqRel);
-        is_first.then(|| self.queue.answer(self.job.id, answer))
+    /// Sends an answer without waiting for its effect.
+    pub(super) fn answer(&self, answer: JobMessage) {
+        if self.is_first_answer() {
+            self.queue.push_answer(self.job.id, answer, None);
+        }
+    }
+
+    /// True once: only the first answer is sent.
+    fn is_first_answer(&self) -> bool {
+        !self.is_answered.swap(true, Ordering::AcqRel)
     }
 
     /// The channel.
@@ -128,7 +134,7 @@ impl<Rt: Runtime> Job<Rt> {
     }
 
     fn settled(&self, answer: JobMessage) -> Rt::Output<Result<(), Error>> {
-        let settled = self.answer(answer);
+        let settled = self.is_first_answer().then(|| self.queue.answer(self.job.id, answer));
         Rt::run(async move {
             match settled {
                 Some(settled) => poll_fn(|cx| settled.poll(cx.waker())).await,
@@ -154,6 +160,8 @@ impl<Rt> fmt::Debug for Job<Rt> {
 
 impl<Rt> Drop for Job<Rt> {
     fn drop(&mut self) {
-        self.fail("the worker gave up the job without an answer");
+        if !*self.is_answered.get_mut() {
+            self.fail("the worker gave up the job without an answer");
+        }
     }
 }

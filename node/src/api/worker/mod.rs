@@ -86,6 +86,9 @@ impl<Rt: Runtime> Worker<Rt> {
 }
 
 pub(super) async fn next<Rt>(queue: &Arc<WorkQueue>) -> Result<Option<Job<Rt>>, Error> {
+    if let Some(job) = queue.try_take() {
+        return Ok(Some(Job::new(job?, queue)));
+    }
     let mut asking = queue.asking();
     let job = poll_fn(|cx| asking.poll_take(cx.waker())).await?;
     Ok(job.map(|job| Job::new(job, queue)))

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -119,7 +120,7 @@ where
 /// What the future returns; `None` if it panics.
 async fn caught<W: Future>(work: impl FnOnce() -> W) -> Option<W::Output> {
     // Nothing that the work has left inconsistent is used here after a panic.
-    let mut work = Box::pin(catch_unwind(AssertUnwindSafe(work)).ok()?);
+    let mut work = pin!(catch_unwind(AssertUnwindSafe(work)).ok()?);
     poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
         Ok(polled) => polled.map(Some),
         Err(_) => Poll::Ready(None),

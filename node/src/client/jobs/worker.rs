@@ -142,6 +142,11 @@ impl Answer {
     }
 }
 
+/// The replies that tasks wait for.
+fn replies(answers: impl IntoIterator<Item = Answer>) -> Vec<Arc<Settled>> {
+    answers.into_iter().filter_map(|answer| answer.settled).collect()
+}
+
 impl State {
     fn push_job(&mut self, record: Record, attempt: u32, came: Instant) {
         // The node handed the job out again before the answer came, which counts for that attempt too.
@@ -156,6 +161,18 @@ impl State {
         let WaitingJob { record, attempt, .. } = self.jobs.pop_front()?;
         self.repeated -= usize::from(attempt > 1);
         Some((record, attempt))
+    }
+
+    /// Gives the program the next gap or job.
+    fn take(&mut self) -> Option<Result<TakenJob, Error>> {
+        if let Some(gap) = self.gaps.pop_front() {
+            return Some(Err(gap));
+        }
+        let (record, attempt) = self.pop_job()?;
+        self.last_taken += 1;
+        self.taken.insert(self.last_taken, Attempt { number: record.offset.0, attempt });
+        self.idle_since = None;
+        Some(Ok(TakenJob { record, attempt, id: self.last_taken }))
     }
 
     /// The program has done a job. If it has got the same job again meanwhile, that counts for that attempt too.
@@ -200,15 +217,15 @@ impl State {
         jobs.into_iter().for_each(|(number, attempt)| flow.push(&JobMessage::Working(number, attempt)));
     }
 
-    /// Forgets the jobs that are not `kept`, and returns what waits for their answers.
-    fn forget(&mut self, kept: impl Fn(Attempt) -> bool) -> Vec<Arc<Settled>> {
+    /// Forgets the jobs that are not `kept`, and returns the program's answers to them, but for those known to be late.
+    fn forget(&mut self, kept: impl Fn(Attempt) -> bool) -> Vec<Answer> {
         self.taken.retain(|_, job| kept(*job));
         let is_kept = |answer: &&Answer| answer.of.is_some_and(&kept);
         self.again = self.answers.iter().take(self.again).filter(is_kept).count();
         let (kept, gone): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.answers).into_iter().partition(|answer| answer.of.is_some_and(&kept));
         self.answers = kept;
-        gone.into_iter().filter_map(|answer| answer.settled).collect()
+        gone.into_iter().filter(|answer| answer.of.is_some() && !answer.is_late).collect()
     }
 
     /// When to end without a connection for the last answers. Their jobs were given to others by then.
@@ -269,17 +286,15 @@ impl WorkQueue {
         Asking { queue: Arc::clone(self), id: state.last_taker }
     }
 
+    /// The next job or gap, if one has arrived.
+    pub(crate) fn try_take(&self) -> Option<Result<TakenJob, Error>> {
+        lock(&self.state).take()
+    }
+
     fn poll_take(&self, id: u64, waker: &Waker) -> Poll<Result<Option<TakenJob>, Error>> {
         let mut state = lock(&self.state);
-        if let Some(gap) = state.gaps.pop_front() {
-            return Poll::Ready(Err(gap));
-        }
-        if let Some((record, attempt)) = state.pop_job() {
-            state.last_taken += 1;
-            let id = state.last_taken;
-            state.taken.insert(id, Attempt { number: record.offset.0, attempt });
-            state.idle_since = None;
-            return Poll::Ready(Ok(Some(TakenJob { record, attempt, id })));
+        if let Some(taken) = state.take() {
+            return Poll::Ready(taken.map(Some));
         }
         if let Some(ended) = &state.ended {
             return Poll::Ready(ended.clone().map_or(Ok(None), Err));
@@ -298,18 +313,24 @@ impl WorkQueue {
     /// Answers the job that was taken with this `id`. The reply says whether the answer has taken effect.
     pub fn answer(&self, id: u64, message: JobMessage) -> Arc<Settled> {
         let settled = Arc::new(Settled::default());
+        self.push_answer(id, message, Some(Arc::clone(&settled)));
+        settled
+    }
+
+    /// As [`answer`](Self::answer), with a reply only if somebody waits for it.
+    pub(crate) fn push_answer(&self, id: u64, message: JobMessage, settled: Option<Arc<Settled>>) {
         let mut state = lock(&self.state);
         let Some(job) = state.taken.remove(&id) else {
             drop(state);
-            settled.send(Err(self.job_lost("the connection was lost since")));
-            return settled;
+            return self.say_lost(settled, "the connection was lost since");
         };
         if matches!(message, JobMessage::Done(_) | JobMessage::Result(_)) {
             state.forget_repeated(message.answers());
         }
-        state.answers.push_back(Answer::new(message, Some(job), Some(Arc::clone(&settled))));
-        wake(state.driver.take());
-        settled
+        state.answers.push_back(Answer::new(message, Some(job), settled));
+        let driver = state.driver.take();
+        drop(state);
+        wake(driver);
     }
 
     /// Tells the node that the worker still works on the job that was taken with this `id`.
@@ -418,7 +439,7 @@ impl Role for WorkerRole {
         let gone = if is_other { state.forget(|_| false) } else { Vec::new() };
         (state.is_connected, state.is_new, state.away_since) = (true, true, None);
         drop(state);
-        self.queue.say_lost(gone, "the channel was deleted");
+        self.queue.say_lost(replies(gone), "the channel was deleted");
     }
 
     fn work(&mut self, flow: Option<&mut MessageFlow>, now: Instant) {
@@ -431,7 +452,7 @@ impl Role for WorkerRole {
                 state.away_since = None;
                 state.has_lost_answers |= !gone.is_empty();
                 drop(state);
-                self.queue.say_lost(gone, "there was no connection for the time of a lease");
+                self.queue.say_lost(replies(gone), "there was no connection for the time of a lease");
             }
             return;
         };
@@ -476,14 +497,13 @@ impl Role for WorkerRole {
                     return Err("more answers are settled than were sent");
                 }
                 state.settled = count;
-                let done: Vec<_> =
-                    state.unsettled.drain(..more).filter_map(|answer| answer.settled).collect();
+                let done = replies(state.unsettled.drain(..more));
                 drop(state);
                 done.iter().for_each(|settled| settled.send(Ok(())));
             }
             JobMessage::Late(job, 0) => {
                 let had = state.taken.len();
-                let mut gone = state.forget(|other| other.number != job);
+                let mut gone = replies(state.forget(|other| other.number != job));
                 state.is_overrated |= state.taken.len() < had;
                 let sent = state.unsettled.iter_mut().filter(|answer| answer.message.answers() == Some(job));
                 gone.extend(sent.filter_map(Answer::set_late));
@@ -532,7 +552,7 @@ impl Role for WorkerRole {
         (state.again, state.lost) = (state.answers.len(), state.lost.saturating_add(1));
         state.has_lost_answers = !gone.is_empty();
         drop(state);
-        for settled in gone {
+        for settled in replies(gone) {
             let text = format!(
                 "whether the answer has taken effect is unknown ({why}); the job may be given to another worker"
             );
