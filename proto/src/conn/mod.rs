@@ -298,6 +298,7 @@ impl Connection {
     /// Tells the connection how many of the bytes that it wrote its transport still holds.
     pub fn hold_written(&mut self, bytes: usize) {
         self.held = bytes;
+        self.traffic = self.traffic();
     }
 
     /// The number of bytes that wait until the peer takes them.
@@ -390,7 +391,9 @@ impl Connection {
 
     /// Totals of the connection's traffic.
     pub fn traffic(&self) -> Traffic {
-        Traffic { bytes_out: self.out.written(), ..self.traffic }
+        // A transport adds bytes of its own to those that it holds, yet a total never falls.
+        let sent = self.out.written().saturating_sub(self.held as u64);
+        Traffic { bytes_out: sent.max(self.traffic.bytes_out), ..self.traffic }
     }
 
     /// The number of bytes that can be transferred on a stream before its receiver grants more credit.

@@ -88,3 +88,14 @@ fn written_bytes_that_the_transport_holds_still_count_as_unsent() {
     connection.hold_written(len);
     assert_eq!((connection.unsent(), connection.has_outbound()), (len, false));
 }
+
+/// NC-LIM-013
+#[test]
+fn bytes_count_as_traffic_as_they_leave_the_transport() {
+    let mut connection = Connection::new(config(Side::Dialler, None), Instant(0));
+    let len = drain(&mut connection).len();
+    for (held, sent) in [(len + 22, 0), (len - 5, 5), (len, 5), (0, len)] {
+        connection.hold_written(held);
+        assert_eq!(connection.traffic().bytes_out, sent as u64);
+    }
+}

@@ -82,12 +82,8 @@ impl Session {
 
     /// Moves what rustls wants to send to `unwritten`.
     fn take_encrypted(&mut self) -> io::Result<()> {
-        let mut encrypted = BytesMut::new();
         while self.tls.wants_write() {
-            self.tls.write_tls(&mut Copied(&mut encrypted))?;
-        }
-        if !encrypted.is_empty() {
-            self.unwritten.queue(encrypted.freeze());
+            self.tls.write_tls(&mut Copied(&mut self.unwritten))?;
         }
         Ok(())
     }
@@ -219,20 +215,13 @@ pub(crate) fn refusal(error: &io::Error) -> Option<ConnectionError> {
     Some(ConnectionError::Ours { code, text: error.to_string() })
 }
 
-/// Appends what rustls writes.
-struct Copied<'a>(&'a mut BytesMut);
+/// Queues what rustls writes. Each record has its own memory, which is freed as soon as the stream has accepted it.
+struct Copied<'a>(&'a mut Outbound);
 
 impl Write for Copied<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let len = slices.iter().map(|slice| slice.len()).sum();
-        self.0.reserve(len);
-        slices.iter().for_each(|slice| self.0.extend_from_slice(slice));
-        Ok(len)
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        self.0.queue(record.to_vec().into());
+        Ok(record.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
