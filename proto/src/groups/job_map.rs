@@ -3,8 +3,18 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
+use crate::limits::MAX_ROOM;
+
 /// Its order depends on nothing but what was done with it. The node chooses the numbers, so they need no secret hash.
 pub(super) type JobMap<T> = HashMap<u64, T, BuildHasherDefault<NumberHasher>>;
+
+/// Gives back the memory of a map that had far more jobs, but not what one busy worker needs again and again.
+pub(super) fn shrink<T>(jobs: &mut JobMap<T>) {
+    let needed = jobs.len().max(MAX_ROOM as usize);
+    if jobs.capacity() > 4 * needed {
+        jobs.shrink_to(needed);
+    }
+}
 
 /// Fibonacci hashing, folded so that numbers with equal low bits are spread too.
 #[derive(Debug, Default)]

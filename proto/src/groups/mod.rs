@@ -768,6 +768,7 @@ impl Group {
     fn finish(&mut self, number: u64) {
         self.release(number);
         let Some(job) = self.jobs.remove(&number) else { return };
+        job_map::shrink(&mut self.jobs);
         match job.state {
             State::Ready => self.workers.remove_ready(number),
             State::Delayed(until) | State::Lost(until) => drop(self.delayed.remove(&(until, number))),

@@ -51,6 +51,14 @@ fn lose(group: &mut Group, worker: WorkerId, now: Instant) {
 }
 
 #[test]
+fn a_group_frees_the_memory_of_finished_jobs() {
+    let mut group = Group::new(Assign::Any, Offset(0));
+    let calls: Vec<u64> = (0..MAX_GROUP_JOBS).map(|_| group.call(None)).collect();
+    calls.into_iter().for_each(|call| group.cancel(call));
+    assert!(group.jobs.capacity() <= MAX_GROUP_JOBS / 4);
+}
+
+#[test]
 fn answers_that_come_together_have_the_effect_of_one_after_the_other() {
     let failed = Answer::Failed("why".into());
     let later = Answer::Later(Duration::from_secs(99));
