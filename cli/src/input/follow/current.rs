@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 
+use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
 use super::{Options, Out};
@@ -113,7 +114,7 @@ impl Current {
 
     pub(super) fn place(&self, options: &Options) -> Place {
         Place {
-            inode: self.content.id.inode,
+            file: Identity::of(&self.content),
             modified: self.modified,
             offset: self.offset,
             line: self.line,

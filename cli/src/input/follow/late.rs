@@ -11,7 +11,7 @@ use anyhow::Result;
 use super::current::{Current, End};
 use super::past::Mark;
 use super::place::Relation;
-use super::{Out, Tail, rotation};
+use super::{Out, Tail};
 
 /// How long a rotated file is read on after its last line.
 const LATE_TIME: Duration = Duration::from_secs(60);
@@ -77,11 +77,8 @@ impl Tail {
         let Some(beside) = self.current.as_ref().and_then(|current| current.beside.clone()) else {
             return Ok(());
         };
-        let current = self.current.as_ref().map(|current| current.content.id);
-        let others = &self.options.files;
-        let found = rotation::find(&self.path, Some(beside.inode), self.unpacks(), others, |content| {
-            Ok(Some(content.id) != current && beside.is_in(content)?)
-        })?;
+        let time = self.current.as_ref().map_or(i64::MAX, |current| current.modified);
+        let found = self.find_beside(&beside, time, |content| beside.is_in(content))?;
         if beside.relation == Relation::Older {
             if let Some((content, path)) = found {
                 let file = Current::new(content, path, beside.offset, beside.line)?;

@@ -13,6 +13,7 @@
 mod copied;
 mod current;
 mod history;
+mod identity;
 mod joined;
 mod late;
 mod logs;

@@ -2,9 +2,9 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 use super::history::History;
+use super::identity::Identity;
 use super::logs::Log;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, begins_with, head_until, window_before};
 use super::rotation::{self, Neighbour};
@@ -15,8 +15,8 @@ use crate::input::split::Split;
 /// What is remembered of a file: enough to know it again after it was renamed, touched or compressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// Which file it is, as long as that is there. The inode of a deleted file is soon used for another.
-    file: (u64, Option<SystemTime>),
+    /// Which file it is, as long as that is there.
+    file: Identity,
     /// Bytes of it that were read.
     pub(super) offset: u64,
     /// Length and hash of the first bytes.
@@ -30,18 +30,13 @@ impl Mark {
     /// The file cannot be read.
     pub(super) fn new(content: &Content, offset: u64, tail: Option<Hash>) -> io::Result<Mark> {
         let head = head_until(content, offset)?;
-        Ok(Mark {
-            file: (content.id.inode, content.created),
-            offset,
-            head: (head.len() as u64, Hash::of(&head)),
-            tail,
-        })
+        Ok(Mark { file: Identity::of(content), offset, head: (head.len() as u64, Hash::of(&head)), tail })
     }
 
     /// The file that a place names beside its own.
     pub(super) fn beside(beside: &Beside) -> Mark {
-        let Beside { inode, offset, head, tail, .. } = *beside;
-        Mark { file: (inode, None), offset, head: (offset.min(WINDOW as u64), head), tail: Some(tail) }
+        let Beside { file, offset, head, tail, .. } = *beside;
+        Mark { file, offset, head: (offset.min(WINDOW as u64), head), tail: Some(tail) }
     }
 
     /// Whether `content` begins as the file did.
@@ -55,7 +50,7 @@ impl Mark {
     /// Whether `file` is this very file. Inodes are used again, also within the resolution of the times.
     fn is_file(&self, file: &Neighbour) -> bool {
         let is_same = || file.open(true).and_then(|(content, _)| self.is_head_of(&content));
-        self.file == (file.id.inode, file.created) && is_same().unwrap_or(false)
+        self.file == Identity::new(file.id.inode, file.created) && is_same().unwrap_or(false)
     }
 
     /// Whether `content` is the file, though its time may be new.
@@ -63,7 +58,7 @@ impl Mark {
     /// # Errors
     /// The file cannot be read.
     pub(super) fn is_of(&self, content: &Content) -> io::Result<bool> {
-        Ok(self.file.0 == content.id.inode && self.is_head_of(content)? || self.is_all_of(content)?)
+        Ok(self.file.is_of(content) && self.is_head_of(content)? || self.is_all_of(content)?)
     }
 
     /// Whether `content` is all that was read of the file.
@@ -101,7 +96,7 @@ impl Past {
 
     /// Whether all of this very file was read.
     pub(super) fn has_all_of(&self, content: &Content) -> bool {
-        let file = (content.id.inode, content.created);
+        let file = Identity::of(content);
         let is_it = |mark: &Mark| mark.file == file && mark.is_head_of(content).unwrap_or(false);
         let len = content.len().unwrap_or(u64::MAX);
         self.0.iter().any(|mark| mark.offset > 0 && mark.offset >= len && is_it(mark))
@@ -143,7 +138,7 @@ impl Past {
     /// Whether a file is one of them. One that is not in the `series` any more may have been compressed, but not to a file that comes after
     /// the `current` one: that may only have the same lines.
     pub(super) fn has(&mut self, content: &Content, series: &Series, current: Option<FileId>) -> bool {
-        let file = (content.id.inode, content.created);
+        let file = Identity::of(content);
         if self.0.iter().any(|mark| mark.file == file && mark.is_head_of(content).unwrap_or(false)) {
             return true;
         }

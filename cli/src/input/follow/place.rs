@@ -12,6 +12,7 @@ use anyhow::{Context, Result};
 use netchan_proto::{ChannelName, ProducerId};
 use sha2::{Digest, Sha256};
 
+use super::identity::Identity;
 use super::rotation::{self, Neighbour};
 use super::series::{Age, Series};
 use crate::input::content::Content;
@@ -24,7 +25,7 @@ pub(super) const WINDOW: usize = 4 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     /// Tells files of the same content apart, as long as they keep it.
-    pub(super) inode: u64,
+    pub(super) file: Identity,
     /// When the file was last modified, in nanoseconds since 1970. Files that were rotated later are newer.
     pub(super) modified: i64,
     pub(super) offset: u64,
@@ -61,7 +62,7 @@ impl Relation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Beside {
     pub(super) relation: Relation,
-    pub(super) inode: u64,
+    pub(super) file: Identity,
     pub(super) offset: u64,
     pub(super) line: u64,
     /// Hashes of the first bytes, of at most `offset`, and of those before `offset`.
@@ -77,7 +78,7 @@ impl Beside {
     pub(super) fn new(relation: Relation, content: &Content, offset: u64, line: u64) -> io::Result<Beside> {
         Ok(Beside {
             relation,
-            inode: content.id.inode,
+            file: Identity::of(content),
             offset,
             line,
             head: Hash::of(&head_until(content, offset)?),
@@ -90,13 +91,13 @@ impl Beside {
     /// # Errors
     /// It cannot be read.
     pub(super) fn is_in(&self, content: &Content) -> io::Result<bool> {
-        let is_same_inode = content.id.inode == self.inode;
+        let is_same_file = self.file.is_of(content);
         let is_older = self.relation == Relation::Older;
         let may_be_it = match self.offset {
-            // It can be known by its inode alone, which an old file may have got since.
-            0 => is_same_inode && !is_older,
+            // It can be known by its identity alone, which may be no more than an inode.
+            0 => is_same_file && !is_older,
             // Short files may begin alike. A newer one may have been compressed; an older one counts only if it gets more lines.
-            offset => is_same_inode || !is_older || offset >= WINDOW as u64,
+            offset => is_same_file || !is_older || offset >= WINDOW as u64,
         };
         Ok(may_be_it
             && (content.is_gzip || content.version()?.len >= self.offset)
@@ -109,7 +110,7 @@ impl Place {
     /// The beginning of a log that does not exist yet. What is older was modified at this time or before.
     pub(super) fn first(modified: i64, beside: Option<Beside>, split: &Split) -> Place {
         Place {
-            inode: 0,
+            file: Identity(0),
             modified,
             offset: 0,
             line: 0,
@@ -128,7 +129,7 @@ impl Place {
     pub(super) fn in_file(self, content: &mut Content) -> io::Result<Place> {
         content.sync()?;
         let head = head_until(content, content.synced())?;
-        Ok(Place { inode: content.id.inode, head: (head.len() as u64, Hash::of(&head)), ..self })
+        Ok(Place { file: Identity::of(content), head: (head.len() as u64, Hash::of(&head)), ..self })
     }
 
     /// Nothing of the file was sent, and nothing was in it.
@@ -170,7 +171,7 @@ impl Place {
         let begins_as = |content: &Content| {
             Ok(!place.is_blank() && content.len()? >= place.offset && place.is_head_of(content)?)
         };
-        let found = rotation::find(log, Some(place.inode), true, others, begins_as)?;
+        let found = rotation::find(log, Some(place.file), true, others, begins_as)?;
         let rest = |content: &Content| content.len().unwrap_or_default().saturating_sub(place.offset);
         let (last, rest) = match &found {
             Some((content, path)) if path.file_name() == log.file_name() => return Ok(rest(content)),
@@ -191,21 +192,23 @@ impl Place {
 
     /// The text to save before the record with this sequence.
     pub(crate) fn note(&self, sequence: u64) -> String {
-        let Place { inode, modified, offset, line, head, tail, split, len, beside } = self;
+        let Place { file: Identity(file), modified, offset, line, head, tail, split, len, beside } = self;
         let note = match len {
             None => format!(
-                "place1 {sequence} {inode} {modified} {offset} {line} {} {} {tail} {split}",
+                "place1 {sequence} {file} {modified} {offset} {line} {} {} {tail} {split}",
                 head.0, head.1
             ),
             Some(len) => format!(
-                "place2 {sequence:x} {inode:x} {modified:x} {offset:x} {line:x} {:x} {} {tail} {split} {len:x}",
+                "place2 {sequence:x} {file:x} {modified:x} {offset:x} {line:x} {:x} {} {tail} {split} {len:x}",
                 head.0, head.1
             ),
         };
-        let Some(Beside { relation, inode, offset, line, head, tail }) = beside else { return note };
+        let Some(Beside { relation, file: Identity(file), offset, line, head, tail }) = beside else {
+            return note;
+        };
         let kind = Relation::ALL.iter().find(|(it, _)| it == relation).map_or("", |(_, kind)| kind);
         // In hexadecimal, to stay within the limit of a note.
-        format!("{note} {kind} {inode:x} {offset:x} {line:x} {head} {tail}")
+        format!("{note} {kind} {file:x} {offset:x} {line:x} {head} {tail}")
     }
 }
 
@@ -335,7 +338,7 @@ impl FromStr for Note {
 
 /// A place whose numbers have this radix. The hexadecimal form has the length of the record too. `None` if it is damaged.
 fn parse_place(words: &[&str], radix: u32) -> Option<Note> {
-    let [sequence, inode, modified, offset, line, head_len, head, tail, split, rest @ ..] = words else {
+    let [sequence, file, modified, offset, line, head_len, head, tail, split, rest @ ..] = words else {
         return None;
     };
     let number = |text: &str| u64::from_str_radix(text, radix).ok();
@@ -344,7 +347,7 @@ fn parse_place(words: &[&str], radix: u32) -> Option<Note> {
         _ => (None, rest),
     };
     let place = Place {
-        inode: number(inode)?,
+        file: Identity(number(file)?),
         modified: if radix == 16 { number(modified)?.cast_signed() } else { modified.parse().ok()? },
         offset: number(offset)?,
         line: number(line)?,
@@ -359,13 +362,13 @@ fn parse_place(words: &[&str], radix: u32) -> Option<Note> {
 
 /// `None` if it is damaged.
 fn parse_beside(words: &[&str]) -> Option<Option<Beside>> {
-    let [kind, inode, offset, line, head, tail] = words else {
+    let [kind, file, offset, line, head, tail] = words else {
         return words.is_empty().then_some(None);
     };
     let number = |text: &str| u64::from_str_radix(text, 16).ok();
     Some(Some(Beside {
         relation: Relation::ALL.iter().find(|(_, it)| it == kind)?.0,
-        inode: number(inode)?,
+        file: Identity(number(file)?),
         offset: number(offset)?,
         line: number(line)?,
         head: head.parse().ok()?,
@@ -411,7 +414,7 @@ mod tests {
     #[test]
     fn a_place_fits_into_a_note_and_is_read_back() {
         let place = Place {
-            inode: u64::MAX,
+            file: Identity(u64::MAX),
             modified: i64::MIN,
             offset: u64::MAX,
             line: u64::MAX,
@@ -423,7 +426,7 @@ mod tests {
         };
         let beside = Beside {
             relation: Relation::Joined,
-            inode: u64::MAX,
+            file: Identity(u64::MAX),
             offset: u64::MAX,
             line: u64::MAX,
             head: Hash([0xff; 8]),

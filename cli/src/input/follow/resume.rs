@@ -27,18 +27,11 @@ impl Tail {
         };
         let beside = current.and_then(|current| current.beside.as_ref());
         let beside = beside.or(place.and_then(|place| place.beside.as_ref()));
-        let known = match beside.map(|beside| (Mark::beside(beside), beside.relation)) {
-            Some((mark, relation)) => {
-                // If the files have the same lines, times have to tell that it is the older one.
-                let id = current.map(|current| current.content.id);
-                let is_alike = relation == Relation::Older
-                    && current.is_some_and(|current| mark.is_head_of(&current.content).unwrap_or(false));
-                let found = rotation::find(&self.path, None, true, others, |content| {
-                    let may_be_it =
-                        !is_alike || Some(content.id) != id && content.version()?.modified <= time;
-                    Ok(may_be_it && mark.is_of(content)?)
-                })?;
-                found.map(|(content, path)| (content.id, path, relation))
+        let known = match beside {
+            Some(beside) => {
+                let mark = Mark::beside(beside);
+                let found = self.find_beside(beside, time, |content| mark.is_of(content))?;
+                found.map(|(content, path)| (content.id, path, beside.relation))
             }
             None => None,
         };
@@ -64,6 +57,49 @@ impl Tail {
         self.past = Past::of(series.files.iter().filter(|file| !newer.contains(&file.id)));
         self.mark_late()?;
         Ok(newer.len())
+    }
+
+    /// The file that a place names beside its own, which was modified at `time`. Of several that `is_it` accepts, because they begin alike, it is
+    /// the very file, or else the nearest one on the right side of that time.
+    pub(super) fn find_beside(
+        &self,
+        beside: &Beside,
+        time: i64,
+        is_it: impl Fn(&Content) -> io::Result<bool>,
+    ) -> io::Result<Option<(Content, PathBuf)>> {
+        let current = self.current.as_ref().map(|current| &current.content);
+        let is_it = |content: &Content| {
+            current.is_none_or(|current| current.id != content.id) && is_it(content).unwrap_or(false)
+        };
+        let find = |may_be_it: &dyn Fn(&Content) -> bool| {
+            rotation::find(&self.path, Some(beside.file), self.unpacks(), &self.options.files, |content| {
+                Ok(may_be_it(content) && is_it(content))
+            })
+        };
+        let log = fs::metadata(&self.path).ok().map(|log| FileId::of(&log));
+        let is_older = beside.relation == Relation::Older;
+        let may_be_it = |content: &Content| !is_older || Some(content.id) != log;
+        if let Some(found) = find(&|content| may_be_it(content) && beside.file.is_of(content))? {
+            return Ok(Some(found));
+        }
+        if is_older {
+            let is_old = |content: &Content| content.version().is_ok_and(|version| version.modified <= time);
+            let found = find(&|content| may_be_it(content) && is_old(content))?;
+            // One with a later time may have been touched, or be a newer file with the same lines.
+            let is_alike = |current| Mark::beside(beside).is_head_of(current).unwrap_or(false);
+            if found.is_some() || current.is_some_and(is_alike) {
+                return Ok(found);
+            }
+        } else {
+            let mut files = rotation::rotated(&self.path, &self.options.files)?;
+            files.retain(|file| file.modified >= time);
+            files.sort_by_key(|file| file.modified);
+            let mut files = files.iter().filter_map(|file| file.open(self.unpacks()).ok());
+            if let Some(found) = files.find(|(content, _)| is_it(content)) {
+                return Ok(Some(found));
+            }
+        }
+        find(&may_be_it)
     }
 
     pub(super) fn go_to(&mut self, note: Note, next: u64) -> Result<Start> {
@@ -103,7 +139,7 @@ impl Tail {
                 }
                 // A producer needs a note of its own before its first record.
                 let placed = (next >= sequence && sent == 0).then(|| (offset, Instant::now()));
-                let is_original = current.content.id.inode == place.inode;
+                let is_original = place.file.is_of(&current.content);
                 let modified = place.modified.min(current.modified);
                 // A record that was not sent is joined again.
                 let is_joined = |beside: &Beside| beside.relation == Relation::Joined;
@@ -166,19 +202,24 @@ impl Tail {
     fn find(&self, place: &Place) -> io::Result<Option<(Content, PathBuf)>> {
         let log = fs::metadata(&self.path).ok();
         let is_unchanged = log.as_ref().is_some_and(|log| Version::of(log).modified <= place.modified);
+        let (file, others) = (Some(place.file), &self.options.files);
         if !is_unchanged && let Some(found) = self.find_rotated(place, place.modified)? {
-            return Ok(Some(found));
+            // That may be an older file that begins alike, and has got a new time.
+            let renamed = rotation::find(&self.path, file, self.unpacks(), others, |content| {
+                let is_log = log.as_ref().is_some_and(|log| FileId::of(log) == content.id);
+                Ok(!is_log && place.file.is_surely_of(content) && place.is_in(content)?)
+            })?;
+            return Ok(renamed.or(Some(found)));
         }
-        let (inode, others) = (Some(place.inode), &self.options.files);
-        rotation::find(&self.path, inode, self.unpacks(), others, |content| {
+        rotation::find(&self.path, file, self.unpacks(), others, |content| {
             Ok(!self.history.is_truncated_since_start(content.id, place.offset) && place.is_in(content)?)
         })
     }
 
     /// The file that was sent as an empty record, if it is still empty.
     fn find_empty(&self, place: &Place) -> io::Result<Option<(Content, PathBuf)>> {
-        let (inode, others) = (Some(place.inode), &self.options.files);
-        rotation::find(&self.path, inode, self.unpacks(), others, |content| Ok(content.len()? == 0))
+        let (file, others) = (Some(place.file), &self.options.files);
+        rotation::find(&self.path, file, self.unpacks(), others, |content| Ok(content.len()? == 0))
     }
 
     /// No file has the content before the place. Of the file that had it, so many `lines` were sent.
@@ -186,8 +227,8 @@ impl Tail {
         let is_rotated = self.set_past(Some(place)).with_context(|| cannot_list(&self.path))? > 0;
         if !place.is_blank() {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
-            let is_same_file =
-                fs::metadata(&self.path).is_ok_and(|log| FileId::of(&log).inode == place.inode);
+            let is_same_file = fs::metadata(&self.path)
+                .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
             if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.tell(emptied(&self.path, lines));
             } else {

@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use super::identity::Identity;
 use crate::input::content::{Content, FileId, Version};
 
 /// Endings of compressed files. Those of gzip are read.
@@ -52,14 +53,14 @@ impl Neighbour {
     }
 }
 
-/// The first file that `is_it` accepts, of those that may be the one with this inode: wherever that was renamed to, then the
+/// The first file that `is_it` accepts, of those that may be the one with this identity: wherever that was renamed to, then the
 /// log itself, then rotated files, the newest first, since a rotation may copy or compress. `others` are logs of their own.
 ///
 /// # Errors
 /// The directory cannot be read.
 pub(super) fn find(
     log: &Path,
-    inode: Option<u64>,
+    identity: Option<Identity>,
     unpacks: bool,
     others: &[PathBuf],
     is_it: impl Fn(&Content) -> io::Result<bool>,
@@ -67,13 +68,14 @@ pub(super) fn find(
     let (dir, name) = place_of(log);
     let mut files = neighbours(&dir, |other, other_inode| {
         other == name
-            || Some(other_inode) == inode
+            || identity.is_some_and(|identity| identity.may_have(other_inode))
             || has_rotated_name(other.as_encoded_bytes(), name.as_encoded_bytes())
                 && !others.contains(&dir.join(other))
     })?;
     files.sort_by_key(|file| {
         let is_log = file.path.file_name() == Some(&name);
-        (Some(file.id.inode) != inode, !is_log, Reverse(file.modified))
+        let is_same = identity.is_some_and(|identity| identity.matches(file.id.inode, file.created));
+        (!is_same, !is_log, Reverse(file.modified))
     });
     for file in files {
         // A file that cannot be read is not the one: it may be half compressed.

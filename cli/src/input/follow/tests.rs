@@ -12,6 +12,7 @@ use flate2::read::GzEncoder;
 use super::place::Hash;
 use super::*;
 
+mod alike;
 mod joined;
 mod repeated;
 
