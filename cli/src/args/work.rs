@@ -29,6 +29,7 @@ Stop:
 
 Examples:
   netchan work jobs -- wc -c
+  netchan work jobs --no-follow -- wc -c    # the jobs that are there now
   netchan work jobs -j 4 -- sh -c 'tr a-z A-Z | rev'
   netchan work build7:4747/jobs --group billing --wait 30s -- wc -c
   netchan work jobs --retries 1 --timeout 30s --lease 1m -- wc -c
@@ -40,7 +41,7 @@ Examples:
 /// Each record is a job that one worker of a group gets. Start `netchan work` as often as you like, on any machine: the workers of a
 /// group share the jobs, and none is lost if one of them is killed.
 ///
-/// It ends when the channel is sealed and all jobs are done.
+/// It ends when the channel is sealed and all jobs are done. With --no-follow the channel need not be sealed.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = WORK_HELP)]
 pub(crate) struct Work {
@@ -53,6 +54,11 @@ pub(crate) struct Work {
     /// Jobs to work on at the same time
     #[arg(short = 'j', long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=4096))]
     pub(crate) jobs: u16,
+    /// End when the group has finished the jobs that the channel has now
+    ///
+    /// This includes their retries, and jobs that other workers have. Jobs that arrive meanwhile may be run too.
+    #[arg(long)]
+    pub(crate) no_follow: bool,
     /// Group of workers that share the jobs; each group gets all of them, from the channel's first
     #[arg(long, value_name = "GROUP", default_value = "workers", value_parser = cursor)]
     pub(crate) group: CursorName,
@@ -86,6 +92,8 @@ pub(crate) struct Work {
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = lease, hide_short_help = true)]
     pub(crate) lease: Duration,
     /// Time to wait for a node or channel that is missing: 30s, 5m [default: forever]
+    ///
+    /// With --no-follow the default is not to wait at the start, and 30s after the connection was lost.
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero, help_heading = CONNECTION)]
     pub(crate) wait: Option<Duration>,
     #[command(flatten)]
@@ -113,7 +121,8 @@ Examples:
 pub(crate) struct Call {
     /// Channel of the workers: NAME, HOST:PORT/NAME or @PLACE/NAME
     ///
-    /// NAME alone is looked for on this machine, then in its cluster. It is created on this machine if it is nowhere.
+    /// NAME alone is looked for on this machine, then in its cluster. It is created on this machine if it is nowhere. Workers on
+    /// other machines can reach a channel of this one only while `netchan serve --listen ADDR` runs here.
     #[arg(value_name = "CHANNEL")]
     pub(crate) target: String,
     /// Files with jobs; - or nothing for stdin

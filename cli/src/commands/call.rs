@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use netchan::{Error, NewRecord, Record, Sender, Target};
+use netchan::{Error, NewRecord, Node, Record, Sender, Target};
 use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -55,8 +55,8 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
         };
     }
     let sender = node.sender(target.to_string()).open().await?;
-    let unreachable =
-        ConnectTimeout::new(&args.target, args.wait, false, true).local(target.remote.is_none());
+    let is_local = target.remote.is_none();
+    let unreachable = ConnectTimeout::new(&args.target, args.wait, false, true).local(is_local);
     let calling = async {
         let info = sender.info(); // the channel exists from now on
         match args.timeout.filter(|_| args.wait.is_none()) {
@@ -67,9 +67,17 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
             None => info.await?,
         };
         let jobs = read(sources, &args, status)?;
-        Calls { sender: &sender, args: &args, status, open: VecDeque::new(), exit: Exit::Done }
-            .run(jobs)
-            .await
+        Calls {
+            node: &node,
+            sender: &sender,
+            is_local,
+            args: &args,
+            status,
+            open: VecDeque::new(),
+            exit: Exit::Done,
+        }
+        .run(jobs)
+        .await
     };
     let exit = tokio::select! {
         exit = calling => exit?,
@@ -109,7 +117,10 @@ type Waiting = JoinHandle<Result<Record, Error>>;
 
 /// Jobs whose results were not printed yet.
 struct Calls<'a> {
+    node: &'a Node,
     sender: &'a Sender,
+    /// The channel is on this machine.
+    is_local: bool,
     args: &'a args::Call,
     status: Status,
     open: VecDeque<(u64, Waiting)>,
@@ -141,6 +152,13 @@ impl Calls<'_> {
                     if is_missing {
                         let (target, group) = (&self.args.target, &self.args.group);
                         self.status.tell(format_args!("{target}: waiting for a worker of the group {group}"));
+                        // The node of `call` listens on no address.
+                        if self.is_local && self.node.is_holder() {
+                            self.status.tell(
+                                "no node runs on this machine, so workers on other machines cannot reach the channel: start \
+                                 `netchan serve --listen ADDR` here, or call HOST:PORT/NAME",
+                            );
+                        }
                     }
                 }
             }

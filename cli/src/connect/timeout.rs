@@ -14,7 +14,7 @@ use crate::terminal::status::Status;
 use crate::terminal::units::age;
 
 /// The limit for a lost connection to come back, where waiting is limited and `--wait` was not given.
-const RECONNECT: Duration = Duration::from_secs(30);
+pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
 /// The shortest wait for a node on this machine to start: of two programs that start at once in one directory, one may
 /// connect before the other listens.
 const NODE_STARTS: Duration = Duration::from_secs(2);

@@ -410,6 +410,8 @@ fn callers_and_workers_find_a_channel_by_its_name() {
     let called = second.run_with_stdin("call jobs --token secret", b"one\n").success();
     assert_eq!(called.stdout, b"one\n");
     assert!(second.run("ls").success().stdout.is_empty(), "no second channel of the name was created");
+    second.run("work jobs --group all --no-follow --token secret -- touch ran").success();
+    assert!(second.path("ran").exists());
     // What is nowhere is created here.
     second.run_with_stdin("call new --token secret --timeout 1s", b"one\n").code(5);
     second.run("info new").success();

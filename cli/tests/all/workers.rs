@@ -399,3 +399,50 @@ fn groups_are_shown_by_info_top_and_metrics() {
     fs::write(dir.path("end"), "").unwrap();
     wait_until("the jobs to be done", || (info(&dir, "jobs")["groups"][0]["done"] == 3).then_some(()));
 }
+
+#[test]
+fn no_follow_ends_after_the_jobs_that_are_there_and_their_retries() {
+    let dir = TestDir::new();
+    dir.run("create jobs").success();
+    dir.run("work missing --no-follow -- cat").code(1);
+    dir.run("work jobs --no-follow -- cat").success();
+    send(&dir, "jobs --listen none", &["a", "bad"]);
+    let script = "[ $NETCHAN_ATTEMPT = 2 ] && grep -v bad";
+    work(&dir, "jobs --no-follow --retries 1", script).wait().success();
+    assert_eq!((records(&dir, "jobs.results").len(), records(&dir, "jobs.dead").len()), (1, 1));
+    dir.run("work jobs --no-follow -- touch ran").success();
+    assert!(exists(&dir, "ran").is_none());
+
+    // Each job sends another one, so that the group always has work.
+    let (_node, address) = serve(&dir);
+    send(&dir, "jobs --listen none", &["b"]);
+    let script = format!("echo more | {} send {address}/jobs; cat", env!("CARGO_BIN_EXE_netchan"));
+    work(&TestDir::new(), &format!("{address}/jobs --no-follow"), &script).wait().success();
+    assert!(payloads(&dir, "jobs.results").contains("b"));
+}
+
+#[test]
+fn no_follow_takes_over_the_job_of_a_worker_that_is_killed() {
+    let dir = TestDir::new();
+    let (_node, _) = serve(&dir);
+    send(&dir, "jobs --listen none", &["a"]);
+    let killed = work(&dir, "jobs", "touch began; while [ -e began ]; do sleep 0.1; done");
+    wait_until("the command to run", || exists(&dir, "began"));
+    let mut worker = work(&dir, "jobs -v --no-follow", "cat");
+    worker.wait_for_line("working");
+    killed.kill();
+    worker.wait().success();
+    assert_eq!(payloads(&dir, "jobs.results"), ["a".to_owned()].into());
+}
+
+#[test]
+fn call_without_a_node_says_how_workers_elsewhere_can_reach_it() {
+    let (dir, away) = (TestDir::new(), TestDir::new());
+    fs::write(dir.path("input"), "a\n").unwrap();
+    let mut caller = dir.spawn("call jobs input");
+    caller.wait_for_line("workers on other machines cannot reach the channel");
+    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let _node = dir.spawn(&format!("serve --listen {address}"));
+    let _worker = work(&away, &format!("{address}/jobs"), "cat");
+    assert_eq!(caller.wait().success().stdout, b"a\n");
+}

@@ -1,9 +1,12 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once.
+//! [`command`] runs it once, and [`backlog`] tells when `--no-follow` ends.
 
+mod backlog;
 mod command;
 
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +16,11 @@ use netchan_proto::groups::UNSTORED;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use self::backlog::Backlog;
 use self::command::{Attempt, JobCommand};
 use crate::args;
 use crate::connect::members;
-use crate::connect::timeout::ConnectTimeout;
+use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::exit::Exit;
 use crate::output::exec::retry_delay;
 use crate::stop::Stop;
@@ -26,7 +30,7 @@ use crate::terminal::units::counted;
 
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
-/// How often to look for a missing channel.
+/// How often to look for a missing channel, or at the progress of a group.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
@@ -38,19 +42,29 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
         None => args.home.here_or_in(&args.cluster)?,
     };
     let node = node.start().await?;
-    tokio::select! {
-        found = find_channel(&node, &target, &args, status) => found?,
+    let finding = async {
+        find_channel(&node, &target, &args, status).await?;
+        if args.no_follow { Backlog::now(&node, target, &args).await.map(Some) } else { Ok(None) }
+    };
+    let backlog = tokio::select! {
+        backlog = finding => backlog?,
         _ = stop.wait() => return Ok(Exit::Done),
-    }
+    };
+    let end = async {
+        match backlog {
+            Some(backlog) => backlog.finished(&node).await,
+            None => pending().await,
+        }
+    };
     let working = Working { command, retries: args.retries, status };
-    let exit = working.run(open(&node, &args).await?, args.jobs.into(), &mut stop, &mut stop_now).await;
+    let exit = working.run(open(&node, &args).await?, args.jobs.into(), end, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
     exit
 }
 
 /// Waits for the channel, as long as `--wait` says.
 async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: Status) -> Result<()> {
-    let timeout = ConnectTimeout::new(&args.target, args.wait, false, true);
+    let timeout = ConnectTimeout::new(&args.target, args.wait, args.no_follow, !args.no_follow);
     let (mut timeout, mut seen) = (timeout.local(target.remote.is_none()), None);
     loop {
         let event = match node.info(target.to_string()).await {
@@ -99,6 +113,8 @@ async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
     }
     if let Some(wait) = args.wait {
         worker = worker.wait(!wait.is_zero()).give_up_after(wait);
+    } else if args.no_follow {
+        worker = worker.wait(false).give_up_after(RECONNECT);
     }
     Ok(worker.open().await?)
 }
@@ -119,13 +135,21 @@ struct Counts {
 }
 
 impl Working {
-    /// Works until all is done, or a stop is asked for.
-    async fn run(self, worker: Worker, at_once: usize, stop: &mut Stop, stop_now: &mut Stop) -> Result<Exit> {
+    /// Works until all is done, `end` is ready, or a stop is asked for.
+    async fn run(
+        self,
+        worker: Worker,
+        at_once: usize,
+        end: impl Future<Output = Result<()>>,
+        stop: &mut Stop,
+        stop_now: &mut Stop,
+    ) -> Result<Exit> {
         let status = self.status;
         let name = worker.name().clone();
         let (working, mut running) = (Arc::new(self), JoinSet::new());
         let (mut exit, mut counts) = (Exit::Done, Counts::default());
         status.say(format_args!("{name}: working"));
+        let mut end = pin!(end);
         let ended = loop {
             tokio::select! {
                 biased;
@@ -136,6 +160,7 @@ impl Working {
                     }
                     break Ok(());
                 }
+                ended = &mut end => break ended,
                 Some(done) = running.join_next() => counts.add(done?),
                 job = worker.next(), if running.len() < at_once => match job {
                     Ok(Some(job)) => {
@@ -145,7 +170,7 @@ impl Working {
                     Ok(None) => break Ok(()),
                     Err(error) => match print_missing(error, status) {
                         Ok(missing) => exit = exit.max(missing),
-                        Err(error) => break Err(error),
+                        Err(error) => break Err(error.into()),
                     },
                 },
             }
