@@ -34,7 +34,7 @@ Settings (--durability, --keep-age and so on):
 
 Examples:
   netchan send app --follow app.log                  # each line once, over restarts and rotations
-  netchan send app --follow app.log web.log
+  netchan send app --follow app.log web.log --file-header file   # each record names its log
   netchan send app --follow app.log --multiline '^[0-9]{4}-'   # stack traces stay together
   netchan send orders orders.csv --resume --seal     # after a crash, run it again
   netchan send app app.log* --resume                 # with the rotated files that there are
@@ -169,6 +169,11 @@ pub(crate) struct Send {
     /// Header for all records; can be repeated
     #[arg(short = 'H', long = "header", help_heading = RECORDS, value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,
+    /// With --follow or --resume: give each record the header NAME with the absolute path of its FILE
+    ///
+    /// Lines from a rotated file get the path of its log. `netchan recv --format '%h{NAME} %s'` prints it.
+    #[arg(long, help_heading = RECORDS, value_name = "NAME", requires = "continued", value_parser = header_name, hide_short_help = true)]
+    pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
     /// FIELD holds RFC 3339 or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'.
@@ -216,6 +221,13 @@ fn header(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("expected NAME=VALUE".into()),
     }
+}
+
+fn header_name(text: &str) -> Result<Box<str>, String> {
+    if text.is_empty() || text.contains('=') {
+        return Err("expected the name of a header, such as file".into());
+    }
+    Ok(text.into())
 }
 
 fn event_time(text: &str) -> Result<EventTime, String> {

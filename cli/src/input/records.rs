@@ -39,7 +39,7 @@ pub(crate) struct RecordDefaults {
 }
 
 /// Builds records of one format.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RecordBuilder {
     format: LineFormat,
     /// Pieces are lines of a text with fields: empty ones are no records, and how they end does not matter.
@@ -98,6 +98,14 @@ impl RecordBuilder {
         let is_text = is_lines && has_fields;
         let needs_utf8 = is_text || is_lines && matches!(event_time, Some(EventTime::InText(_)));
         RecordBuilder { format, is_text, needs_utf8, key, headers, event_time, terminated, unterminated }
+    }
+
+    /// Gives every record one more header.
+    pub(crate) fn header(mut self, name: &str, value: &str) -> RecordBuilder {
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self.terminated = self.terminated.header(name, value);
+        self.unterminated = self.terminated.clone().header(UNTERMINATED, "");
+        self
     }
 
     /// Whether fields or times are read from lines of text, which have to be UTF-8 for that.

@@ -246,3 +246,20 @@ fn a_line_that_grows_is_read_only_where_it_has_grown() {
     assert_eq!(received(&dir), "1\n2\n");
     assert_eq!(fs::metadata(dir.path("bad")).unwrap().len(), LONG as u64 + 41);
 }
+
+#[test]
+fn a_header_names_the_log_of_each_line_also_after_a_rotation() {
+    let dir = TestDir::new();
+    let send = "send x --resume app.log web.log --file-header file --listen none";
+    append(&dir, "app.log", b"1\n");
+    append(&dir, "web.log", b"2\n");
+    dir.run(send).success();
+    append(&dir, "app.log", b"3\n");
+    fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
+    append(&dir, "app.log", b"4\n");
+    dir.run(&format!("{send} --event-time now")).success();
+    let lines = dir.run("recv x --from earliest --no-follow --format %h{file}:%s").success().lines();
+    let root = dir.path("").canonicalize().unwrap();
+    let expected = ["app.log:1", "web.log:2", "app.log:3", "app.log:4"];
+    assert_eq!(lines, expected.map(|line| root.join(line).display().to_string()));
+}

@@ -242,6 +242,7 @@ impl Input {
             let is_first_run = known.note.is_empty() || args.from_start;
             let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
             let (options, from_start) = (options.clone(), args.from_start);
+            let log = Some(path.clone());
             let has_times = builder.line_times().is_some();
             let (tail, start, before) = tokio::task::spawn_blocking(move || {
                 if from_start {
@@ -253,7 +254,7 @@ impl Input {
             })
             .await??;
             let (passed, place) = (rotated_len + start.offset, tail.place());
-            begins.push(Begin { sequence, start, passed, place, saved, before });
+            begins.push(Begin { log, sequence, start, passed, place, saved, before });
             tails.push(tail);
         }
         let steps = on_a_thread(READ_AHEAD, move |out| {
@@ -283,6 +284,8 @@ async fn known(sender: &ChannelSender, target: &Target) -> Result<Known> {
 /// Where a sender begins.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Begin {
+    /// The file, if it is sent over several runs.
+    pub(super) log: Option<PathBuf>,
     /// The sequence of its next record.
     pub(super) sequence: u64,
     pub(super) start: Start,

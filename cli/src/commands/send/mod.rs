@@ -100,7 +100,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
 
     let logs = senders.iter().flat_map(ChannelSender::logs).collect();
-    let mut sending = Sending::new(senders, &begins, builder, &args, lag, progress, status)?;
+    let mut sending = Sending::new(senders, &begins, &builder, &args, lag, progress, status)?;
     let end = tokio::select! {
         biased;
         end = deliver(&mut sending, steps, &args, &node, &target, &mut stop) => end,

@@ -35,7 +35,6 @@ const MAX_LATE: Duration = Duration::from_millis(50);
 pub(super) struct Sending {
     /// One, or one for each file that is sent over several runs.
     sources: Vec<Source>,
-    builder: RecordBuilder,
     /// What the input calls a record: a line, or a record.
     word: &'static str,
     /// The input has several records, so that invalid ones can be skipped.
@@ -64,6 +63,7 @@ pub(super) struct Sending {
 /// A sender, and where its input is.
 struct Source {
     sender: ChannelSender,
+    builder: RecordBuilder,
     /// The file, for messages.
     name: String,
     /// Lines of the file that were read.
@@ -90,7 +90,7 @@ impl Sending {
     pub(super) fn new(
         senders: Vec<ChannelSender>,
         begins: &[Begin],
-        builder: RecordBuilder,
+        builder: &RecordBuilder,
         args: &args::Send,
         lag: Lag,
         mut progress: Progress,
@@ -104,6 +104,10 @@ impl Sending {
         }
         let sources = senders.into_iter().zip(begins).map(|(sender, begin)| Source {
             sender,
+            builder: match (&args.file_header, &begin.log) {
+                (Some(name), Some(log)) => builder.clone().header(name, &log.to_string_lossy()),
+                _ => builder.clone(),
+            },
             name: String::new(),
             lines: 0,
             sequence: begin.sequence,
@@ -119,7 +123,6 @@ impl Sending {
         let sources = sources.collect();
         Ok(Sending {
             sources,
-            builder,
             word: split(args).word(),
             is_split: !args.whole,
             has_tails: args.follow || args.resume,
@@ -270,7 +273,7 @@ impl Sending {
             self.sources[before].sender.flush().await?;
             self.in_order = Some(at);
         }
-        let is_plain = self.builder.is_plain();
+        let is_plain = self.sources[at].builder.is_plain();
         let source = &mut self.sources[at];
         if is_plain && source.skip > 0 {
             let skipped = source.skip.min(chunk.count());
@@ -287,7 +290,7 @@ impl Sending {
             let sent = if is_plain && !piece.unterminated {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
-                let sent = source.send_built(&self.builder, piece, &mut self.fields).await;
+                let sent = source.send_built(piece, &mut self.fields).await;
                 if let Some(warning) = source.times.as_mut().and_then(LineTimes::take_warning) {
                     let Source { name, lines, .. } = source;
                     self.status
@@ -342,7 +345,7 @@ impl Sending {
     fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
         let why = format!("{} {}: {why}", self.word, self.sources[at].lines);
         let refused = self.refuse(at, &why, line);
-        if refused.is_err() && self.sent == 0 && self.builder.expects_payload_field(line) {
+        if refused.is_err() && self.sent == 0 && self.sources[at].builder.expects_payload_field(line) {
             self.advice = Some("For plain JSON Lines, leave out --json (or use --key-field)".into());
         }
         refused
@@ -435,11 +438,10 @@ impl Source {
     /// Says what is wrong with the piece.
     async fn send_built(
         &mut self,
-        builder: &RecordBuilder,
         piece: Piece<'_>,
         fields: &mut NamedFields,
     ) -> Result<Option<Result<Sent, Error>>, String> {
-        let Some(record) = builder.build_with(piece, self.times.as_mut())? else { return Ok(None) };
+        let Some(record) = self.builder.build_with(piece, self.times.as_mut())? else { return Ok(None) };
         if self.skip > 0 {
             // One that was too large is not in the channel.
             self.skip -= u64::from(record.as_record().check().is_ok());
