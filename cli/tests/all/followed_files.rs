@@ -263,3 +263,67 @@ fn a_header_names_the_log_of_each_line_also_after_a_rotation() {
     let expected = ["app.log:1", "web.log:2", "app.log:3", "app.log:4"];
     assert_eq!(lines, expected.map(|line| root.join(line).display().to_string()));
 }
+
+const RESUME: &str = "send x --resume app.log --listen none";
+
+#[test]
+fn a_log_without_a_whole_line_at_the_first_resume_may_be_rotated_or_written_anew() {
+    for (first, is_rotated) in [("", true), ("0", true), ("0", false)] {
+        let dir = TestDir::new();
+        append(&dir, "app.log", first.as_bytes());
+        dir.run(RESUME).success();
+        append(&dir, "app.log", b"1\n");
+        if is_rotated {
+            fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
+        }
+        fs::write(dir.path("app.log"), "2\n").unwrap();
+        dir.run(RESUME).success();
+        assert_eq!(received(&dir), if is_rotated { format!("{first}1\n2\n") } else { "2\n".into() });
+    }
+}
+
+/// Points `app.log` to a new file.
+fn link(dir: &TestDir, target: &str, text: &[u8]) {
+    append(dir, target, text);
+    let _ = fs::remove_file(dir.path("app.log"));
+    std::os::unix::fs::symlink(target, dir.path("app.log")).unwrap();
+}
+
+#[test]
+fn all_dated_files_that_a_link_pointed_to_are_sent() {
+    for name in ["app-2026120N.log", "days/app.log.2026-12-0N"] {
+        let (dir, day) = (TestDir::new(), |day: u8| name.replace('N', &day.to_string()));
+        fs::create_dir(dir.path("days")).unwrap();
+        append(&dir, &day(1), b"before the first run\n");
+        link(&dir, &day(2), b"1\n");
+        // The place that earlier builds saved for the link.
+        dir.run(&RESUME.replace("app.log", &day(2))).success();
+        dir.run(RESUME).success();
+        append(&dir, "app.log", b"2\n");
+        link(&dir, &day(3), b"3\n");
+        link(&dir, &day(4), b"4\n");
+        append(&dir, &day(5), b"5\n");
+        assert_eq!(dir.run(RESUME).success().stderr, "");
+        assert_eq!(received(&dir), "1\n2\n3\n4\n");
+
+        link(&dir, &day(6), b"6\n");
+        let sender = follow(&dir, "app.log");
+        dir.run("recv x --from earliest -n 6").success();
+        link(&dir, &day(7), b"7\n");
+        dir.run("recv x --from earliest -n 7").success();
+        assert!(!stop(sender).stderr.contains("app.log"));
+        dir.run(RESUME).success();
+        assert_eq!(received(&dir), "1\n2\n3\n4\n5\n6\n7\n");
+    }
+}
+
+#[test]
+fn a_link_whose_targets_cannot_be_found_by_name_gets_a_warning() {
+    let dir = TestDir::new();
+    link(&dir, "monday", b"1\n");
+    let sender = follow(&dir, "app.log");
+    sender.wait_for_stdout(2);
+    stop(sender);
+    link(&dir, "friday", b"2\n");
+    follow(&dir, "app.log").wait_for_line("if it pointed to other files in between");
+}

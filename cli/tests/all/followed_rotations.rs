@@ -277,6 +277,7 @@ fn two_machines_that_pass_for_one_are_told_before_a_line_is_lost() {
         None
     });
     let (at, output) = ended.unwrap();
+    assert!(output.stderr.contains("restored from a backup"), "{}", output.stderr);
     assert!(output.stderr.contains("--source NAME"), "{}", output.stderr);
     let other = ["b", "a"][at];
     wait_until("all lines of the other", || {

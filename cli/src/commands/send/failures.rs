@@ -129,9 +129,10 @@ pub(super) async fn disk_full(
 pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Superseded => anyhow!(
-            "{error}. If two commands send the same file, stop one of them: the other goes on, and no line is missing. If they send different \
+            "{error}. If the node was restored from a backup, run the same command again: it sends what the backup lacks. \
+             If two commands send the same file, stop one of them: the other goes on, and no line is missing. If they send different \
              files of the same path, from machines or containers with the same /etc/machine-id, give each of them another \
-             `--source NAME`, and send lines that are missing again"
+             `--source NAME`, which sends its file from the first line again"
         ),
         ErrorKind::Deleted => anyhow!(
             "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \

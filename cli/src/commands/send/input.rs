@@ -221,7 +221,9 @@ impl Input {
         let options =
             follow::Options { split, limit, follows, is_complete, needs_utf8, skips, files, status, pauses };
         let (mut tails, mut begins) = (Vec::new(), Vec::new());
-        for (TailInput { path, beginning, saved, unreached, .. }, sender) in inputs.into_iter().zip(senders) {
+        for (TailInput { mut path, beginning, saved, unreached, .. }, sender) in
+            inputs.into_iter().zip(senders)
+        {
             let mut known = known(sender, target).await?;
             let mut generation = 0;
             while known.is_forgotten() {
@@ -235,6 +237,22 @@ impl Input {
                 }
                 known = next;
             }
+            let log = Some(path.clone());
+            // Earlier builds knew such a link by its target.
+            if args.resume
+                && !args.from_start
+                && known.note.is_empty()
+                && let Some(file) = follow::dated_target(&path)
+            {
+                let earlier = ChannelSender::open(node, args, target, Some((&file, 0))).await?;
+                let of_file = self::known(&earlier, target).await?;
+                match of_file.handed_on() {
+                    Some(handed_on) => known = handed_on,
+                    None if of_file.note.is_empty() => {}
+                    // Records follow that place. This run saves the one after them, and the next run takes over.
+                    None => (*sender, path, known) = (earlier, file, of_file),
+                }
+            }
             if let Some(note) = unreached.filter(|_| known.sequence == 0 && known.note.is_empty()) {
                 known = Known { sequence: 0, note, is_local: true };
             }
@@ -242,7 +260,6 @@ impl Input {
             let is_first_run = known.note.is_empty() || args.from_start;
             let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
             let (options, from_start) = (options.clone(), args.from_start);
-            let log = Some(path.clone());
             let has_times = builder.line_times().is_some();
             let (tail, start, before) = tokio::task::spawn_blocking(move || {
                 if from_start {
@@ -311,7 +328,7 @@ fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Resu
     if metadata.is_some_and(|metadata| !metadata.is_file()) {
         bail!("{flag} needs a regular file: {} cannot be read from its beginning again", path.display());
     }
-    if !follows {
+    if !follows && follow::dated_target(path).is_none() {
         return path.canonicalize().with_context(cannot);
     }
     // A link stays a link: it may point to another file after a rotation.

@@ -160,6 +160,15 @@ async fn complete(
     }
     if args.seal {
         seal(sending, target, lost, status).await?;
+    } else if args.resume {
+        let closed = tokio::select! {
+            closed = sending.close() => closed.map_err(Into::into),
+            error = lost => Err(error),
+            exit = stop.wait() => return Ok(exit),
+        };
+        if let Err(error) = closed {
+            bail!("{error:#}. {} durable, but the place for the next run may not be saved", sending.sent());
+        }
     }
     status.say(format_args!("{}: durable", sending.sent()));
     if let Some(error) = sending.take_acks_error() {

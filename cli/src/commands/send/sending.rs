@@ -415,6 +415,20 @@ impl Sending {
         Ok(())
     }
 
+    /// Ends the senders, and waits until the node has the places that no record followed: a flush waits for records alone.
+    ///
+    /// # Errors
+    /// A place may not be stored.
+    pub(super) async fn close(&self) -> Result<(), Error> {
+        for sender in self.sources.iter().flat_map(|source| source.sender.logs()) {
+            match sender.close().await {
+                Err(error) if error.kind() != ErrorKind::Sealed => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Why stdout does not have all acknowledgements, though the records are durable.
     pub(super) fn take_acks_error(&mut self) -> Option<anyhow::Error> {
         self.acks_error.take()

@@ -44,6 +44,7 @@ pub(crate) use self::past::Beginning;
 use self::past::Past;
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
+pub(crate) use self::rotation::dated_target;
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
 use crate::input::content::{Content, FileId};
@@ -128,6 +129,12 @@ pub(crate) struct Known {
 }
 
 impl Known {
+    /// The same place for a new producer. `None` unless it is right after the last record.
+    pub(crate) fn handed_on(&self) -> Option<Known> {
+        let Ok(Note::Place { sequence, place }) = self.note.parse() else { return None };
+        (sequence >= self.sequence).then(|| Known { sequence: 0, note: place.note(0), is_local: true })
+    }
+
     /// Whether the channel had more records when the note was saved: it remembers a limited number of producers.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(self.note.parse(), Ok(Note::Place { sequence, .. }) if sequence > self.sequence)
@@ -173,6 +180,8 @@ pub(crate) struct Tail {
     is_late_last: bool,
     /// The records after the place of an earlier run are in one of them.
     begins_late: bool,
+    /// The channel has no place to go on from. The next run needs one even if nothing is sent, since the log may be rotated until then.
+    is_first_run: bool,
     history: History,
     /// What to tell the user first.
     lost: Option<String>,
@@ -214,7 +223,7 @@ impl Tail {
                 Start::default()
             }
             note => {
-                tail.rotated_after = None;
+                (tail.rotated_after, tail.is_first_run) = (None, known.is_local);
                 let start = tail.go_to(note.parse()?, known.sequence)?;
                 if let Some(current) = tail.current.as_mut().filter(|_| known.is_local) {
                     // The channel needs a place before its first record.
@@ -253,6 +262,7 @@ impl Tail {
             late: Vec::new(),
             is_late_last: false,
             begins_late: false,
+            is_first_run: true,
             history,
             lost: None,
             next_since: None,
@@ -373,7 +383,7 @@ impl Tail {
     pub(crate) fn finish(&mut self, out: Out<'_>) -> Result<()> {
         match &mut self.current {
             Some(current) if !self.options.is_complete => {
-                if self.is_late_last && current.placed.is_none() {
+                if (self.is_late_last || self.is_first_run) && current.placed.is_none() {
                     return current.hand_over_place(PlaceWhen::NewFile, &self.options, out);
                 }
                 current.settle(&self.options, Duration::ZERO, out)

@@ -174,7 +174,7 @@ impl Place {
         let found = rotation::find(log, Some(place.file), true, others, begins_as)?;
         let rest = |content: &Content| content.len().unwrap_or_default().saturating_sub(place.offset);
         let (last, rest) = match &found {
-            Some((content, path)) if path.file_name() == log.file_name() => return Ok(rest(content)),
+            Some((content, path)) if *path == rotation::real(log) => return Ok(rest(content)),
             Some((content, _)) => (Some(content.id), rest(content)),
             None => (None, 0),
         };

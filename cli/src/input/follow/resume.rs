@@ -146,6 +146,7 @@ impl Tail {
                 let beside = place.beside.clone().filter(|beside| next > sequence || !is_joined(beside));
                 self.current = Some(Current { placed, is_original, beside, modified, ..current });
                 self.go_beside()?;
+                self.warn_of_moved_link().with_context(what)?;
                 self.set_past(Some(&place)).with_context(what)?;
                 Ok(Start { skip: next.saturating_sub(sequence + sent), offset })
             }
@@ -176,6 +177,26 @@ impl Tail {
                 Ok(Start { skip, offset })
             }
         }
+    }
+
+    /// Warns if the log is a link that has got another target, and names do not tell which ones it had in between.
+    fn warn_of_moved_link(&self) -> io::Result<()> {
+        let is_left =
+            |current: &&Current| self.path.is_symlink() && current.path != rotation::real(&self.path);
+        if let Some(current) = self.current.as_ref().filter(is_left)
+            && self.path.exists()
+            && rotation::rotated(&self.path, &self.options.files)?
+                .iter()
+                .all(|file| file.id != current.content.id)
+        {
+            self.options.status.warn(format_args!(
+                "{} no longer points to {}: if it pointed to other files in between, these are not sent. They are found if they have the \
+                 name of the link with a date, as app-20261219.log for app.log",
+                self.path.display(),
+                current.path.display()
+            ));
+        }
+        Ok(())
     }
 
     /// The file that has the place, from `offset` on.
@@ -225,7 +246,9 @@ impl Tail {
     /// No file has the content before the place. Of the file that had it, so many `lines` were sent.
     fn miss(&mut self, place: &Place, lines: u64) -> Result<()> {
         let is_rotated = self.set_past(Some(place)).with_context(|| cannot_list(&self.path))? > 0;
-        if !place.is_blank() {
+        // A file of which `--resume` has sent nothing may be written anew.
+        let is_unsent = lines == 0 && !self.options.follows && !is_rotated;
+        if !place.is_blank() && !is_unsent {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));

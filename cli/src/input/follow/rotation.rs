@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::identity::Identity;
+use super::series::date;
 use crate::input::content::{Content, FileId, Version};
 
 /// Endings of compressed files. Those of gzip are read.
@@ -66,11 +67,11 @@ pub(super) fn find(
     is_it: impl Fn(&Content) -> io::Result<bool>,
 ) -> io::Result<Option<(Content, PathBuf)>> {
     let (dir, name) = place_of(log);
+    let is_rotated = rotated_names(log, &name);
     let mut files = neighbours(&dir, |other, other_inode| {
         other == name
             || identity.is_some_and(|identity| identity.may_have(other_inode))
-            || has_rotated_name(other.as_encoded_bytes(), name.as_encoded_bytes())
-                && !others.contains(&dir.join(other))
+            || is_rotated(other) && !others.contains(&dir.join(other))
     })?;
     files.sort_by_key(|file| {
         let is_log = file.path.file_name() == Some(&name);
@@ -94,10 +95,8 @@ pub(super) fn find(
 /// The directory cannot be read.
 pub(super) fn rotated(log: &Path, others: &[PathBuf]) -> io::Result<Vec<Neighbour>> {
     let (dir, name) = place_of(log);
-    let mut files = neighbours(&dir, |other, _| {
-        has_rotated_name(other.as_encoded_bytes(), name.as_encoded_bytes())
-            && !others.contains(&dir.join(other))
-    })?;
+    let is_rotated = rotated_names(log, &name);
+    let mut files = neighbours(&dir, |other, _| is_rotated(other) && !others.contains(&dir.join(other)))?;
     // A log is rotated in one way only.
     if files.iter().any(|file| !may_be_another(&file.path, log)) {
         files.retain(|file| !may_be_another(&file.path, log));
@@ -105,6 +104,21 @@ pub(super) fn rotated(log: &Path, others: &[PathBuf]) -> io::Result<Vec<Neighbou
     // While a file is compressed, both are there.
     files.retain(|file| !unpacked(&file.path).is_some_and(|path| path.exists()));
     Ok(files)
+}
+
+/// Selects the rotated files of `log`, whose name without links is `real`. Those of a [dated](dated_target) link include its earlier targets.
+fn rotated_names(log: &Path, real: &OsStr) -> impl Fn(&OsStr) -> bool {
+    let newest = date(Path::new(real), log);
+    move |other| {
+        let is_earlier = |newest| date(Path::new(other), log).is_some_and(|date| &date < newest);
+        has_rotated_name(other.as_encoded_bytes(), real.as_encoded_bytes())
+            || newest.as_ref().is_some_and(is_earlier)
+    }
+}
+
+/// The target of a link that is rotated by pointing it to the next file, which has its name with a date: `app.log -> app-20261219.log`.
+pub(crate) fn dated_target(log: &Path) -> Option<PathBuf> {
+    Some(real(log)).filter(|target| date(target, log).is_some())
 }
 
 /// The name that a compressed file had before.

@@ -45,6 +45,14 @@ impl Name {
     }
 }
 
+/// The date in the name of a file of `log`, the largest unit first.
+pub(super) fn date(path: &Path, log: &Path) -> Option<Vec<u64>> {
+    match Name::of(path, log)? {
+        Name::Date(date) => Some(date),
+        Name::Number(_) => None,
+    }
+}
+
 /// What a file is to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Age {
@@ -74,7 +82,10 @@ impl Series {
         age: impl Fn(&Neighbour) -> Option<Age>,
     ) -> io::Result<Series> {
         let files = rotation::rotated(log, others)?;
-        Ok(Series::new(files, &rotation::real(log), pivot, age))
+        let is_dated =
+            rotation::dated_target(log).is_some() && files.iter().any(|file| date(&file.path, log).is_some());
+        let named_after = if is_dated { log.to_owned() } else { rotation::real(log) };
+        Ok(Series::new(files, &named_after, pivot, age))
     }
 
     /// Sorts rotated files of `log`. `pivot` is one of them, and `age` what is surely known of the others beside it.
