@@ -53,6 +53,7 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
             Err(error) if args.cluster.is_given() => return Err(error),
             found => found.unwrap_or_default(),
         };
+        members::warn_of_namesakes(&node, target.name.as_str(), status).await;
     }
     let sender = node.sender(target.to_string()).open().await?;
     let is_local = target.remote.is_none();

@@ -75,6 +75,9 @@ async fn ls_of_cluster(args: &args::Ls, status: Status) -> Result<Exit> {
     let node = existing::finder(&args.home, &args.cluster)?.start().await?;
     let (mut rows, mut failed) = (Vec::new(), false);
     let members = members::list(&node, &args.cluster, None).await?;
+    if members.len() == 1 {
+        status.tell("only the channels of one node: it knows no other member, or has reached no address of its --join yet");
+    }
     for gone in members::gone(&members) {
         status.tell(format_args!("without the channels of {gone}"));
     }
@@ -134,6 +137,7 @@ pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
         && let Ok(Some(remote)) = members::elsewhere(&node, &args.cluster, &target.name).await
     {
         (target.remote, is_elsewhere) = (Some(remote), true);
+        members::warn_of_namesakes(&node, target.name.as_str(), status).await;
     }
     if target.remote.is_none() {
         existing::require(&args.home, &args.target)?;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::args::{self, Cluster, Home, time};
 use crate::connect::existing;
-use crate::connect::members::{address, holders, json, list, state};
+use crate::connect::members::{address, gone, holders, json, list, state};
 use crate::exit::Exit;
 use crate::output::closed::reader_gone;
 use crate::output::stream::stdout;
@@ -63,7 +63,9 @@ pub(crate) async fn find(args: args::Find) -> Result<Exit> {
     let name = args.name.as_str();
     let found = holders(&node, &args.cluster, name).await?;
     if found.is_empty() {
-        bail!("no node of the cluster has a channel {name}");
+        let gone = gone(&list(&node, &args.cluster, None).await.unwrap_or_default()).join(", ");
+        let unasked = if gone.is_empty() { gone } else { format!("; it may be on one that is gone: {gone}") };
+        bail!("no node of the cluster has a channel {name}{unasked}");
     }
     let line = |member: &MemberInfo| match (args.json, address(member)) {
         (true, _) => json(member).to_string(),

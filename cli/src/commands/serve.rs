@@ -38,6 +38,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
                 "another program is this machine's node; serving {} on {addr} through it, and replacing it when it ends",
                 dir.display()
             )),
+            None if args.cluster.is_given() => status.warn(
+                "another program is this machine's node; replacing it when it ends. Until then this command joins no cluster: to join now, \
+                 give it a free address with --listen",
+            ),
             None => status.tell("another program is this machine's node; replacing it when it ends"),
         }
         while !node.hold().await.map_err(node::listen_error)? {

@@ -1,18 +1,20 @@
 //! The nodes of a cluster, and those that have a channel, as a node tells.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote};
 use netchan_proto::ChannelName;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::{Cluster, time};
 use crate::connect::existing;
+use crate::terminal::status::Status;
 
 /// How long members get to say that they have a channel, and how often to look.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(1);
 const ANSWER_PAUSE: Duration = Duration::from_millis(50);
 /// How long nodes of the local network may take to be found.
 const LAN_TIME: Duration = Duration::from_secs(3);
@@ -44,6 +46,35 @@ pub(crate) async fn elsewhere(node: &Node, cluster: &Cluster, name: &ChannelName
     Ok(found.iter().find_map(address).map(|address| address.parse()).transpose()?)
 }
 
+/// Warns if a name that was looked for in the cluster means channels of several other nodes, as far as they have answered by now.
+pub(crate) async fn warn_of_namesakes(node: &Node, name: &str, status: Status) {
+    let name = name.strip_prefix("./").unwrap_or(name);
+    let find = async {
+        node.info(format!("./{name}")).await.err().filter(existing::is_elsewhere)?;
+        let holders =
+            node.list_members(format!("./{name}")).await.ok().filter(|holders| holders.len() > 1)?;
+        let mut logs = Vec::new();
+        for at in holders.iter().filter(|member| member.state.is_running()).filter_map(address) {
+            let channel = format!("{at}/{name}");
+            // Two members may serve the same data directory.
+            if let Ok(info) = node.info(&channel).await
+                && logs.iter().all(|(id, _)| *id != info.id)
+            {
+                logs.push((info.id, channel));
+            }
+        }
+        Some(logs.into_iter().map(|(_, channel)| channel).collect::<Vec<_>>())
+    };
+    if let Ok(Some(channels)) = timeout(ANSWER_TIME, find).await
+        && channels.len() > 1
+    {
+        status.warn(format_args!(
+            "several nodes have a channel {name}, and only one of them is used: to choose it, write {}",
+            channels.join(" or ")
+        ));
+    }
+}
+
 /// Why a channel may be missing, if this machine's node is a member of a cluster, or the command names one.
 pub(crate) async fn explain_missing(node: &Node, cluster: &Cluster) -> Option<String> {
     let members = list(node, cluster, None).await.ok().filter(|members| members.len() > 1)?;
@@ -60,7 +91,8 @@ pub(crate) fn gone(members: &[MemberInfo]) -> Vec<String> {
     let running = || members.iter().filter(|member| member.state.is_running());
     let is_replaced = |member: &MemberInfo| running().any(|other| address(other) == address(member));
     let gone = members.iter().filter(|member| !member.state.is_running() && !is_replaced(member));
-    gone.map(label).collect()
+    // A node that ran several times is there once for each.
+    gone.map(label).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn label(member: &MemberInfo) -> String {

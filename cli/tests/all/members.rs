@@ -441,3 +441,40 @@ fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
 fn free_address() -> String {
     std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
+
+#[test]
+fn commands_say_which_channels_of_the_cluster_they_leave_out() {
+    let [first, second, third] = [TestDir::new(), TestDir::new(), TestDir::new()];
+    let says = |dir: &TestDir, args: &str, text: &str| {
+        let says = || dir.run(&format!("{args} --token secret")).stderr.contains(text);
+        wait_until(&format!("{args} to say {text:?}"), || says().then_some(()));
+    };
+    let (_first, seed) = serve(&first, "");
+    says(&first, "ls --all", "knows no other member");
+    let (node, _) = serve(&second, &format!("--join {seed}"));
+    let (_third, _) = serve(&third, &format!("--join {seed}"));
+    first.run("create twice").success();
+    wait_until("the channel to be found", || second.run("find twice").status.success().then_some(()));
+    says(&second, "send twice --listen none", "has a channel of that name too");
+    for args in ["recv twice --no-follow", "info twice", "work twice --no-follow --token secret -- true"] {
+        says(&third, args, "several nodes have a channel twice");
+    }
+    says(&first, "-v recv t* --no-follow", "A pattern selects channels of one node");
+    says(
+        &TestDir::new(),
+        &format!("recv t* --no-follow --join {seed}"),
+        "A pattern selects channels of one node",
+    );
+    node.signal("TERM");
+    says(&third, "find other", "it may be on one that is gone");
+}
+
+#[test]
+fn a_node_whose_address_a_sender_has_says_that_it_does_not_join_yet() {
+    let [first, second] = [TestDir::new(), TestDir::new()];
+    let (_first, seed) = serve(&first, "");
+    let options = format!("--listen {} --token secret", free_address());
+    let (mut sender, _stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
+    sender.wait_for_line("sending to my_log");
+    second.spawn(&format!("serve {options} --join {seed}")).wait_for_line("joins no cluster");
+}

@@ -446,3 +446,21 @@ fn call_without_a_node_says_how_workers_elsewhere_can_reach_it() {
     let _worker = work(&away, &format!("{address}/jobs"), "cat");
     assert_eq!(caller.wait().success().stdout, b"a\n");
 }
+
+#[test]
+fn a_worker_says_why_jobs_are_not_done() {
+    let dir = TestDir::new();
+    let says = |args: &str, code, text: &str| {
+        let stderr = dir.run(args).code(code).stderr;
+        assert!(stderr.contains(text), "{args}: {stderr}");
+    };
+    send(&dir, "jobs --seal --listen none", &["a", "b", "c"]);
+    dir.run("recv jobs --cursor billing --from earliest -n 2").success();
+    says("work jobs --group billing -- cat", 0, "skips the 2 jobs before it");
+    assert_eq!(dir.run("work jobs --group billing -- cat").success().stderr, "");
+    says("work jobs --group late -- cat", 1, "netchan copy jobs.results NEW");
+    send(&dir, "parts --partitions 2 --seal --listen none", &["a", "b"]);
+    says("work parts -- cat", 1, "netchan work parts@0");
+    says("work parts@0 --retries 0 -- false", 0, "moved to parts.dead");
+    assert_eq!(records(&dir, "parts.dead").len(), 1);
+}

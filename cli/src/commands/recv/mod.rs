@@ -17,6 +17,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, parse_names, parse_pattern};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use self::receiving::Receiving;
 use self::source::Source;
@@ -47,7 +49,10 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
     };
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
-            args = located(args).await?;
+            args = located(args, status).await?;
+        }
+        if let Some(advice) = pattern_advice(&args, None) {
+            bail!("no channel matches {}. {advice}", args.target);
         }
         existing::require(&args.home, &args.target)?;
     }
@@ -69,7 +74,7 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
             Some((channel, number)) if number.parse::<u16>().is_ok() => {
                 bail!("{channel} has no partition {number}; netchan info {channel} lists those that it has")
             }
-            _ => receive(&all_partitions(located(args).await?), status).await,
+            _ => receive(&all_partitions(located(args, status).await?), status).await,
         },
         Err(error) if last::is_absent(&error) => match missing(&args).await? {
             Some(advice) => bail!("there is no channel {}; {advice}", args.target),
@@ -101,11 +106,12 @@ async fn missing(args: &args::Recv) -> Result<Option<String>> {
 }
 
 /// The same command with the address of the node that has the channel, if it was found by its name. A pattern is not looked for.
-async fn located(mut args: args::Recv) -> Result<args::Recv> {
+async fn located(mut args: args::Recv, status: Status) -> Result<args::Recv> {
     let target: Target = args.target.parse()?;
     if target.remote.is_none() && args.via.is_none() {
         let node = existing::finder(&args.home, &args.cluster)?.start().await?;
         if let Some(remote) = members::elsewhere(&node, &args.cluster, &target.name).await? {
+            members::warn_of_namesakes(&node, target.name.as_str(), status).await;
             args.target = format!("{remote}/{}", target.name);
         }
         node.shutdown(SHUTDOWN).await?;
@@ -164,6 +170,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     };
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
+    let (running, end) = oneshot::channel();
+    let notice = is_named_alone(args)?
+        .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
     let ended = match receiving.run(reader_gone).await {
         Err(error) if is_output_closed(&error) => {
             if args.cursor.is_some() || args.position.is_some() {
@@ -196,9 +205,27 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             how_to_start_again(args)
         ));
     }
-    drop(receiving);
+    drop((receiving, running));
+    if let Some(notice) = notice {
+        notice.await?;
+    }
     node.shutdown(SHUTDOWN).await?;
     ended.and(finished).map(|()| exit)
+}
+
+/// Says which channels of the cluster a name or pattern without an address leaves out: when members had time to answer, or at the `end`.
+async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receiver<()>, status: Status) {
+    let _ = timeout(members::ANSWER_TIME, end).await;
+    if !Pattern::is_meant(&args.target) {
+        members::warn_of_namesakes(&node, &args.target, status).await;
+    } else if status.is_verbose()
+        && !args.target.ends_with("@*")
+        && let Ok(missing) =
+            timeout(members::ANSWER_TIME, members::explain_missing(&node, &args.cluster)).await
+        && let Some(advice) = pattern_advice(&args, missing)
+    {
+        status.say(advice);
+    }
 }
 
 /// Opens the receiver at the saved positions, or else where the arguments say.

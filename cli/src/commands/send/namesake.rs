@@ -20,14 +20,19 @@ const ANSWER_PAUSE: Duration = Duration::from_millis(50);
 pub(super) struct Search(Option<JoinHandle<()>>);
 
 impl Search {
-    /// Begins to look, if the command is about to create a channel and names a cluster.
+    /// Begins to look, if the command is about to create a channel and names a cluster, or this machine's node is in one.
     pub(super) async fn begin(node: &Node, args: &args::Send, target: &Target, status: Status) -> Search {
-        if !args.cluster.is_given() || target.remote.is_some() || args.via.is_some() {
+        if !args.cluster.is_given() && node.is_holder() || target.remote.is_some() || args.via.is_some() {
             return Search(None);
         }
         match timeout(INFO_TIMEOUT, node.info(target.to_string())).await {
             Ok(Err(error)) if error.kind() == ErrorKind::NoChannel => {}
             _ => return Search(None),
+        }
+        if !args.cluster.is_given()
+            && !matches!(timeout(INFO_TIMEOUT, node.list_members("")).await, Ok(Ok(members)) if members.len() > 1)
+        {
+            return Search(None);
         }
         let (node, target, join) = (node.clone(), target.clone(), args.cluster.join.clone());
         Search(Some(tokio::spawn(async move {

@@ -8,7 +8,6 @@ use tokio::time::sleep;
 
 use super::LOOK_PAUSE;
 use crate::args;
-use crate::connect::members;
 
 /// The jobs of a group before an offset.
 #[derive(Debug)]
@@ -23,10 +22,7 @@ impl Backlog {
     ///
     /// # Errors
     /// Its node cannot be asked.
-    pub(super) async fn now(node: &Node, mut target: Target, args: &args::Work) -> Result<Backlog> {
-        if target.remote.is_none() {
-            target.remote = members::elsewhere(node, &args.cluster, &target.name).await?;
-        }
+    pub(super) async fn now(node: &Node, target: &Target, args: &args::Work) -> Result<Backlog> {
         let channel = target.to_string();
         let info = node.info(&channel).await.context("--no-follow cannot find the end of the channel")?;
         Ok(Backlog { channel, group: args.group.clone(), end: info.next })

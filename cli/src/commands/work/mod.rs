@@ -1,7 +1,8 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once, and [`backlog`] tells when `--no-follow` ends.
+//! [`command`] runs it once, [`backlog`] tells when `--no-follow` ends, and [`advice`] explains surprises.
 
+mod advice;
 mod backlog;
 mod command;
 
@@ -44,7 +45,9 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let node = node.start().await?;
     let finding = async {
         find_channel(&node, &target, &args, status).await?;
-        if args.no_follow { Backlog::now(&node, target, &args).await.map(Some) } else { Ok(None) }
+        let target = located(&node, target, &args, status).await;
+        advice::warn_of_cursor(&node, &target, &args.group, status).await;
+        if args.no_follow { Backlog::now(&node, &target, &args).await.map(Some) } else { Ok(None) }
     };
     let backlog = tokio::select! {
         backlog = finding => backlog?,
@@ -59,7 +62,7 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let working = Working { command, retries: args.retries, status };
     let exit = working.run(open(&node, &args).await?, args.jobs.into(), end, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
-    exit
+    exit.map_err(|error| advice::explain(error, &args.target))
 }
 
 /// Waits for the channel, as long as `--wait` says.
@@ -77,7 +80,7 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             }
             Err(error) if error.kind() == ErrorKind::NoChannel => Event::Waiting,
             Err(why) if why.is_retryable() => Event::Lost { why, retry_in: LOOK_PAUSE },
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(advice::explain(error.into(), &args.target)),
         };
         if seen != Some(std::mem::discriminant(&event)) {
             seen = Some(std::mem::discriminant(&event));
@@ -89,6 +92,15 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             () = sleep(LOOK_PAUSE) => {}
         }
     }
+}
+
+/// The channel with the address of its node, if that is another member of the cluster.
+async fn located(node: &Node, mut target: Target, args: &args::Work, status: Status) -> Target {
+    if target.remote.is_none() {
+        target.remote = members::elsewhere(node, &args.cluster, &target.name).await.unwrap_or_default();
+        members::warn_of_namesakes(node, target.name.as_str(), status).await;
+    }
+    target
 }
 
 /// Returns true if a member of this machine's cluster has the channel.
@@ -218,7 +230,9 @@ impl Working {
                         .warn_often("attempt", format_args!("{what}; the next one begins in {delay:.1?}"));
                     job.later(delay).await
                 } else {
-                    self.status.warn_often("failed", what);
+                    let channel = name.as_str().split('@').next().unwrap_or_default();
+                    self.status
+                        .warn_often("failed", format_args!("{what}; the job is moved to {channel}.dead"));
                     job.failed(reason).await
                 };
                 (answered, false)
