@@ -50,6 +50,10 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 commands since the last commit run again.
 
+Coming from kcat:
+  A topic is a channel. For -o use --from or --last (here -o names an output file), for -e --no-follow, for -c -n. In a format, \
+use %c for %t and %t{ms} for %T; the newline is added.
+
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node lost records that recv already had. \
 `netchan --help` has all.
@@ -112,8 +116,8 @@ pub(crate) struct Recv {
     pub(crate) until: Option<When>,
     /// Time by which --since and --until select
     ///
-    /// With event-time: records are not in the order of their event times, so the node reads them all, or all after --from. The command
-    /// ends when TIME of --until comes or, if it has passed, at the current end of the channel. --last counts the selected records in
+    /// With event-time: records are not in the order of their event times, so the node reads them all, or all after --from. With a future
+    /// --until, recv runs until then; with a past one, it reads to the current end of the channel. --last counts the selected records in
     /// the order in which they were sent.
     #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
     pub(crate) by: By,
@@ -147,8 +151,8 @@ pub(crate) struct Recv {
     pub(crate) json: bool,
     /// Add epoch and position to each JSON object
     ///
-    /// If a crash or a restored backup has taken records away, new ones get their offsets again, in a later epoch: epoch and offset
-    /// together never name two records. `--from POSITION` continues after the record, and tells if the channel was rolled back since.
+    /// After a crash or a restore, the offsets of lost records are reused and the epoch increases. Epoch and offset
+    /// together are always unique. `--from POSITION` continues after the record, and tells if the channel was rolled back since.
     // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.
     #[arg(long, help_heading = OUTPUT, requires = "json", conflicts_with_all = ["format", "time", "null", "delimiter"], hide_short_help = true)]
     pub(crate) epoch: bool,
@@ -220,8 +224,8 @@ pub(crate) struct Recv {
     pub(crate) partitions: Vec<u16>,
     /// Give up when the node or the channel is missing for this long [default: never]
     ///
-    /// 0s gives up at the first failure, which is also the default with --no-follow, and for a command of --via that never
-    /// answered.
+    /// 0s gives up at the first failure. That is the default with --no-follow, and with --via until the first connection
+    /// succeeds.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command
@@ -296,8 +300,8 @@ impl Ending {
 pub(crate) struct Start {
     /// Start at `earliest`, `latest` (default), an offset or a position
     ///
-    /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. `--json --epoch` prints
-    /// a position with each record: given that, recv starts with the record after it.
+    /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
+    /// that record. A position, the bookmark that `--json --epoch` prints with each record, starts after its record.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15
@@ -308,8 +312,8 @@ pub(crate) struct Start {
     pub(crate) since: Option<When>,
     /// Start with the last N records
     ///
-    /// Only records that --from, --since, --until and --filter select are counted. For several channels, N is the number of records of all of them
-    /// together; with --each, of each.
+    /// Only records that --from, --since, --until and --filter select are counted. For several channels, N is the total over all
+    /// of them, or the number per channel with --each.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

@@ -100,6 +100,9 @@ pub(crate) struct Send {
     /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
     /// first 4 KiB of FILE have changed since, the command fails; later changes go unnoticed.
     ///
+    /// A symbolic link counts as the file that it points to. One such as app.log -> app-20261219.log is a log, and the files with
+    /// earlier dates are its rotated files.
+    ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
@@ -188,7 +191,7 @@ pub(crate) struct Send {
     pub(crate) content_type: Option<Box<str>>,
     /// Give up when the node cannot be reached for this long [default: never]
     ///
-    /// 0s gives up at the first failure, which is also the default for a command of --via that never answered. If --wait is given, records
+    /// 0s gives up at the first failure. With --via that is the default until the first connection succeeds. If --wait is given, records
     /// also wait this long for space in a full channel or disk.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,

@@ -12,7 +12,7 @@ pub(crate) struct Tls {
     pub(crate) tls: Option<When>,
     /// Certificate to show to others, as PEM; needed only where they ask for one (--tls-ca)
     ///
-    /// A node without it makes its own, which is enough where both sides have the token.
+    /// With a shared token you need no certificate: the node generates one.
     #[arg(long, value_name = "FILE", env = "NETCHAN_TLS_CERT", requires = "tls_key", hide_short_help = true)]
     pub(crate) tls_cert: Option<PathBuf>,
     /// Key of the certificate, as PEM
@@ -20,8 +20,8 @@ pub(crate) struct Tls {
     pub(crate) tls_key: Option<PathBuf>,
     /// Accept only nodes and peers that show a certificate from an authority in this PEM file
     ///
-    /// A node's certificate must be valid for the name or address that it is reached by. A node without a token also requires a certificate
-    /// from programs on its own machine that connect to its port.
+    /// A node's certificate must be valid for the name or address that it is reached by. If a node runs with --tls-ca and no token,
+    /// even clients that connect to it on localhost need --tls-cert.
     #[arg(long, value_name = "FILE", env = "NETCHAN_TLS_CA", hide_short_help = true)]
     pub(crate) tls_ca: Option<PathBuf>,
 }
@@ -29,9 +29,9 @@ pub(crate) struct Tls {
 /// Which connections to nodes use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum When {
-    /// Those to other machines. One to a node without TLS (an earlier build) is not encrypted, and gives a warning
+    /// Use TLS to other machines. If the node is too old for TLS, warn and connect unencrypted
     Auto,
-    /// All, also to this machine, for instance through a tunnel; a node without TLS is an error
+    /// Use TLS also to this machine, for instance through a tunnel; a node without TLS is an error
     Always,
     /// None
     Never,

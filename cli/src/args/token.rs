@@ -9,7 +9,7 @@ Examples:
   netchan token > token
   netchan token --file new.token   # creates the file, or adds a line to it";
 
-/// Make a token that nobody can guess
+/// Generate a token, the shared secret for authentication
 ///
 /// Print it, or write it into a file for --token-file or --grant. Programs that connect need a token that the node accepts.
 #[derive(Clone, Debug, Args)]

@@ -22,7 +22,8 @@ After the last attempt it is moved to the channel NAME.dead, with the exit code 
   For pipes and several commands, use a shell: -- sh -c 'sort | uniq -c'
 
 Lost workers:
-  If the command, its worker or the machine is killed, the job is handed out again. A command must be able to run twice for the same job.
+  If the command, its worker or the machine is killed, the job is handed out again. A command must be able to run twice for the same job. \
+NAME.results can then have two results for it, with the same header job, which is the job's offset.
 
 Stop:
   After Ctrl-C or SIGTERM the worker takes no more jobs, finishes those that it has, and ends with 0. A second one kills the commands.
@@ -46,6 +47,8 @@ Examples:
 #[command(after_long_help = WORK_HELP)]
 pub(crate) struct Work {
     /// Channel with the jobs: NAME, HOST:PORT/NAME or @PLACE/NAME
+    ///
+    /// A channel with partitions needs workers for each of them: NAME@0, NAME@1 and so on.
     #[arg(value_name = "CHANNEL")]
     pub(crate) target: String,
     /// Command to run for each job, with its arguments
@@ -60,6 +63,10 @@ pub(crate) struct Work {
     #[arg(long)]
     pub(crate) no_follow: bool,
     /// Group of workers that share the jobs; each group gets all of them, from the channel's first
+    ///
+    /// A group is stored as a cursor of the same name, and begins at that cursor if it exists: do not use the name of a `recv --cursor`.
+    ///
+    /// All groups write to NAME.results, which is sealed once NAME is sealed and its groups are done. So start every group before that.
     #[arg(long, value_name = "GROUP", default_value = "workers", value_parser = cursor)]
     pub(crate) group: CursorName,
     /// How often a job is tried again after it has failed
