@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use netchan_proto::batch::record::RecordTooLarge;
@@ -221,6 +222,10 @@ impl PartialEq for Source {
 }
 
 impl Eq for Source {}
+
+// It is only ever read, so a panic cannot leave it half changed.
+impl UnwindSafe for Source {}
+impl RefUnwindSafe for Source {}
 
 impl Error {
     /// Creates an error. `what` says what happened, and to what.

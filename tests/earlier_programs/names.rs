@@ -186,6 +186,12 @@ fn threads(node: netchan_std::Node, stream: TcpStream) -> Result<(), Error> {
     Ok(())
 }
 
+/// These can be used in `catch_unwind`.
+fn unwind_safe() {
+    fn check<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    check::<(Error, Event, Receiver, PatternReceiver, netchan_std::Receiver)>();
+}
+
 /// Code for all runtimes uses `netchan_node`.
 mod for_all_runtimes {
     use netchan_node::handles::{self, blocking};
