@@ -36,7 +36,13 @@ impl Identity {
 
     /// Whether this names the file, as far as can be told.
     pub(super) fn matches(self, inode: u64, created: Option<SystemTime>) -> bool {
-        self.0 == inode || self == Identity::new(inode, created)
+        self.0 == inode || self.is_exactly(inode, created)
+    }
+
+    /// Whether this is the identity that the file has now.
+    pub(super) fn is_exactly(self, inode: u64, created: Option<SystemTime>) -> bool {
+        // Each rotated file is compared with each other one, and most pairs need no hash.
+        self.may_have(inode) && self == Identity::new(inode, created)
     }
 
     /// The same for an open file.

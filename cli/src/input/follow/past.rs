@@ -50,7 +50,7 @@ impl Mark {
     /// Whether `file` is this very file. Inodes are used again, also within the resolution of the times.
     fn is_file(&self, file: &Neighbour) -> bool {
         let is_same = || file.open(true).and_then(|(content, _)| self.is_head_of(&content));
-        self.file == Identity::new(file.id.inode, file.created) && is_same().unwrap_or(false)
+        self.file.is_exactly(file.id.inode, file.created) && is_same().unwrap_or(false)
     }
 
     /// Whether `content` is the file, though its time may be new.
