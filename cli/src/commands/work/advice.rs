@@ -29,7 +29,7 @@ async fn skipped(node: &Node, channel: &str, name: &CursorName) -> Option<u64> {
 
 /// Adds what to do to an error that ends a worker of `target`.
 pub(super) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {
-    let channel = target.split('@').next().unwrap_or_default();
+    let channel = without_partition(target);
     match error.downcast_ref::<Error>() {
         Some(cause) if cause.partitions().is_some() => anyhow!(
             "{channel} has partitions, and a worker takes the jobs of one: run `netchan work {channel}@0`, and the same for each other one \
@@ -39,5 +39,25 @@ pub(super) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {
             "{error}. Deleting {channel}.results deletes the results of all groups: keep them first, with `netchan copy {channel}.results NEW`"
         ),
         _ => error,
+    }
+}
+
+fn without_partition(target: &str) -> &str {
+    target
+        .rsplit_once('@')
+        .filter(|(_, number)| number.parse::<u16>().is_ok())
+        .map_or(target, |(channel, _)| channel)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_place_is_not_taken_for_a_partition() {
+        assert_eq!(
+            ["jobs@1", "@prod/jobs", "@prod/jobs@1"].map(without_partition),
+            ["jobs", "@prod/jobs", "@prod/jobs"]
+        );
     }
 }
