@@ -307,7 +307,10 @@ pub(super) const JOIN_ADDRESS: &str =
 pub(super) fn joins(join: Arg) -> Arg {
     let help =
         "Join the cluster of the node at ADDR, where others then find this node's channels; can be repeated";
-    join.help(help).long_help(format!("{help}\n\n{JOIN_ADDRESS}"))
+    join.help(help).long_help(format!(
+        "{help}\n\n{JOIN_ADDRESS}\n\nRecords stay on this machine: others can read them only while a node listens here. A member needs a \
+         UDP port, and takes a free one with --listen none."
+    ))
 }
 
 /// How to find channels on other machines by their names alone.

@@ -48,10 +48,10 @@ Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
-commands since the last commit run again.
+the commands run again that came after the last saved position (of --cursor or --position).
 
 Coming from kcat:
-  A topic is a channel. For -o use --from or --last (here -o names an output file), for -e --no-follow, for -c -n. In a format, \
+  A topic is a channel. kcat's -o is --from or --last (here -o names an output file), its -e is --no-follow, its -c is --count. In a format, \
 use %c for %t and %t{ms} for %T; the newline is added.
 
 Exit codes:
@@ -151,8 +151,9 @@ pub(crate) struct Recv {
     pub(crate) json: bool,
     /// Add epoch and position to each JSON object
     ///
-    /// After a crash or a restore, the offsets of lost records are reused and the epoch increases. Epoch and offset
-    /// together are always unique. `--from POSITION` continues after the record, and tells if the channel was rolled back since.
+    /// If a node loses records (a restored backup, a power failure before a sync), new ones reuse their offsets in a higher epoch.
+    /// Epoch and offset together are always unique. `--from POSITION` continues after the record,
+    /// and tells if the channel was rolled back since.
     // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.
     #[arg(long, help_heading = OUTPUT, requires = "json", conflicts_with_all = ["format", "time", "null", "delimiter"], hide_short_help = true)]
     pub(crate) epoch: bool,
@@ -179,7 +180,7 @@ pub(crate) struct Recv {
     pub(crate) files: bool,
     /// Run this shell command for each record, with the record on its stdin
     ///
-    /// The record has the form that --json or --format gives it; only --json ends it with a newline.
+    /// stdin gets the payload, or the text of --format, without a newline; with --json, one line of JSON.
     #[arg(long, help_heading = OUTPUT, value_name = "COMMAND", conflicts_with_all = ["output", "null", "delimiter", "raw"])]
     pub(crate) exec: Option<String>,
     /// Next step after a command of --exec failed [default: stop]

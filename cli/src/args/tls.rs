@@ -8,6 +8,8 @@ use clap::{Args, ValueEnum};
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct Tls {
     /// Which connections to nodes use TLS: by default those to other machines
+    ///
+    /// This applies to outgoing connections only. For incoming ones, `netchan serve` has --require-tls.
     #[arg(long, value_name = "WHEN", value_enum, env = "NETCHAN_TLS", hide_short_help = true)]
     pub(crate) tls: Option<When>,
     /// Certificate to show to others, as PEM; needed only where they ask for one (--tls-ca)
@@ -33,7 +35,7 @@ pub(crate) enum When {
     Auto,
     /// Use TLS also to this machine, for instance through a tunnel; a node without TLS is an error
     Always,
-    /// None
+    /// Never use TLS, even to other machines
     Never,
 }
 
