@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -49,8 +49,12 @@ impl Tail {
         // It may have been rotated since it was opened.
         let is_rotated = |current: &Current| series.files.iter().any(|file| file.id == current.content.id);
         let is_log = current.is_some_and(|current| current.path == self.path && !is_rotated(current));
-        let newer: Vec<FileId> =
-            if is_log { Vec::new() } else { series.after(last, time).map(|file| file.id).collect() };
+        // The earlier targets of a link come before its present one and the copies of that, whatever their times are.
+        let target = rotation::real(&self.path);
+        let is_of_target = |path: &Path| path == target || rotation::is_rotated(path, &target);
+        let is_at_target = current.is_some_and(|current| is_of_target(&current.path));
+        let newer = series.after(last, time).filter(|file| !is_at_target || is_of_target(&file.path));
+        let newer: Vec<FileId> = if is_log { Vec::new() } else { newer.map(|file| file.id).collect() };
         if let Some(current) = current {
             self.history.read(&current.content, &self.path, is_log);
         }
@@ -139,7 +143,9 @@ impl Tail {
                 }
                 // A producer needs a note of its own before its first record.
                 let placed = (next >= sequence && sent == 0).then(|| (offset, Instant::now()));
-                let is_original = place.file.is_of(&current.content);
+                // The log is no copy, though a restore or an overlay file system has given it another identity.
+                let is_original =
+                    place.file.is_of(&current.content) || current.path == rotation::real(&self.path);
                 let modified = place.modified.min(current.modified);
                 // A record that was not sent is joined again.
                 let is_joined = |beside: &Beside| beside.relation == Relation::Joined;

@@ -150,3 +150,21 @@ fn a_place_with_plain_inodes_finds_its_files_under_any_name() {
     Run::start(&log, options(true), &channel).unwrap().poll(&mut channel, usize::MAX);
     assert_eq!(channel.records, ["head", "head", "one", "two", "head", "three", "late"]);
 }
+
+#[test]
+fn a_log_with_a_new_creation_time_gets_late_lines_after_its_rotation() {
+    let (mut writer, mut channel) = (Writer::new(), Channel::default());
+    let log = writer.path(0);
+    writer.append("one\n");
+    Run::start(&log, options(true), &channel).unwrap().poll(&mut channel, usize::MAX);
+    let copy = log.with_file_name("copy");
+    fs::copy(&log, &copy).unwrap();
+    fs::rename(&copy, &log).unwrap();
+    let mut run = Run::start(&log, options(true), &channel).unwrap();
+    writer.rename();
+    writer.append("two\n");
+    run.poll(&mut channel, usize::MAX);
+    append_late(&mut writer, "late\n");
+    run.poll(&mut channel, usize::MAX);
+    assert_eq!(channel.records, ["one", "two", "late"]);
+}
