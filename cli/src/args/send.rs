@@ -100,8 +100,8 @@ pub(crate) struct Send {
     /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
     /// first 4 KiB of FILE have changed since, the command fails; later changes go unnoticed.
     ///
-    /// A symbolic link counts as the file that it points to. One such as app.log -> app-20261219.log is a log, and the files with
-    /// earlier dates are its rotated files.
+    /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the
+    /// last run, the rest of its previous file and the files with dates in between are sent first.
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     #[arg(long, requires = "files", conflicts_with = "follow")]

@@ -296,8 +296,6 @@ fn all_dated_files_that_a_link_pointed_to_are_sent() {
         fs::create_dir(dir.path("days")).unwrap();
         append(&dir, &day(1), b"before the first run\n");
         link(&dir, &day(2), b"1\n");
-        // The place that earlier builds saved for the link.
-        dir.run(&RESUME.replace("app.log", &day(2))).success();
         dir.run(RESUME).success();
         append(&dir, "app.log", b"2\n");
         link(&dir, &day(3), b"3\n");
@@ -305,16 +303,62 @@ fn all_dated_files_that_a_link_pointed_to_are_sent() {
         append(&dir, &day(5), b"5\n");
         assert_eq!(dir.run(RESUME).success().stderr, "");
         assert_eq!(received(&dir), "1\n2\n3\n4\n");
-
-        link(&dir, &day(6), b"6\n");
-        let sender = follow(&dir, "app.log");
-        dir.run("recv x --from earliest -n 6").success();
-        link(&dir, &day(7), b"7\n");
-        dir.run("recv x --from earliest -n 7").success();
-        assert!(!stop(sender).stderr.contains("app.log"));
+        append(&dir, &day(3), b"late\n");
         dir.run(RESUME).success();
-        assert_eq!(received(&dir), "1\n2\n3\n4\n5\n6\n7\n");
+        assert_eq!(received(&dir), "1\n2\n3\n4\nlate\n");
     }
+}
+
+#[test]
+fn a_file_has_one_place_by_its_own_name_and_by_a_link() {
+    let dir = TestDir::new();
+    link(&dir, "app-20261201.log", b"1\n");
+    dir.run(RESUME).success();
+    append(&dir, "app.log", b"2\n");
+    link(&dir, "app-20261202.log", b"3\n");
+    for files in ["app-20261201.log", "app-20261201.log app.log", "app-20261202.log", "app.log"] {
+        dir.run(&RESUME.replace("app.log", files)).success();
+    }
+    assert_eq!(received(&dir), "1\n2\n3\n");
+}
+
+#[test]
+fn a_link_is_resumed_though_its_previous_target_is_deleted_changed_or_elsewhere() {
+    let dir = TestDir::new();
+    link(&dir, "app-20261128.log", b"1\n");
+    dir.run(RESUME).success();
+    fs::remove_file(dir.path("app-20261128.log")).unwrap();
+    link(&dir, "app-20261129.log", b"2\n");
+    dir.run(RESUME).success();
+    fs::write(dir.path("app.log"), "edited\n").unwrap();
+    link(&dir, "app-20261130.log", b"3\n");
+    assert!(dir.run(RESUME).success().stderr.contains("app-20261129.log, an earlier file"));
+    fs::create_dir(dir.path("12")).unwrap();
+    link(&dir, "12/app-20261201.log", b"4\n");
+    dir.run(RESUME).success();
+    assert_eq!(received(&dir), "1\n2\n3\n4\n");
+}
+
+#[test]
+fn a_followed_link_sends_the_targets_in_between_but_no_earlier_one_with_a_new_time() {
+    let dir = TestDir::new();
+    let follow_until = |count: u8| {
+        let sender = follow(&dir, "app.log");
+        sender.wait_for_stdout(2);
+        dir.run(&format!("recv x --from earliest -n {count}")).success();
+        stop(sender);
+    };
+    link(&dir, "app-20261202.log", b"1\n");
+    follow_until(1);
+    append(&dir, "app-20261201.log", b"restored\n");
+    append(&dir, "app.log", b"2\n");
+    fs::copy(dir.path("app.log"), dir.path("app-20261202.log.1")).unwrap();
+    fs::write(dir.path("app.log"), "3\n").unwrap();
+    follow_until(3);
+    link(&dir, "app-20261203.log", b"4\n");
+    link(&dir, "app-20261204.log", b"5\n");
+    follow_until(5);
+    assert_eq!(received(&dir), "1\n2\n3\n4\n5\n");
 }
 
 #[test]

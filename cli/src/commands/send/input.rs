@@ -1,5 +1,6 @@
 //! The input of `send`, and the thread that reads it.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -8,6 +9,7 @@ use netchan::{Node, Target};
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
+use super::continuing::Continuing;
 use super::sender::{ChannelSender, producer};
 use crate::args;
 use crate::input::Step;
@@ -23,7 +25,7 @@ use crate::terminal::status::Status;
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
-const MAX_TAILS: usize = 256;
+pub(super) const MAX_TAILS: usize = 256;
 
 /// What the reading thread gives the sender, in order: a step, and the number of its sender.
 pub(super) type Steps = mpsc::Receiver<Result<(usize, Step)>>;
@@ -41,6 +43,8 @@ pub(super) enum Input {
 #[derive(Debug)]
 pub(super) struct TailInput {
     pub(super) path: PathBuf,
+    /// The link by which `--resume` was given the file, if the file has the link's name with a date.
+    link: Option<PathBuf>,
     beginning: Beginning,
     saved: Option<SavedPlace>,
     /// The place that the last run, or this one, has saved on this machine.
@@ -61,7 +65,7 @@ impl TailInput {
         let what = || format!("the directory of {} cannot be read", log.path.display());
         let beginning = Beginning::look(log, others).with_context(what)?;
         let path = log.path.clone();
-        let mut tail = TailInput { path, beginning, saved: None, place: None, unreached: None };
+        let mut tail = TailInput { path, link: None, beginning, saved: None, place: None, unreached: None };
         let Some(data_dir) = args.home.data_dir().ok().filter(|_| args.follow) else { return Ok(tail) };
         let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
         let saved = SavedPlace::new(&data_dir, &channel, producer(args, target, &tail.path, 0));
@@ -96,7 +100,7 @@ impl Input {
             return files::sources(&files).map(Input::Once);
         }
         let flag = if args.follow { "--follow" } else { "--resume" };
-        let (mut paths, mut named) = (Vec::new(), Vec::new());
+        let (mut paths, mut named, mut links) = (Vec::new(), Vec::new(), BTreeMap::new());
         for given in files {
             if given == Path::new("-") {
                 bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
@@ -105,6 +109,9 @@ impl Input {
             ensure!(!paths.contains(&path), "{} is given twice", path.display());
             if args.files.contains(&given) {
                 named.push(path.clone());
+            }
+            if args.resume && follow::dated_target(&given).is_some() {
+                links.insert(path.clone(), in_resolved_dir(&given)?);
             }
             paths.push(path);
         }
@@ -133,7 +140,10 @@ impl Input {
         }
         let tails = logs.into_iter().map(|log| {
             let log = if args.follow { Log { rotated: Vec::new(), ..log } } else { log };
-            TailInput::new(&log, &paths, args, target, status)
+            Ok(TailInput {
+                link: links.remove(&log.path),
+                ..TailInput::new(&log, &paths, args, target, status)?
+            })
         });
         let tails: Vec<TailInput> = tails.collect::<Result<_>>()?;
         if args.follow {
@@ -186,13 +196,13 @@ impl Input {
     }
 
     /// Starts to read, and returns where each sender begins: files that are sent over several runs begin after the records that
-    /// are in the channel already.
+    /// are in the channel already. Senders for the earlier targets of links are added.
     ///
     /// # Errors
     /// The input cannot be read, or a file is not the one that an earlier run sent.
     pub(super) async fn read(
         self,
-        senders: &mut [ChannelSender],
+        senders: &mut Vec<ChannelSender>,
         node: &Node,
         args: &args::Send,
         builder: &RecordBuilder,
@@ -215,64 +225,42 @@ impl Input {
             }
             Input::Tails(inputs) => inputs,
         };
-        let (follows, is_complete) = (args.follow, args.seal);
+        let (follows, seals) = (args.follow, args.seal);
         let pauses = Pauses::default();
         let files = inputs.iter().map(|input| input.path.clone()).collect();
-        let options =
-            follow::Options { split, limit, follows, is_complete, needs_utf8, skips, files, status, pauses };
-        let (mut tails, mut begins) = (Vec::new(), Vec::new());
-        for (TailInput { mut path, beginning, saved, unreached, .. }, sender) in
-            inputs.into_iter().zip(senders)
+        let options = follow::Options {
+            split,
+            limit,
+            follows,
+            is_complete: seals,
+            seals,
+            needs_utf8,
+            skips,
+            files,
+            status,
+            pauses,
+        };
+        let continuing =
+            Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
+        let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); inputs.len()]);
+        for (at, TailInput { path, link, beginning, saved, unreached, .. }) in inputs.into_iter().enumerate()
         {
-            let mut known = known(sender, target).await?;
-            let mut generation = 0;
-            while known.is_forgotten() {
-                // The node refuses a producer that it has forgotten. Another one continues at the same place.
-                generation += 1;
-                *sender = ChannelSender::open(node, args, target, Some((&path, generation))).await?;
-                let next = self::known(sender, target).await?;
-                if next.note.is_empty() {
-                    known.sequence = next.sequence;
-                    break;
-                }
-                known = next;
-            }
-            let log = Some(path.clone());
-            // Earlier builds knew such a link by its target.
-            if args.resume
-                && !args.from_start
-                && known.note.is_empty()
-                && let Some(file) = follow::dated_target(&path)
-            {
-                let earlier = ChannelSender::open(node, args, target, Some((&file, 0))).await?;
-                let of_file = self::known(&earlier, target).await?;
-                match of_file.handed_on() {
-                    Some(handed_on) => known = handed_on,
-                    None if of_file.note.is_empty() => {}
-                    // Records follow that place. This run saves the one after them, and the next run takes over.
-                    None => (*sender, path, known) = (earlier, file, of_file),
+            let mut known = continuing.known(&mut senders[at], &path).await?;
+            if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
+                for (sender, tail, begin) in
+                    continuing.earlier_targets(link, &path, known.note.is_empty()).await?
+                {
+                    tails.push((senders.len(), tail));
+                    senders.push(sender);
+                    begins.push(begin);
                 }
             }
             if let Some(note) = unreached.filter(|_| known.sequence == 0 && known.note.is_empty()) {
                 known = Known { sequence: 0, note, is_local: true };
             }
-            let sequence = known.sequence;
-            let is_first_run = known.note.is_empty() || args.from_start;
-            let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
-            let (options, from_start) = (options.clone(), args.from_start);
-            let has_times = builder.line_times().is_some();
-            let (tail, start, before) = tokio::task::spawn_blocking(move || {
-                if from_start {
-                    return Ok((Tail::from_start(path, options, beginning), Start::default(), Vec::new()));
-                }
-                let (tail, start) = Tail::open(path, options, beginning, &known)?;
-                let before = if has_times { tail.before()? } else { Vec::new() };
-                anyhow::Ok((tail, start, before))
-            })
-            .await??;
-            let (passed, place) = (rotated_len + start.offset, tail.place());
-            begins.push(Begin { log, sequence, start, passed, place, saved, before });
-            tails.push(tail);
+            let (tail, begin) = continuing.open(path.clone(), beginning, known).await?;
+            begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
+            tails.push((at, tail));
         }
         let steps = on_a_thread(READ_AHEAD, move |out| {
             let read = if follows { follow_all(tails, &out) } else { read_all(tails, &out, status) };
@@ -289,13 +277,6 @@ fn inputs(args: &args::Send, status: Status) -> Result<Vec<PathBuf>> {
     let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
     let written: Vec<_> = invalid.chain(args.acks.then(files::stdout)).collect();
     files::inputs(&args.files, &written, status)
-}
-
-/// What the channel knows of a sender's file.
-async fn known(sender: &ChannelSender, target: &Target) -> Result<Known> {
-    let producer = sender.producer().await.with_context(|| format!("{} cannot be continued", target.name))?;
-    let note = String::from_utf8_lossy(producer.note.bytes()).into_owned();
-    Ok(Known { sequence: producer.next_sequence, note, is_local: false })
 }
 
 /// Where a sender begins.
@@ -328,19 +309,25 @@ fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Resu
     if metadata.is_some_and(|metadata| !metadata.is_file()) {
         bail!("{flag} needs a regular file: {} cannot be read from its beginning again", path.display());
     }
-    if !follows && follow::dated_target(path).is_none() {
+    if !follows {
         return path.canonicalize().with_context(cannot);
     }
     // A link stays a link: it may point to another file after a rotation.
-    let name = path.file_name().with_context(cannot)?;
-    let dir = path.parent().unwrap_or(Path::new("/"));
-    let dir = resolved(dir).with_context(|| format!("the directory {} cannot be read", dir.display()))?;
+    let known_as = in_resolved_dir(path)?;
     if is_missing {
         let (file, channel) = (path.display(), &args.target);
         status.tell(format_args!(
             "{file} does not exist yet: waiting for it, to send it to the channel {channel}"
         ));
     }
+    Ok(known_as)
+}
+
+/// The path of a file without links in its directory.
+fn in_resolved_dir(path: &Path) -> Result<PathBuf> {
+    let name = path.file_name().with_context(|| format!("{} cannot be read", path.display()))?;
+    let dir = path.parent().unwrap_or(Path::new("/"));
+    let dir = resolved(dir).with_context(|| format!("the directory {} cannot be read", dir.display()))?;
     Ok(dir.join(name))
 }
 
@@ -360,10 +347,10 @@ fn give(out: &mpsc::Sender<Result<(usize, Step)>>, sender: usize, step: Step) ->
 }
 
 /// Reads the files as they grow, for ever.
-fn follow_all(mut tails: Vec<Tail>, out: &mpsc::Sender<Result<(usize, Step)>>) -> Result<()> {
+fn follow_all(mut tails: Vec<(usize, Tail)>, out: &mpsc::Sender<Result<(usize, Step)>>) -> Result<()> {
     loop {
-        for (sender, tail) in tails.iter_mut().enumerate() {
-            tail.read(&mut |step| give(out, sender, step))?;
+        for (sender, tail) in &mut tails {
+            tail.read(&mut |step| give(out, *sender, step))?;
         }
         if out.is_closed() {
             return Ok(());
@@ -373,8 +360,12 @@ fn follow_all(mut tails: Vec<Tail>, out: &mpsc::Sender<Result<(usize, Step)>>) -
 }
 
 /// Reads one file after the other to its end.
-fn read_all(tails: Vec<Tail>, out: &mpsc::Sender<Result<(usize, Step)>>, status: Status) -> Result<()> {
-    for (sender, mut tail) in tails.into_iter().enumerate() {
+fn read_all(
+    tails: Vec<(usize, Tail)>,
+    out: &mpsc::Sender<Result<(usize, Step)>>,
+    status: Status,
+) -> Result<()> {
+    for (sender, mut tail) in tails {
         let mut open = None;
         loop {
             match tail.read(&mut |step| give(out, sender, step))? {

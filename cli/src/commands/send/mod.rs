@@ -6,6 +6,7 @@
 //! have been meant.
 
 mod acks;
+mod continuing;
 mod failures;
 mod full;
 mod input;

@@ -238,7 +238,18 @@ impl Sending {
         }
     }
 
+    /// Waits until the file before is durable, if files are sent in order: each sender has a connection of its own, which may be faster.
+    async fn turn_to(&mut self, at: usize) -> Result<()> {
+        if let Some(before) = self.in_order.filter(|before| *before != at) {
+            self.sources[before].sender.flush().await?;
+            self.in_order = Some(at);
+        }
+        Ok(())
+    }
+
     async fn save_place(&mut self, at: usize, place: &Place, when: PlaceWhen) -> Result<()> {
+        // A place in the target of a link tells the next run that the earlier targets are sent.
+        self.turn_to(at).await?;
         self.lag.set_place(at, place);
         let source = &mut self.sources[at];
         source.lines = place.line();
@@ -268,11 +279,7 @@ impl Sending {
 
     async fn send_chunk(&mut self, at: usize, mut chunk: Chunk) -> Result<()> {
         let len = chunk.bytes().len();
-        if let Some(before) = self.in_order.filter(|before| *before != at) {
-            // Each sender has a connection of its own, which may be faster.
-            self.sources[before].sender.flush().await?;
-            self.in_order = Some(at);
-        }
+        self.turn_to(at).await?;
         let is_plain = self.sources[at].builder.is_plain();
         let source = &mut self.sources[at];
         if is_plain && source.skip > 0 {

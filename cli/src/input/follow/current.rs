@@ -237,7 +237,7 @@ impl Current {
                     }
                     self.advance(&[], len.min(left), 1)?;
                     out(Step::TooLong(error))?;
-                    if !options.is_complete {
+                    if !options.seals {
                         // So that the next run does not come across it again.
                         self.hand_over_place(self.next_place(), options, out)?;
                     }

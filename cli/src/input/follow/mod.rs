@@ -16,6 +16,7 @@ mod history;
 mod identity;
 mod joined;
 mod late;
+mod link;
 mod logs;
 mod past;
 mod place;
@@ -39,6 +40,7 @@ use self::current::{Current, End};
 pub(crate) use self::history::History;
 use self::joined::Rest;
 use self::late::Late;
+pub(crate) use self::link::EarlierTarget;
 pub(crate) use self::logs::Log;
 pub(crate) use self::past::Beginning;
 use self::past::Past;
@@ -80,6 +82,8 @@ pub(crate) struct Options {
     pub(crate) follows: bool,
     /// What has no delimiter at the end of the last file is a record too.
     pub(crate) is_complete: bool,
+    /// The channel is sealed at the end, and may be so already: no place is saved that no record follows.
+    pub(crate) seals: bool,
     /// Something is read from the lines, which must be UTF-8 for that.
     pub(crate) needs_utf8: bool,
     /// Records that are too long do not end the input.
@@ -129,12 +133,6 @@ pub(crate) struct Known {
 }
 
 impl Known {
-    /// The same place for a new producer. `None` unless it is right after the last record.
-    pub(crate) fn handed_on(&self) -> Option<Known> {
-        let Ok(Note::Place { sequence, place }) = self.note.parse() else { return None };
-        (sequence >= self.sequence).then(|| Known { sequence: 0, note: place.note(0), is_local: true })
-    }
-
     /// Whether the channel had more records when the note was saved: it remembers a limited number of producers.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(self.note.parse(), Ok(Note::Place { sequence, .. }) if sequence > self.sequence)
@@ -382,7 +380,7 @@ impl Tail {
     /// Nobody takes the step.
     pub(crate) fn finish(&mut self, out: Out<'_>) -> Result<()> {
         match &mut self.current {
-            Some(current) if !self.options.is_complete => {
+            Some(current) if !self.options.seals => {
                 if (self.is_late_last || self.is_first_run) && current.placed.is_none() {
                     return current.hand_over_place(PlaceWhen::NewFile, &self.options, out);
                 }

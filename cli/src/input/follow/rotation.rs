@@ -122,7 +122,7 @@ pub(crate) fn dated_target(log: &Path) -> Option<PathBuf> {
 }
 
 /// The name that a compressed file had before.
-fn unpacked(path: &Path) -> Option<PathBuf> {
+pub(super) fn unpacked(path: &Path) -> Option<PathBuf> {
     let path = path.as_os_str().as_encoded_bytes();
     let path = PACKED.iter().find_map(|ending| path.strip_suffix(*ending))?;
     Some(PathBuf::from(OsStr::from_bytes(path)))

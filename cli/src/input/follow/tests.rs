@@ -37,6 +37,7 @@ fn options(follows: bool) -> Options {
         limit: 1000,
         follows,
         is_complete: false,
+        seals: false,
         needs_utf8: false,
         skips: false,
         files: Arc::default(),

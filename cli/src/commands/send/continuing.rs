@@ -1,0 +1,137 @@
+//! Asks the channel how far each file was sent, and opens it there.
+//!
+//! `--resume` knows a link by its target, so that a file has one place under any name. If the link has moved on to a later date, the
+//! targets that it has left are continued first, each with its own producer.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use netchan::{Node, Target};
+use tokio::task::spawn_blocking;
+
+use super::input::{Begin, MAX_TAILS};
+use super::sender::ChannelSender;
+use crate::args;
+use crate::input::follow::{Beginning, EarlierTarget, Known, Options, Start, Tail};
+
+/// A run of `--resume` or `--follow` that is about to begin.
+pub(super) struct Continuing<'a> {
+    pub(super) node: &'a Node,
+    pub(super) args: &'a args::Send,
+    pub(super) target: &'a Target,
+    pub(super) options: Options,
+    /// Event times are read from the lines.
+    pub(super) has_times: bool,
+}
+
+impl Continuing<'_> {
+    /// What the channel knows of the file that `sender` was opened for.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn known(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {
+        let mut known = self.ask(sender).await?;
+        let mut generation = 0;
+        while known.is_forgotten() {
+            // The node refuses a producer that it has forgotten. Another one continues at the same place.
+            generation += 1;
+            *sender = self.sender(path, generation).await?;
+            let next = self.ask(sender).await?;
+            if next.note.is_empty() {
+                known.sequence = next.sequence;
+                break;
+            }
+            known = next;
+        }
+        Ok(known)
+    }
+
+    /// Opens a file after the records that the channel has of it.
+    ///
+    /// # Errors
+    /// It cannot be read, or is not the one that an earlier run sent.
+    pub(super) async fn open(
+        &self,
+        path: PathBuf,
+        beginning: Beginning,
+        known: Known,
+    ) -> Result<(Tail, Begin)> {
+        let (options, from_start, has_times) = (self.options.clone(), self.args.from_start, self.has_times);
+        let is_first_run = known.note.is_empty() || from_start;
+        let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
+        spawn_blocking(move || {
+            let (tail, start) = if from_start {
+                (Tail::from_start(path, options, beginning), Start::default())
+            } else {
+                Tail::open(path, options, beginning, &known)?
+            };
+            let before = if has_times { tail.before()? } else { Vec::new() };
+            let (sequence, passed, place) = (known.sequence, rotated_len + start.offset, tail.place());
+            Ok((tail, Begin { log: None, sequence, start, passed, place, saved: None, before }))
+        })
+        .await?
+    }
+
+    /// Opens the targets that `link` has had before `file`, from the last one that the channel knows. Unless `file` `is_new` to the
+    /// channel, that is at most the one before it, which may have got late lines.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn earlier_targets(
+        &self,
+        link: &Path,
+        file: &Path,
+        is_new: bool,
+    ) -> Result<Vec<(ChannelSender, Tail, Begin)>> {
+        // A file can be read without the right to list its directory.
+        let mut files = EarlierTarget::list(link, file, &self.options.files).unwrap_or_default();
+        files.truncate(if is_new { MAX_TAILS } else { 1 });
+        files.retain(|file| is_new || file.path == file.known_as);
+        let Some((last, sender)) = self.first_known(&files).await? else { return Ok(Vec::new()) };
+        let complete = Continuing { options: Options { is_complete: true, ..self.options.clone() }, ..*self };
+        let (mut opened, mut first) = (Vec::new(), Some(sender));
+        for file in files[..=last].iter().rev() {
+            let mut sender = match first.take() {
+                Some(sender) => sender,
+                None => self.sender(&file.known_as, 0).await?,
+            };
+            let known = self.known(&mut sender, &file.known_as).await?;
+            let open =
+                async { complete.open(file.path.clone(), file.beginning(&self.options.files)?, known).await };
+            match open.await {
+                // The progress bar counts the given files alone.
+                Ok((tail, begin)) => opened.push((sender, tail, Begin { log: Some(link.to_owned()), passed: 0, ..begin })),
+                // An error would keep all later runs from the link's target too.
+                Err(_) if is_new => self.options.status.warn(format_args!(
+                    "{}, an earlier file of {}, has changed or cannot be read: lines that it got after the last run are not sent",
+                    file.path.display(),
+                    link.display()
+                )),
+                Err(_) => {}
+            }
+        }
+        Ok(opened)
+    }
+
+    /// The index and the sender of the first file in which the channel has a place.
+    async fn first_known(&self, files: &[EarlierTarget]) -> Result<Option<(usize, ChannelSender)>> {
+        for (at, file) in files.iter().enumerate() {
+            let sender = self.sender(&file.known_as, 0).await?;
+            if !self.ask(&sender).await?.note.is_empty() {
+                return Ok(Some((at, sender)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn sender(&self, path: &Path, generation: u32) -> Result<ChannelSender> {
+        ChannelSender::open(self.node, self.args, self.target, Some((path, generation))).await
+    }
+
+    async fn ask(&self, sender: &ChannelSender) -> Result<Known> {
+        let producer =
+            sender.producer().await.with_context(|| format!("{} cannot be continued", self.target.name))?;
+        let note = String::from_utf8_lossy(producer.note.bytes()).into_owned();
+        Ok(Known { sequence: producer.next_sequence, note, is_local: false })
+    }
+}
