@@ -1,37 +1,60 @@
-//! The same work done by netchan and by other systems, in turns, on loopback. `./run` installs and starts what it needs.
+//! The same work done by netchan and by other systems, in turns, on loopback. `README.md` describes the method.
 //!
-//! | file | has |
+//! | module | has |
 //! |---|---|
-//! | `jobs` | what is measured |
-//! | `queue` | what a system does for that |
-//! | `netchan`, `nats`, `redis`, `beanstalkd` | how each system does it |
-//! | `lines` | a connection for the protocols that consist of lines |
+//! | `streams` | the comparison of streams of records |
+//! | `jobs` | the comparison of job queues |
+//! | `server` | the servers of the other systems |
+//! | `process` | child processes, and their use of CPU and memory |
+//! | `spread` | medians and ratios over rounds |
+#![forbid(unsafe_code)]
 
-mod beanstalkd;
 mod jobs;
-mod lines;
-mod nats;
-mod netchan;
-mod queue;
-mod redis;
+mod process;
+mod server;
+mod spread;
+mod streams;
 
-use std::error::Error;
-use std::time::Duration;
+use anyhow::Result;
+use clap::{Parser, Subcommand};
 
-/// What any of this can fail with.
-type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
-
-#[tokio::main]
-async fn main() -> Outcome<()> {
-    let mut options = std::env::args().skip(1);
-    let jobs = options.next().map_or(Ok(200_000), |count| count.parse())?;
-    let runs = options.next().map_or(Ok(5), |count| count.parse())?;
-    let only = options.next();
-    jobs::compare(jobs, runs, only.as_deref()).await
+/// Compare netchan with other systems
+#[derive(Parser)]
+#[command(bin_name = "benches/peers/run", args_conflicts_with_subcommands = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    streams: streams::Options,
+    /// List the servers that this run needs, and exit
+    #[arg(long, global = true)]
+    list_servers: bool,
 }
 
-/// The middle one of these times.
-fn median(times: &mut [Duration]) -> Duration {
-    times.sort_unstable();
-    times[times.len() / 2]
+#[derive(Subcommand)]
+enum Command {
+    /// Compare job queues instead of streams
+    Jobs(jobs::Options),
+    /// Run the sender or the receivers of one measurement
+    #[command(hide = true)]
+    Client { task: String },
+}
+
+fn main() -> Result<()> {
+    let Arguments { command, streams, list_servers } = Arguments::parse();
+    process::raise_file_limit()?;
+    match command {
+        None if list_servers => list(&streams.programs()),
+        None => streams::compare(&streams)?,
+        Some(Command::Jobs(jobs)) if list_servers => list(&jobs.programs()),
+        Some(Command::Jobs(jobs)) => jobs::compare(&jobs)?,
+        Some(Command::Client { task }) => streams::run_client(&task)?,
+    }
+    Ok(())
+}
+
+fn list(programs: &[server::Program]) {
+    for program in programs {
+        println!("{}", program.name());
+    }
 }

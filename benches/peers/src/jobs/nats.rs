@@ -1,14 +1,14 @@
 //! NATS: JetStream with a work queue, stored in files, its default; and core NATS, which stores nothing.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use async_nats::jetstream::{self, consumer::pull, stream};
 use futures_util::StreamExt;
 
-use crate::Outcome;
-use crate::queue::{Queue, SIZE};
+use super::queue::{Queue, SIZE};
 
-const ADDRESS: &str = "127.0.0.1:14222";
 /// Messages that wait for their acknowledgement at the same time.
 const AT_ONCE: usize = 1000;
 
@@ -18,8 +18,8 @@ pub struct JetStream {
 }
 
 impl JetStream {
-    pub async fn connect() -> Outcome<JetStream> {
-        let client = async_nats::connect(ADDRESS).await?;
+    pub async fn connect(address: SocketAddr) -> Result<JetStream> {
+        let client = async_nats::connect(address.to_string()).await?;
         let context = jetstream::new(client.clone());
         let _ = context.delete_stream("jobs").await;
         let retention = stream::RetentionPolicy::WorkQueue;
@@ -30,16 +30,19 @@ impl JetStream {
 }
 
 impl Queue for JetStream {
-    async fn work(&self, jobs: usize) -> Outcome<()> {
+    async fn work(&self, jobs: usize) -> Result<()> {
         let stream = self.context.get_stream("jobs").await?;
         let config = pull::Config { durable_name: Some("workers".into()), ..pull::Config::default() };
         let consumer = stream.create_consumer(config).await?;
         let working = tokio::spawn(async move {
-            let mut messages = consumer.messages().await?.take(jobs);
-            while let Some(message) = messages.next().await {
-                message?.ack().await?;
+            let mut messages = consumer.messages().await?;
+            for left in (0..jobs).rev() {
+                let message = messages.next().await.context("the consumer has ended")??;
+                // The server handles answers in order, so it has all when it confirms the last.
+                let answered = if left == 0 { message.double_ack().await } else { message.ack().await };
+                answered.map_err(anyhow::Error::from_boxed)?;
             }
-            Outcome::Ok(())
+            anyhow::Ok(())
         });
         let mut acks = std::collections::VecDeque::new();
         for _ in 0..jobs {
@@ -58,23 +61,23 @@ impl Queue for JetStream {
     }
 
     /// A stored job, and an answer by core NATS.
-    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Outcome<()> {
+    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
         let consumer: jetstream::consumer::PullConsumer =
-            self.context.get_stream("jobs").await?.get_consumer("workers").await?;
+            self.context.get_consumer_from_stream("workers", "jobs").await?;
         let (answering, mut answers) = (self.client.clone(), self.client.subscribe("answers").await?);
         let working = tokio::spawn(async move {
             let mut messages = consumer.messages().await?;
             while let Some(message) = messages.next().await {
                 let message = message?;
                 answering.publish("answers", message.payload.clone()).await?;
-                message.ack().await?;
+                message.ack().await.map_err(anyhow::Error::from_boxed)?;
             }
-            Outcome::Ok(())
+            anyhow::Ok(())
         });
         for _ in 0..calls {
             let began = Instant::now();
             self.context.publish("jobs", vec![b'x'; SIZE].into()).await?.await?;
-            answers.next().await.ok_or("no answer")?;
+            answers.next().await.context("no answer")?;
             times.push(began.elapsed());
         }
         working.abort();
@@ -89,12 +92,15 @@ pub struct Core {
 }
 
 impl Core {
-    pub async fn connect() -> Outcome<Core> {
-        Ok(Core { caller: async_nats::connect(ADDRESS).await?, worker: async_nats::connect(ADDRESS).await? })
+    pub async fn connect(address: SocketAddr) -> Result<Core> {
+        Ok(Core {
+            caller: async_nats::connect(address.to_string()).await?,
+            worker: async_nats::connect(address.to_string()).await?,
+        })
     }
 
     /// Answers requests until it is dropped.
-    async fn answer(&self) -> Outcome<tokio::task::JoinHandle<()>> {
+    async fn answer(&self) -> Result<tokio::task::JoinHandle<()>> {
         let mut requests = self.worker.queue_subscribe("calls", "workers".into()).await?;
         self.worker.flush().await?;
         let worker = self.worker.clone();
@@ -109,7 +115,7 @@ impl Core {
 }
 
 impl Queue for Core {
-    async fn work(&self, jobs: usize) -> Outcome<()> {
+    async fn work(&self, jobs: usize) -> Result<()> {
         let working = self.answer().await?;
         let mut calls = futures_util::stream::FuturesUnordered::new();
         for _ in 0..jobs {
@@ -124,7 +130,7 @@ impl Queue for Core {
         Ok(())
     }
 
-    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Outcome<()> {
+    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
         let working = self.answer().await?;
         for _ in 0..calls {
             let began = Instant::now();

@@ -1,16 +1,17 @@
 //! beanstalkd, by its default: jobs are kept in memory. Many commands are sent before their replies are read.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
-use crate::lines::Lines;
-use crate::queue::{Queue, SIZE};
+use anyhow::{Context, Result, anyhow, bail};
 
-const ADDRESS: &str = "127.0.0.1:14300";
+use super::lines::Lines;
+use super::queue::{Queue, SIZE};
+
 /// Commands that are sent at once.
 const AT_ONCE: usize = 1000;
 
-pub struct Tube;
+pub struct Tube(pub SocketAddr);
 
 fn put() -> Vec<u8> {
     let mut command = format!("put 0 0 60 {SIZE}\r\n").into_bytes();
@@ -20,21 +21,21 @@ fn put() -> Vec<u8> {
 }
 
 /// Reads the reply to `reserve`: the job's number.
-async fn reserved(lines: &mut Lines) -> Outcome<u64> {
+async fn reserved(lines: &mut Lines) -> Result<u64> {
     let reply = lines.line().await?;
     let mut words = reply.split(' ');
     if words.next() != Some("RESERVED") {
-        return Err(format!("reserve: {reply}").into());
+        bail!("reserve: {reply}");
     }
-    let number = words.next().ok_or("no number")?.parse()?;
-    let len = words.next().ok_or("no length")?.parse()?;
+    let number = words.next().context("no number")?.parse()?;
+    let len = words.next().context("no length")?.parse()?;
     lines.payload(len).await?;
     Ok(number)
 }
 
 impl Queue for Tube {
-    async fn work(&self, jobs: usize) -> Outcome<()> {
-        let (mut sender, mut worker) = (Lines::connect(ADDRESS).await?, Lines::connect(ADDRESS).await?);
+    async fn work(&self, jobs: usize) -> Result<()> {
+        let (mut sender, mut worker) = (Lines::connect(self.0).await?, Lines::connect(self.0).await?);
         let working = tokio::spawn(async move {
             let mut left = jobs;
             while left > 0 {
@@ -50,7 +51,7 @@ impl Queue for Tube {
                 }
                 left -= count;
             }
-            Outcome::Ok(())
+            anyhow::Ok(())
         });
         let mut left = jobs;
         while left > 0 {
@@ -65,8 +66,8 @@ impl Queue for Tube {
     }
 
     /// The answer is a job in another tube.
-    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Outcome<()> {
-        let (mut caller, mut worker) = (Lines::connect(ADDRESS).await?, Lines::connect(ADDRESS).await?);
+    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
+        let (mut caller, mut worker) = (Lines::connect(self.0).await?, Lines::connect(self.0).await?);
         for (lines, use_, watch) in [(&mut caller, "calls", "answers"), (&mut worker, "answers", "calls")] {
             lines.write(format!("use {use_}\r\nwatch {watch}\r\nignore default\r\n").as_bytes()).await?;
             for _ in 0..3 {
@@ -80,7 +81,7 @@ impl Queue for Tube {
                 worker.write(&[put(), format!("delete {number}\r\n").into_bytes()].concat()).await?;
                 worker.line().await?;
                 if worker.line().await? != "DELETED" {
-                    return Outcome::<()>::Err("not deleted".into());
+                    return Result::<()>::Err(anyhow!("not deleted"));
                 }
             }
         });

@@ -1,15 +1,13 @@
 //! netchan: a node with the channel, and one that works, connected over TCP. Each job is durable before it is handed out, and each
 //! answer before it counts; or, in memory, neither is stored.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use netchan::{Node, Sender};
 
-use crate::Outcome;
-use crate::queue::{Queue, SIZE};
+use super::queue::{Queue, SIZE};
 
 /// Calls that wait at the same time, in memory.
 const AT_ONCE: usize = 1000;
@@ -24,27 +22,28 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    pub async fn start(is_stored: bool) -> Outcome<Jobs> {
+    pub async fn start(is_stored: bool) -> Result<Jobs> {
         let dir = tempfile::tempdir()?;
         let node = Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start().await?;
-        let address = format!("{}/jobs", node.local_addr().ok_or("not listening")?);
+        let address = format!("{}/jobs", node.local_addr().context("not listening")?);
         let (sender, other) = (node.sender("jobs").open().await?, Node::builder().start().await?);
         Ok(Jobs { sender, other, address, is_stored, _node: node, _dir: dir })
     }
 }
 
 impl Queue for Jobs {
-    async fn work(&self, jobs: usize) -> Outcome<()> {
+    async fn work(&self, jobs: usize) -> Result<()> {
         let worker = self.other.worker(&self.address).open().await?;
-        let left = Arc::new(AtomicUsize::new(jobs));
-        let done = Arc::new(tokio::sync::Notify::new());
-        let (counting, finished) = (Arc::clone(&left), Arc::clone(&done));
-        let working = tokio::spawn(worker.run(1, move |_| {
-            if counting.fetch_sub(1, Ordering::Relaxed) == 1 {
-                finished.notify_one();
+        let working = tokio::spawn(async move {
+            let mut acks = Vec::with_capacity(jobs);
+            for _ in 0..jobs {
+                acks.push(worker.next().await?.context("the channel is sealed")?.done());
             }
-            async { Ok::<_, String>(()) }
-        }));
+            for ack in acks {
+                ack.await?;
+            }
+            anyhow::Ok(())
+        });
         let job = [b'x'; SIZE];
         if self.is_stored {
             for _ in 0..jobs {
@@ -60,13 +59,10 @@ impl Queue for Jobs {
             }
             while calls.next().await.transpose()?.is_some() {}
         }
-        done.notified().await;
-        working.abort();
-        let _ = working.await;
-        Ok(())
+        working.await?
     }
 
-    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Outcome<()> {
+    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
         let worker = self.other.worker(&self.address).open().await?;
         let working = tokio::spawn(worker.run(1, |job| async move { Ok::<_, String>(job.payload.clone()) }));
         for _ in 0..calls {

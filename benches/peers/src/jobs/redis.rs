@@ -1,16 +1,17 @@
 //! Redis Streams with a consumer group, by the default durability: in memory, with a snapshot now and then.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
-use crate::lines::Lines;
-use crate::queue::{Queue, SIZE};
+use anyhow::{Result, anyhow, bail};
 
-const ADDRESS: &str = "127.0.0.1:14379";
+use super::lines::Lines;
+use super::queue::{Queue, SIZE};
+
 /// Entries that are sent, read or acknowledged at once.
 const AT_ONCE: usize = 1000;
 
-pub struct Streams;
+pub struct Streams(pub SocketAddr);
 
 fn command(words: &[&[u8]]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
@@ -23,7 +24,7 @@ fn command(words: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Reads a reply. Adds the ids of entries in it to `ids`: texts that look like `1-2`.
-async fn reply(lines: &mut Lines, ids: &mut Vec<Vec<u8>>) -> Outcome<()> {
+async fn reply(lines: &mut Lines, ids: &mut Vec<Vec<u8>>) -> Result<()> {
     let mut left = 1usize;
     while left > 0 {
         left -= 1;
@@ -38,19 +39,15 @@ async fn reply(lines: &mut Lines, ids: &mut Vec<Vec<u8>>) -> Outcome<()> {
                     ids.push(text);
                 }
             }
-            "-" => return Err(rest.into()),
+            "-" => bail!("{rest}"),
             _ => {}
         }
     }
     Ok(())
 }
 
-async fn connect() -> Outcome<Lines> {
-    Lines::connect(ADDRESS).await
-}
-
-async fn begin(stream: &[u8]) -> Outcome<()> {
-    let mut lines = connect().await?;
+async fn begin(address: SocketAddr, stream: &[u8]) -> Result<()> {
+    let mut lines = Lines::connect(address).await?;
     lines.write(&command(&[b"DEL", stream])).await?;
     reply(&mut lines, &mut Vec::new()).await?;
     lines.write(&command(&[b"XGROUP", b"CREATE", stream, b"workers", b"0", b"MKSTREAM"])).await?;
@@ -58,7 +55,7 @@ async fn begin(stream: &[u8]) -> Outcome<()> {
 }
 
 /// Reads up to `count` new entries of the group, and returns their ids.
-async fn read(lines: &mut Lines, stream: &[u8], count: usize) -> Outcome<Vec<Vec<u8>>> {
+async fn read(lines: &mut Lines, stream: &[u8], count: usize) -> Result<Vec<Vec<u8>>> {
     let count = count.to_string();
     let words: [&[u8]; 10] = [
         b"XREADGROUP",
@@ -79,9 +76,9 @@ async fn read(lines: &mut Lines, stream: &[u8], count: usize) -> Outcome<Vec<Vec
 }
 
 impl Queue for Streams {
-    async fn work(&self, jobs: usize) -> Outcome<()> {
-        begin(b"jobs").await?;
-        let (mut sender, mut worker) = (connect().await?, connect().await?);
+    async fn work(&self, jobs: usize) -> Result<()> {
+        begin(self.0, b"jobs").await?;
+        let (mut sender, mut worker) = (Lines::connect(self.0).await?, Lines::connect(self.0).await?);
         let working = tokio::spawn(async move {
             let mut left = jobs;
             while left > 0 {
@@ -94,7 +91,7 @@ impl Queue for Streams {
                 reply(&mut worker, &mut Vec::new()).await?;
                 left -= ids.len();
             }
-            Outcome::Ok(())
+            anyhow::Ok(())
         });
         let add = command(&[b"XADD", b"jobs", b"*", b"p", &[b'x'; SIZE]]);
         let mut left = jobs;
@@ -110,10 +107,10 @@ impl Queue for Streams {
     }
 
     /// The answer is an entry of another stream.
-    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Outcome<()> {
-        begin(b"calls").await?;
-        begin(b"answers").await?;
-        let (mut caller, mut worker) = (connect().await?, connect().await?);
+    async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
+        begin(self.0, b"calls").await?;
+        begin(self.0, b"answers").await?;
+        let (mut caller, mut worker) = (Lines::connect(self.0).await?, Lines::connect(self.0).await?);
         let payload = [b'x'; SIZE];
         let working = tokio::spawn(async move {
             loop {
@@ -125,7 +122,7 @@ impl Queue for Streams {
                     reply(&mut worker, &mut Vec::new()).await?;
                 }
                 if ids.len() != 1 {
-                    return Outcome::<()>::Err("more than one call".into());
+                    return Result::<()>::Err(anyhow!("more than one call"));
                 }
             }
         });

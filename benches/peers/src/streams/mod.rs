@@ -1,0 +1,127 @@
+//! Streams of records from a sending process to a receiving one.
+//!
+//! | module | has |
+//! |---|---|
+//! | `case` | the work to do |
+//! | `systems` | the trait that a system implements, and one file for each |
+//! | `source`, `sink` | the records that a system sends, and the count of those that it delivers |
+//! | `client` | the sending and the receiving process, and the messages that control them |
+//! | `measure` | one measurement: starts the processes, checks the counts, computes the figures |
+//! | `report`, `plot` | Markdown, JSON and SVG |
+
+mod case;
+mod client;
+mod measure;
+mod plot;
+mod report;
+mod sink;
+mod source;
+mod systems;
+
+use std::fs;
+use std::num::NonZero;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::builder::PossibleValuesParser;
+
+use self::case::{CASES, Case, Work};
+use self::client::{Side, Task};
+use self::measure::Series;
+use self::report::{Outcome, Report, Table};
+use self::sink::Sink;
+use self::source::Source;
+use self::systems::{SYSTEMS, System};
+use crate::server::Program;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Systems to measure, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',', value_parser = system_ids())]
+    systems: Vec<String>,
+    /// Cases to measure, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    cases: Vec<Work>,
+    /// Rounds; each measures every system once
+    #[arg(long, default_value = "5")]
+    runs: NonZero<usize>,
+    /// Duration of one measurement
+    #[arg(long, default_value = "0.7", value_parser = parse_seconds)]
+    seconds: Duration,
+    /// Directory for peers.md, peers.json and peers.svg
+    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/target/results"))]
+    out: PathBuf,
+}
+
+fn system_ids() -> PossibleValuesParser {
+    SYSTEMS.map(|system| system.about().id).into()
+}
+
+fn parse_seconds(text: &str) -> Result<Duration> {
+    let seconds = text.parse()?;
+    ensure!((0.01..=600.0).contains(&seconds), "expected 0.01 to 600");
+    Ok(Duration::from_secs_f64(seconds))
+}
+
+impl Options {
+    fn systems(&self) -> impl Iterator<Item = &'static dyn System> {
+        let is_chosen = |id| self.systems.is_empty() || self.systems.iter().any(|chosen| chosen == id);
+        SYSTEMS.into_iter().filter(move |system| is_chosen(system.about().id))
+    }
+
+    /// The servers that the chosen systems need.
+    pub fn programs(&self) -> Vec<Program> {
+        self.systems().filter_map(|system| system.about().server).collect()
+    }
+}
+
+/// Measures the chosen cases, prints a table for each, and writes the report. Fails at the end if a measurement did.
+pub fn compare(options: &Options) -> Result<()> {
+    let out = &options.out;
+    fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
+    let began = Instant::now();
+    let mut report = Report::new(options.runs.get(), options.seconds)?;
+    print!("{report}");
+    for case in CASES.iter().filter(|case| options.cases.is_empty() || options.cases.contains(&case.work)) {
+        let table = in_turns(case, options);
+        print!("{table}");
+        report.tables.push(table);
+        // After each case, so that an interrupted run leaves its figures.
+        fs::write(out.join("peers.md"), report.to_string())?;
+        fs::write(out.join("peers.json"), serde_json::to_string_pretty(&report)?)?;
+        fs::write(out.join("peers.svg"), plot::Plot(&report).to_string())?;
+    }
+    eprintln!("\nWrote the report to {} after {:.0?}.", out.display(), began.elapsed());
+    ensure!(!report.has_failures(), "some measurements failed");
+    Ok(())
+}
+
+/// Measures one case in the order A B C A B C. A system that fails once gets no figures for the case.
+fn in_turns(case: &'static Case, options: &Options) -> Table {
+    let mut turns = Vec::new();
+    for system in options.systems() {
+        let outcome = system.lacks(case.work).map_or(Outcome::Rounds(Vec::new()), Outcome::Unsupported);
+        turns.push((system.about(), Series::new(system, case, options.seconds), outcome));
+    }
+    for _ in 0..options.runs.get() {
+        for (_, series, outcome) in &mut turns {
+            let Outcome::Rounds(rounds) = outcome else { continue };
+            match series.measure() {
+                Ok(figures) => rounds.push(figures),
+                Err(error) => *outcome = Outcome::Failed(format!("{error:#}")),
+            }
+        }
+    }
+    Table::new(case, turns.into_iter().map(|(about, _, outcome)| (about, outcome)).collect())
+}
+
+/// The main function of a client process. `task` is a [`Task`] as JSON.
+pub fn run_client(task: &str) -> Result<()> {
+    let Task { system, side, setup } = serde_json::from_str(task)?;
+    let system = SYSTEMS.iter().find(|known| known.about().id == system).context("unknown system")?;
+    match side {
+        Side::Sender => system.send(&setup, &mut Source::new(&setup)),
+        Side::Receiver => Sink::run(&setup, |sink| system.receive(&setup, sink)),
+    }
+}

@@ -1,0 +1,96 @@
+//! netchan on tokio, with one `send` and one `recv` for each record. The sender's process is the node.
+
+use anyhow::{Context, Result};
+use netchan::{Durability, Node, Receiver, RecordRef, Start};
+use tokio::task::JoinSet;
+
+use super::{About, Setup, Sink, Source, System, Tally, Work};
+use crate::streams::case::WANTED_KEY;
+
+pub enum Netchan {
+    /// The default durability.
+    Sync,
+    /// The durability that is closest to the defaults of the other systems.
+    Os,
+}
+
+impl System for Netchan {
+    fn about(&self) -> About {
+        let (id, name, durability) = match self {
+            Netchan::Sync => ("netchan", "netchan", "fdatasync"),
+            Netchan::Os => ("netchan-os", "netchan Os", "page cache"),
+        };
+        About { id, name, durability, server: None }
+    }
+
+    #[tokio::main(worker_threads = 1)]
+    async fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
+        let node = Node::builder().data_dir(&setup.dir).listen(setup.address.to_string()).start().await?;
+        let durability = match self {
+            Netchan::Sync => Durability::Sync,
+            Netchan::Os => Durability::Os,
+        };
+        let channels = (0..setup.channels()).map(|channel| node.sender(format!("bench/{channel}")));
+        let mut senders = Vec::new();
+        for channel in channels {
+            senders.push(channel.durability(durability).open().await?);
+        }
+        let keys: Vec<_> = (0..setup.keys()).map(|key| key.to_string()).collect();
+        let mut last = Vec::new();
+        source.ready()?;
+        while let Some(record) = source.next() {
+            let (sender, key) = match setup.work {
+                Work::Filter => (&senders[0], Some(keys[record.topic].as_bytes())),
+                _ => (&senders[record.topic], None),
+            };
+            let sent =
+                sender.send(RecordRef { payload: record.payload, key, ..RecordRef::default() }).await?;
+            if record.is_last() {
+                last.push(sent);
+            }
+        }
+        for sent in last {
+            match self {
+                Netchan::Sync => sent.durable().await?,
+                Netchan::Os => sent.written().await?,
+            };
+        }
+        source.finish()
+    }
+
+    #[tokio::main(flavor = "current_thread")]
+    async fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
+        let node = Node::builder().start().await?;
+        if setup.work == Work::Channels {
+            return Ok(vec![receive_pattern(&node, setup, sink).await?]);
+        }
+        let mut tasks = JoinSet::new();
+        for _ in 0..setup.receivers() {
+            let mut builder = node.receiver(format!("{}/bench/0", setup.address)).from(Start::Earliest);
+            if setup.work == Work::Filter {
+                builder = builder.filter(format!("key == '{WANTED_KEY}'"));
+            }
+            tasks.spawn(receive_channel(builder.open().await?, sink.tally(1)));
+        }
+        sink.ready()?;
+        tasks.join_all().await.into_iter().collect()
+    }
+}
+
+async fn receive_channel(mut receiver: Receiver, mut tally: Tally) -> Result<Tally> {
+    while tally.expects_more() {
+        tally.add(&receiver.recv().await?.context("the channel is sealed")?.payload);
+    }
+    Ok(tally)
+}
+
+async fn receive_pattern(node: &Node, setup: &Setup, sink: &Sink<'_>) -> Result<Tally> {
+    let mut receiver =
+        node.receiver_of(format!("{}/bench/*", setup.address)).from(Start::Earliest).open().await?;
+    let mut tally = sink.tally(setup.channels());
+    sink.ready()?;
+    while tally.expects_more() {
+        tally.add(&receiver.recv().await?.context("the receiver has ended")?.record.payload);
+    }
+    Ok(tally)
+}
