@@ -31,20 +31,25 @@ pub enum Metric {
 pub type Figures = BTreeMap<Metric, f64>;
 
 /// The measurements of one system in one case.
-pub struct Series {
+pub struct Series<'a> {
     system: &'static dyn System,
     case: &'static Case,
     duration: Duration,
     /// See [`Setup::records`].
     records: Option<u64>,
-    /// The server of the last round, if it starts too slowly to have a new one each time.
-    server: Option<Server>,
+    /// The server of the last measurement, if it starts too slowly to have a new one each time.
+    server: &'a mut Option<Server>,
 }
 
-impl Series {
-    pub fn new(system: &'static dyn System, case: &'static Case, duration: Duration) -> Series {
+impl<'a> Series<'a> {
+    pub fn new(
+        system: &'static dyn System,
+        case: &'static Case,
+        duration: Duration,
+        server: &'a mut Option<Server>,
+    ) -> Series<'a> {
         let records = case.pace.map(|pace| (pace as f64 * duration.as_secs_f64()) as u64);
-        Series { system, case, duration, records, server: None }
+        Series { system, case, duration, records, server }
     }
 
     pub fn measure(&mut self) -> Result<Figures> {
@@ -85,7 +90,7 @@ impl Series {
             dir: dir.path().into(),
         };
         let sample = run(self.system, &setup, server.as_ref().map(|server| &server.process))?;
-        self.server = server.filter(|_| program.is_some_and(Program::starts_slowly));
+        *self.server = server.filter(|_| program.is_some_and(Program::starts_slowly));
         Ok(sample)
     }
 }

@@ -33,7 +33,7 @@ use self::report::{Outcome, Report, Table};
 use self::sink::Sink;
 use self::source::Source;
 use self::systems::{SYSTEMS, System};
-use crate::server::Program;
+use crate::server::{Program, Server};
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -83,8 +83,9 @@ pub fn compare(options: &Options) -> Result<()> {
     let began = Instant::now();
     let mut report = Report::new(options.runs.get(), options.seconds)?;
     print!("{report}");
+    let mut servers: Vec<_> = options.systems().map(|_| None).collect();
     for case in CASES.iter().filter(|case| options.cases.is_empty() || options.cases.contains(&case.work)) {
-        let table = in_turns(case, options);
+        let table = in_turns(case, options, &mut servers);
         print!("{table}");
         report.tables.push(table);
         // After each case, so that an interrupted run leaves its figures.
@@ -98,11 +99,16 @@ pub fn compare(options: &Options) -> Result<()> {
 }
 
 /// Measures one case in the order A B C A B C. A system that fails once gets no figures for the case.
-fn in_turns(case: &'static Case, options: &Options) -> Table {
+///
+/// `servers` has a place for each system, in which a server can outlive the case.
+fn in_turns(case: &'static Case, options: &Options, servers: &mut [Option<Server>]) -> Table {
     let mut turns = Vec::new();
-    for system in options.systems() {
+    for (system, server) in options.systems().zip(servers) {
         let outcome = system.lacks(case.work).map_or(Outcome::Rounds(Vec::new()), Outcome::Unsupported);
-        turns.push((system.about(), Series::new(system, case, options.seconds), outcome));
+        if matches!(outcome, Outcome::Unsupported(_)) {
+            *server = None;
+        }
+        turns.push((system.about(), Series::new(system, case, options.seconds, server), outcome));
     }
     for _ in 0..options.runs.get() {
         for (_, series, outcome) in &mut turns {

@@ -1,11 +1,15 @@
 //! netchan on tokio, with one `send` and one `recv` for each record. The sender's process is the node.
 
 use anyhow::{Context, Result};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use netchan::{Durability, Node, Receiver, RecordRef, Start};
 use tokio::task::JoinSet;
 
 use super::{About, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::case::WANTED_KEY;
+
+/// Channels that are created at the same time.
+const MAX_OPENING: usize = 32;
 
 pub enum Netchan {
     /// The default durability.
@@ -30,11 +34,16 @@ impl System for Netchan {
             Netchan::Sync => Durability::Sync,
             Netchan::Os => Durability::Os,
         };
-        let channels = (0..setup.channels()).map(|channel| node.sender(format!("bench/{channel}")));
-        let mut senders = Vec::new();
-        for channel in channels {
-            senders.push(channel.durability(durability).open().await?);
-        }
+        let opening = (0..setup.channels()).map(async |channel| {
+            let sender = node.sender(format!("bench/{channel}")).durability(durability).open().await?;
+            if setup.work == Work::Channels {
+                // Once this has arrived, the channel's files exist and the pattern has subscribed to it.
+                sender.send("first").await?;
+                sender.flush().await?;
+            }
+            anyhow::Ok(sender)
+        });
+        let senders: Vec<_> = stream::iter(opening).buffered(MAX_OPENING).try_collect().await?;
         let keys: Vec<_> = (0..setup.keys()).map(|key| key.to_string()).collect();
         let mut last = Vec::new();
         source.ready()?;
@@ -87,6 +96,9 @@ async fn receive_channel(mut receiver: Receiver, mut tally: Tally) -> Result<Tal
 async fn receive_pattern(node: &Node, setup: &Setup, sink: &Sink<'_>) -> Result<Tally> {
     let mut receiver =
         node.receiver_of(format!("{}/bench/*", setup.address)).from(Start::Earliest).open().await?;
+    for _ in 0..setup.channels() {
+        receiver.recv().await?.context("a first record is missing")?;
+    }
     let mut tally = sink.tally(setup.channels());
     sink.ready()?;
     while tally.expects_more() {

@@ -89,7 +89,7 @@ impl System for RabbitMq {
         }
         connections.iter_mut().try_for_each(|connection| connection.await_confirms(0))?;
         source.finish()?;
-        // The next round has the same server. It reuses many streams, because creating them takes long.
+        // The next measurement has the same server. It reuses many streams, because creating them takes long.
         if let [name] = &names[..] {
             Connection::open(setup)?.request(DELETE, &[name])?;
         }
