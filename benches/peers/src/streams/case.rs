@@ -74,7 +74,7 @@ pub struct Setup {
     pub records: Option<u64>,
     /// The server's address. In a system without a server the sender listens on it.
     pub address: SocketAddr,
-    /// An empty directory for the sender.
+    /// The sender's directory. It is empty, except that many channels remain from round to round.
     pub dir: PathBuf,
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde::Serialize;
+use tempfile::TempDir;
 
 use super::case::{Case, Setup, Work};
 use super::client::{Client, Side, Summary};
@@ -37,6 +38,8 @@ pub struct Series<'a> {
     duration: Duration,
     /// See [`Setup::records`].
     records: Option<u64>,
+    /// The sender's directory of the last round, if it has many channels: creating and deleting them takes long.
+    dir: Option<TempDir>,
     /// The server of the last measurement, if it starts too slowly to have a new one each time.
     server: &'a mut Option<Server>,
 }
@@ -49,7 +52,7 @@ impl<'a> Series<'a> {
         server: &'a mut Option<Server>,
     ) -> Series<'a> {
         let records = case.pace.map(|pace| (pace as f64 * duration.as_secs_f64()) as u64);
-        Series { system, case, duration, records, server }
+        Series { system, case, duration, records, dir: None, server }
     }
 
     pub fn measure(&mut self) -> Result<Figures> {
@@ -79,7 +82,7 @@ impl<'a> Series<'a> {
             Some(server) => Some(server),
             None => program.map(Program::start).transpose()?,
         };
-        let dir = tempfile::tempdir()?;
+        let dir = self.dir.take().map_or_else(tempfile::tempdir, Ok)?;
         let setup = Setup {
             work: self.case.work,
             size: self.case.size,
@@ -90,6 +93,7 @@ impl<'a> Series<'a> {
             dir: dir.path().into(),
         };
         let sample = run(self.system, &setup, server.as_ref().map(|server| &server.process))?;
+        self.dir = (setup.channels() > 1).then_some(dir);
         *self.server = server.filter(|_| program.is_some_and(Program::starts_slowly));
         Ok(sample)
     }

@@ -10,6 +10,8 @@ use crate::streams::case::WANTED_KEY;
 
 /// Channels that are created at the same time.
 const MAX_OPENING: usize = 32;
+/// A pattern that matches more channels than it has slots rotates them on a timer, which is far slower.
+const CHANNELS_PER_PATTERN: usize = 125;
 
 pub enum Netchan {
     /// The default durability.
@@ -35,7 +37,8 @@ impl System for Netchan {
             Netchan::Os => Durability::Os,
         };
         let opening = (0..setup.channels()).map(async |channel| {
-            let sender = node.sender(format!("bench/{channel}")).durability(durability).open().await?;
+            let name = format!("bench/{}/{channel}", channel / CHANNELS_PER_PATTERN);
+            let sender = node.sender(name).durability(durability).open().await?;
             if setup.work == Work::Channels {
                 // Once this has arrived, the channel's files exist and the pattern has subscribed to it.
                 sender.send("first").await?;
@@ -71,11 +74,11 @@ impl System for Netchan {
     async fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
         let node = Node::builder().start().await?;
         if setup.work == Work::Channels {
-            return Ok(vec![receive_pattern(&node, setup, sink).await?]);
+            return receive_patterns(&node, setup, sink).await;
         }
         let mut tasks = JoinSet::new();
         for _ in 0..setup.receivers() {
-            let mut builder = node.receiver(format!("{}/bench/0", setup.address)).from(Start::Earliest);
+            let mut builder = node.receiver(format!("{}/bench/0/0", setup.address)).from(Start::Earliest);
             if setup.work == Work::Filter {
                 builder = builder.filter(format!("key == '{WANTED_KEY}'"));
             }
@@ -93,16 +96,22 @@ async fn receive_channel(mut receiver: Receiver, mut tally: Tally) -> Result<Tal
     Ok(tally)
 }
 
-async fn receive_pattern(node: &Node, setup: &Setup, sink: &Sink<'_>) -> Result<Tally> {
-    let mut receiver =
-        node.receiver_of(format!("{}/bench/*", setup.address)).from(Start::Earliest).open().await?;
-    for _ in 0..setup.channels() {
-        receiver.recv().await?.context("a first record is missing")?;
+async fn receive_patterns(node: &Node, setup: &Setup, sink: &Sink<'_>) -> Result<Vec<Tally>> {
+    let mut tasks = JoinSet::new();
+    for group in 0..setup.channels() / CHANNELS_PER_PATTERN {
+        let pattern = format!("{}/bench/{group}/*", setup.address);
+        let mut receiver = node.receiver_of(pattern).from(Start::Last(1)).open().await?;
+        for _ in 0..CHANNELS_PER_PATTERN {
+            receiver.recv().await?.context("a first record is missing")?;
+        }
+        let mut tally = sink.tally(CHANNELS_PER_PATTERN);
+        tasks.spawn(async move {
+            while tally.expects_more() {
+                tally.add(&receiver.recv().await?.context("the receiver has ended")?.record.payload);
+            }
+            Ok(tally)
+        });
     }
-    let mut tally = sink.tally(setup.channels());
     sink.ready()?;
-    while tally.expects_more() {
-        tally.add(&receiver.recv().await?.context("the receiver has ended")?.record.payload);
-    }
-    Ok(tally)
+    tasks.join_all().await.into_iter().collect()
 }
