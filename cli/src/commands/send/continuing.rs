@@ -9,10 +9,30 @@ use anyhow::{Context, Result};
 use netchan::{Node, Target};
 use tokio::task::spawn_blocking;
 
-use super::input::{Begin, MAX_TAILS};
 use super::sender::ChannelSender;
 use crate::args;
-use crate::input::follow::{Beginning, EarlierTarget, Known, Options, Start, Tail};
+use crate::input::follow::{Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail};
+
+/// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
+pub(super) const MAX_TAILS: usize = 256;
+
+/// Where a sender begins.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Begin {
+    /// The file, if it is sent over several runs.
+    pub(super) log: Option<PathBuf>,
+    /// The sequence of its next record.
+    pub(super) sequence: u64,
+    pub(super) start: Start,
+    /// Bytes of the input that were sent before.
+    pub(super) passed: u64,
+    /// The place, in a file that is sent over several runs.
+    pub(super) place: Option<Place>,
+    /// Where its place is saved on this machine.
+    pub(super) saved: Option<SavedPlace>,
+    /// The end of what was sent before, if event times are in the text.
+    pub(super) before: Vec<u8>,
+}
 
 /// A run of `--resume` or `--follow` that is about to begin.
 pub(super) struct Continuing<'a> {
@@ -25,7 +45,7 @@ pub(super) struct Continuing<'a> {
 }
 
 impl Continuing<'_> {
-    /// What the channel knows of the file that `sender` was opened for.
+    /// Returns what the channel knows of the file that `sender` was opened for.
     ///
     /// # Errors
     /// The channel cannot be asked.

@@ -9,13 +9,13 @@ use netchan::{Node, Target};
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
-use super::continuing::Continuing;
+use super::continuing::{Begin, Continuing, MAX_TAILS};
 use super::sender::{ChannelSender, producer};
 use crate::args;
 use crate::input::Step;
 use crate::input::files::{self, Reading, Source};
 use crate::input::follow::{
-    self, Beginning, History, Known, Log, POLL_INTERVAL, Pauses, Place, Reached, SavedPlace, Start, Tail,
+    self, Beginning, History, Known, Log, POLL_INTERVAL, Pauses, Place, Reached, SavedPlace, Tail,
 };
 use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
 use crate::input::split::{Split, on_a_thread};
@@ -24,8 +24,6 @@ use crate::terminal::status::Status;
 
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
-/// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
-pub(super) const MAX_TAILS: usize = 256;
 
 /// What the reading thread gives the sender, in order: a step, and the number of its sender.
 pub(super) type Steps = mpsc::Receiver<Result<(usize, Step)>>;
@@ -277,24 +275,6 @@ fn inputs(args: &args::Send, status: Status) -> Result<Vec<PathBuf>> {
     let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
     let written: Vec<_> = invalid.chain(args.acks.then(files::stdout)).collect();
     files::inputs(&args.files, &written, status)
-}
-
-/// Where a sender begins.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Begin {
-    /// The file, if it is sent over several runs.
-    pub(super) log: Option<PathBuf>,
-    /// The sequence of its next record.
-    pub(super) sequence: u64,
-    pub(super) start: Start,
-    /// Bytes of the input that were sent before.
-    pub(super) passed: u64,
-    /// The place, in a file that is sent over several runs.
-    pub(super) place: Option<Place>,
-    /// Where its place is saved on this machine.
-    pub(super) saved: Option<SavedPlace>,
-    /// The end of what was sent before, if event times are in the text.
-    pub(super) before: Vec<u8>,
 }
 
 /// The path by which a file is known in all runs.

@@ -7,9 +7,10 @@ use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
 use tokio::time::{Instant, sleep};
 
 use super::acks::Acks;
+use super::continuing::Begin;
 use super::failures::with_advice;
 use super::full;
-use super::input::{Begin, Steps, split};
+use super::input::{Steps, split};
 use super::invalid::InvalidLines;
 use super::lag::Lag;
 use super::named_fields::NamedFields;

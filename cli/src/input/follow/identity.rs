@@ -29,17 +29,17 @@ impl Identity {
         Identity::new(content.id.inode, content.created)
     }
 
-    /// Whether the file may have this inode, which is all that a directory entry tells.
+    /// Returns whether the file may have this inode, which is all that a directory entry tells.
     pub(super) fn may_have(self, inode: u64) -> bool {
         self.0 & LOW == inode & LOW
     }
 
-    /// Whether this names the file, as far as can be told.
+    /// Returns whether this names the file, as far as can be told.
     pub(super) fn matches(self, inode: u64, created: Option<SystemTime>) -> bool {
         self.0 == inode || self.is_exactly(inode, created)
     }
 
-    /// Whether this is the identity that the file has now.
+    /// Returns whether this is the identity that the file has now.
     pub(super) fn is_exactly(self, inode: u64, created: Option<SystemTime>) -> bool {
         // Each rotated file is compared with each other one, and most pairs need no hash.
         self.may_have(inode) && self == Identity::new(inode, created)
@@ -50,7 +50,7 @@ impl Identity {
         self.matches(content.id.inode, content.created)
     }
 
-    /// Whether this names the file by its creation time too, so that it cannot be a later one.
+    /// Returns whether this names the file by its creation time too, so that it cannot be a later one.
     pub(super) fn is_surely_of(self, content: &Content) -> bool {
         self.0 != content.id.inode && self == Identity::of(content)
     }

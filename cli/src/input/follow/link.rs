@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::series::date;
-use super::{Beginning, Log, rotation};
+use super::rotation::{self, date};
+use super::{Beginning, Log};
 use crate::input::content::Content;
 use crate::input::encoding::Kind;
 

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::identity::Identity;
-use super::series::date;
 use crate::input::content::{Content, FileId, Version};
 
 /// Endings of compressed files. Those of gzip are read.
@@ -229,6 +228,50 @@ fn is_counter(text: &[u8]) -> bool {
                 && rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:TZ".contains(byte))
         }
         _ => false,
+    }
+}
+
+/// Digits of the shortest date that begins with the year.
+const FULL_DATE: usize = 8;
+
+/// The place in the order that a name tells.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Name {
+    /// `.1`, `-12`.
+    Number(u64),
+    /// `-20261219`, `.2026-12-19.1`, `-1766131200`: the largest unit first.
+    Date(Vec<u64>),
+}
+
+impl Name {
+    /// `None` if the name does not tell the order, as `-19-12-2026`.
+    pub(super) fn of(path: &Path, log: &Path) -> Option<Name> {
+        let counter = std::str::from_utf8(counter(without_packing(name(path)), name(log))?).ok()?;
+        let groups: Vec<&str> =
+            counter.split(|c: char| !c.is_ascii_digit()).filter(|group| !group.is_empty()).collect();
+        let numbers: Vec<u64> = groups.iter().map(|group| group.parse().ok()).collect::<Option<_>>()?;
+        match (groups.first()?.len(), &numbers[..]) {
+            (..FULL_DATE, &[number]) if number < 100_000 => Some(Name::Number(number)),
+            (4, &[1970..=2999, 1..=12, ..]) => Some(Name::Date(numbers)),
+            // The year, month and day may be followed by the time without a separator.
+            (len @ FULL_DATE.., &[first, ..]) => {
+                let date = first / 10_u64.pow(u32::try_from(len - FULL_DATE).ok()?);
+                let is_date =
+                    (1970..=2999).contains(&(date / 10_000)) && (1..=12).contains(&(date / 100 % 100));
+                // Seconds or smaller units since 1970.
+                let is_time = len >= 10 && groups[0].starts_with('1');
+                (is_date || is_time).then_some(Name::Date(numbers))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The date in the name of a file of `log`, the largest unit first.
+pub(super) fn date(path: &Path, log: &Path) -> Option<Vec<u64>> {
+    match Name::of(path, log)? {
+        Name::Date(date) => Some(date),
+        Name::Number(_) => None,
     }
 }
 

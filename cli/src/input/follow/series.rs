@@ -6,52 +6,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::rotation::{self, Neighbour, counter, name, without_packing};
+use super::rotation::{self, Name, Neighbour, date};
 use crate::input::content::FileId;
-
-/// Digits of the shortest date that begins with the year.
-const DATE: usize = 8;
-
-/// What names tell of the order.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Name {
-    /// `.1`, `-12`.
-    Number(u64),
-    /// `-20261219`, `.2026-12-19.1`, `-1766131200`: the largest unit first.
-    Date(Vec<u64>),
-}
-
-impl Name {
-    /// `None` if the name does not tell the order, as `-19-12-2026`.
-    fn of(path: &Path, log: &Path) -> Option<Name> {
-        let counter = std::str::from_utf8(counter(without_packing(name(path)), name(log))?).ok()?;
-        let groups: Vec<&str> =
-            counter.split(|c: char| !c.is_ascii_digit()).filter(|group| !group.is_empty()).collect();
-        let numbers: Vec<u64> = groups.iter().map(|group| group.parse().ok()).collect::<Option<_>>()?;
-        match (groups.first()?.len(), &numbers[..]) {
-            (..DATE, &[number]) if number < 100_000 => Some(Name::Number(number)),
-            (4, &[1970..=2999, 1..=12, ..]) => Some(Name::Date(numbers)),
-            // The year, month and day may be followed by the time without a separator.
-            (len @ DATE.., &[first, ..]) => {
-                let date = first / 10_u64.pow(u32::try_from(len - DATE).ok()?);
-                let is_date =
-                    (1970..=2999).contains(&(date / 10_000)) && (1..=12).contains(&(date / 100 % 100));
-                // Seconds or smaller units since 1970.
-                let is_time = len >= 10 && groups[0].starts_with('1');
-                (is_date || is_time).then_some(Name::Date(numbers))
-            }
-            _ => None,
-        }
-    }
-}
-
-/// The date in the name of a file of `log`, the largest unit first.
-pub(super) fn date(path: &Path, log: &Path) -> Option<Vec<u64>> {
-    match Name::of(path, log)? {
-        Name::Date(date) => Some(date),
-        Name::Number(_) => None,
-    }
-}
 
 /// What a file is to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

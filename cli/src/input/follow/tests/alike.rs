@@ -42,7 +42,7 @@ fn append_late(writer: &mut Writer, text: &str) {
     writer.touch(&file);
 }
 
-/// Whether each line is sent once. The new file with the number `heir` gets the inode of the one that the place names beside its own.
+/// Returns whether each line is sent once. The new file with the number `heir` gets the inode of the one that the place names beside its own.
 fn is_exact(head: &str, last: Last, rotations: usize, heir: Option<usize>, is_idle: bool) -> bool {
     let (mut writer, mut channel) = (Writer::new(), Channel::default());
     let log = writer.path(0);
