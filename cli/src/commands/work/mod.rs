@@ -230,7 +230,7 @@ impl Working {
                         .warn_often("attempt", format_args!("{what}; the next one begins in {delay:.1?}"));
                     job.later(delay).await
                 } else {
-                    let channel = name.as_str().split('@').next().unwrap_or_default();
+                    let channel = name.base();
                     self.status
                         .warn_often("failed", format_args!("{what}; the job is moved to {channel}.dead"));
                     job.failed(reason).await

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt;
 
 use super::*;
 
-/// What was sent last before the sender stopped.
+/// The lines that were sent last before the sender stopped.
 #[derive(Clone, Copy, Debug)]
 enum Last {
     /// A line of the log, which begins as all other files.
