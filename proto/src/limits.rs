@@ -249,3 +249,6 @@ pub const MAX_LISTED_MEMBERS: usize = 128;
 pub const ANSWER_LIFETIME: Duration = Duration::from_secs(60);
 /// Time for which a failed node, or one that left, is remembered.
 pub const MEMBER_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
+
+mod deprecated;
+pub use deprecated::*;
