@@ -332,7 +332,8 @@ fn a_link_is_resumed_though_its_previous_target_is_deleted_changed_or_elsewhere(
     dir.run(RESUME).success();
     fs::write(dir.path("app.log"), "edited\n").unwrap();
     link(&dir, "app-20261130.log", b"3\n");
-    assert!(dir.run(RESUME).success().stderr.contains("app-20261129.log, an earlier file"));
+    assert!(dir.run(RESUME).code(3).stderr.contains("app-20261129.log, an earlier file"));
+    assert_eq!(dir.run(RESUME).success().stderr, "", "the loss is reported once");
     fs::create_dir(dir.path("12")).unwrap();
     link(&dir, "12/app-20261201.log", b"4\n");
     dir.run(RESUME).success();

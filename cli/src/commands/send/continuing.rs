@@ -93,7 +93,7 @@ impl Continuing<'_> {
     }
 
     /// Opens the targets that `link` has had before `file`, from the last one that the channel knows. Unless `file` `is_new` to the
-    /// channel, that is at most the one before it, which may have got late lines.
+    /// channel, that is at most the one before it, which may have got late lines. Adds a message to `lost` for each that is left out.
     ///
     /// # Errors
     /// The channel cannot be asked.
@@ -102,6 +102,7 @@ impl Continuing<'_> {
         link: &Path,
         file: &Path,
         is_new: bool,
+        lost: &mut Vec<String>,
     ) -> Result<Vec<(ChannelSender, Tail, Begin)>> {
         // A file can be read without the right to list its directory.
         let mut files = EarlierTarget::list(link, file, &self.options.files).unwrap_or_default();
@@ -122,11 +123,12 @@ impl Continuing<'_> {
                 // The progress bar counts the given files alone.
                 Ok((tail, begin)) => opened.push((sender, tail, Begin { log: Some(link.to_owned()), passed: 0, ..begin })),
                 // An error would keep all later runs from the link's target too.
-                Err(_) if is_new => self.options.status.warn(format_args!(
+                Err(_) if is_new => lost.push(format!(
                     "{}, an earlier file of {}, has changed or cannot be read: lines that it got after the last run are not sent",
                     file.path.display(),
                     link.display()
                 )),
+                // The run that left it has finished or reported it.
                 Err(_) => {}
             }
         }

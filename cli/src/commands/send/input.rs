@@ -241,12 +241,13 @@ impl Input {
         let continuing =
             Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); inputs.len()]);
+        let mut lost = Vec::new();
         for (at, TailInput { path, link, beginning, saved, unreached, .. }) in inputs.into_iter().enumerate()
         {
             let mut known = continuing.known(&mut senders[at], &path).await?;
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
-                    continuing.earlier_targets(link, &path, known.note.is_empty()).await?
+                    continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?
                 {
                     tails.push((senders.len(), tail));
                     senders.push(sender);
@@ -261,7 +262,9 @@ impl Input {
             tails.push((at, tail));
         }
         let steps = on_a_thread(READ_AHEAD, move |out| {
-            let read = if follows { follow_all(tails, &out) } else { read_all(tails, &out, status) };
+            let reported = lost.into_iter().try_for_each(|text| give(&out, 0, Step::Lost(text)));
+            let read = reported
+                .and_then(|()| if follows { follow_all(tails, &out) } else { read_all(tails, &out, status) });
             if let Err(error) = read {
                 let _ = out.blocking_send(Err(error));
             }
