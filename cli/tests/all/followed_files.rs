@@ -282,6 +282,52 @@ fn a_log_without_a_whole_line_at_the_first_resume_may_be_rotated_or_written_anew
     }
 }
 
+/// A directory with these rotated files, the oldest first, after a run that found the log empty.
+fn resumed_empty(rotated: &[&str]) -> TestDir {
+    let dir = TestDir::new();
+    for (seconds, name) in (1..).zip(rotated) {
+        append(&dir, name, format!("{name}\n").as_bytes());
+        let time = std::time::UNIX_EPOCH + Duration::from_secs(seconds);
+        fs::File::open(dir.path(name)).unwrap().set_modified(time).unwrap();
+    }
+    append(&dir, "app.log", b"");
+    dir.run(RESUME).success();
+    dir
+}
+
+#[test]
+fn older_files_of_a_log_that_was_empty_are_not_sent_after_a_restore_without_times() {
+    for (rotated, warns) in [
+        (&["app.log.1"][..], false),
+        (&["app.log.old"], false),
+        (&["app.log-20261201", "app.log-20261202"], false),
+        (&["app.log.3", "app.log.2", "app.log.1"], true),
+    ] {
+        let dir = resumed_empty(rotated);
+        append(&dir, "app.log", b"1\n");
+        for name in rotated.iter().chain(&["app.log"]).rev() {
+            fs::write(dir.path("copy"), fs::read(dir.path(name)).unwrap()).unwrap();
+            fs::rename(dir.path("copy"), dir.path(name)).unwrap();
+        }
+        let said = dir.run(RESUME).success().stderr;
+        assert_eq!(said.contains("app.log.2 and files with higher numbers"), warns, "{said}");
+        assert_eq!(dir.run(RESUME).success().stderr, "");
+        assert_eq!(received(&dir), "1\n", "{rotated:?}");
+    }
+}
+
+#[test]
+fn a_log_that_was_empty_may_be_rotated_to_the_next_higher_number() {
+    for rotated in [&["app.log.2"][..], &["app.log.1", "app.log.2"]] {
+        let dir = resumed_empty(rotated);
+        append(&dir, "app.log", b"1\n");
+        fs::rename(dir.path("app.log"), dir.path("app.log.3")).unwrap();
+        append(&dir, "app.log", b"2\n");
+        assert_eq!(dir.run(RESUME).success().stderr, "");
+        assert_eq!(received(&dir), "1\n2\n", "{rotated:?}");
+    }
+}
+
 /// Points `app.log` to a new file.
 fn link(dir: &TestDir, target: &str, text: &[u8]) {
     append(dir, target, text);

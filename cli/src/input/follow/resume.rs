@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use super::current::Current;
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, window_before};
-use super::rotation::Neighbour;
+use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
 use super::{Start, Tail, cannot_list, emptied, gone, rotation};
 use crate::input::content::{Content, FileId, Version};
@@ -27,15 +27,35 @@ impl Tail {
         };
         let beside = current.and_then(|current| current.beside.as_ref());
         let beside = beside.or(place.and_then(|place| place.beside.as_ref()));
+        let mut is_restored = false;
         let known = match beside {
             Some(beside) => {
                 let mark = Mark::beside(beside);
                 let found = self.find_beside(beside, time, |content| mark.is_of(content))?;
+                if let (None, Some((content, _))) = (current, &found) {
+                    is_restored = !beside.file.is_of(content) && content.version()?.modified > time;
+                }
                 found.map(|(content, path)| (content.id, path, beside.relation))
             }
             None => None,
         };
+        let older = known.as_ref().filter(|(.., relation)| *relation == Relation::Older);
+        let target = rotation::real(&self.path);
+        // One known file does not tell whether numbers rise, nor do the times of restored files. Most rotations count up with age.
+        let is_assumed_older = |file: &Neighbour| {
+            let names =
+                (Name::of(&file.path, &target), older.and_then(|(_, path, _)| Name::of(path, &target)));
+            is_restored
+                && file.modified >= time
+                && place.is_none_or(|place| !place.file.is_exactly(file.id.inode, file.created))
+                && matches!(names, (Some(Name::Number(number)), Some(Name::Number(known))) if number > known)
+        };
         let age = |file: &Neighbour| match &known {
+            Some((.., Relation::Older))
+                if current.is_none() && (file.modified < time || is_assumed_older(file)) =>
+            {
+                Some(Age::Older)
+            }
             Some((id, _, Relation::Older)) => (file.id == *id).then_some(Age::Older),
             // The file after the current one is the log, so that there is no other.
             Some((_, path, _)) if *path == self.path => Some(Age::Older),
@@ -43,17 +63,23 @@ impl Tail {
             // Times have to do.
             None => (file.modified <= time).then_some(Age::Older),
         };
-        let older = known.as_ref().filter(|(.., relation)| *relation == Relation::Older);
         let last = current.map(|current| current.content.id).or(older.map(|(id, ..)| *id));
         let series = Series::look(&self.path, others, last, age)?;
+        if let Some(file) = series.files.iter().rfind(|file| is_assumed_older(file)) {
+            self.options.status.warn(format_args!(
+                "{} and files with higher numbers have new modification times, but count as older than the last run and are not \
+                 sent. If they are newer, send them without --resume or --follow",
+                file.path.display()
+            ));
+        }
         // It may have been rotated since it was opened.
         let is_rotated = |current: &Current| series.files.iter().any(|file| file.id == current.content.id);
         let is_log = current.is_some_and(|current| current.path == self.path && !is_rotated(current));
         // The earlier targets of a link come before its present one and the copies of that, whatever their times are.
-        let target = rotation::real(&self.path);
         let is_of_target = |path: &Path| path == target || rotation::is_rotated(path, &target);
         let is_at_target = current.is_some_and(|current| is_of_target(&current.path));
         let newer = series.after(last, time).filter(|file| !is_at_target || is_of_target(&file.path));
+        let newer = newer.filter(|file| older.is_none_or(|(id, ..)| *id != file.id));
         let newer: Vec<FileId> = if is_log { Vec::new() } else { newer.map(|file| file.id).collect() };
         if let Some(current) = current {
             self.history.read(&current.content, &self.path, is_log);
