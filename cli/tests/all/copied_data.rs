@@ -1,8 +1,9 @@
 //! Data directories that are copied: a backup that is restored, and a copy that goes on elsewhere.
 
+use std::io::Write;
 use std::process::Command;
 
-use crate::program::{TestDir, assert_same};
+use crate::program::{Process, TestDir, assert_same, wait_until};
 
 fn lines(numbers: std::ops::Range<u32>) -> Vec<u8> {
     numbers.flat_map(|number| format!("{number}\n").into_bytes()).collect()
@@ -76,4 +77,34 @@ fn a_position_from_the_output_continues_after_its_record_and_notices_a_restored_
     assert!(done.stdout.is_empty() && done.stderr.contains("--from"), "{}", done.stderr);
     let done = dir.run(&from_last(&first).replace("recv x", "recv x*")).code(1);
     assert!(done.stderr.contains("one channel"), "{}", done.stderr);
+}
+
+#[test]
+fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
+    let dir = TestDir::new();
+    let mut node = dir.spawn("serve --data-dir node --listen 127.0.0.1:0");
+    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let received = || dir.run(&format!("recv {address}/x --from earliest --no-follow")).stdout;
+    let resume = format!("send {address}/x --resume app.log");
+    let mut log = std::fs::File::create(dir.path("app.log")).unwrap();
+    log.write_all(b"0\n").unwrap();
+    dir.run(&resume).success();
+    let restart = |node: Process, from, to| {
+        node.kill();
+        copy(&dir, from, to);
+        dir.spawn(&format!("serve --data-dir node --listen {address}"))
+    };
+    let node = restart(node, "node", "backup");
+    // After this run the backup has a note that the next sender has never seen.
+    log.write_all(b"1\n").unwrap();
+    dir.run(&resume).success();
+    log.write_all(b"2\n").unwrap();
+    let sender = dir.spawn(&resume.replace("--resume", "--follow"));
+    wait_until("all lines", || (received() == lines(0..3)).then_some(()));
+    let _node = restart(node, "backup", "node");
+    log.write_all(b"3\n").unwrap();
+    let said = sender.wait().code(1).stderr;
+    assert!(said.contains("a backup was restored") && !said.contains("another program"), "{said}");
+    dir.run(&resume).success();
+    assert_eq!(received(), lines(0..4));
 }

@@ -82,6 +82,20 @@ impl PublisherCore {
             return self.finish(Error::new(ErrorKind::Superseded, text));
         }
         let is_forgotten = self.is_forgotten(&opened);
+        let first_unacked = self.outgoing.iter().find_map(|item| match item {
+            Outgoing::Batch(batch) => Some(batch.first),
+            Outgoing::Note(_) => None,
+        });
+        let first_kept = first_unacked.unwrap_or(self.queue.written());
+        // Checked before the note, which a restore sets back too. No other program lowers the sequence.
+        if self.can_resume && reported < first_kept && !is_forgotten {
+            let text = format!(
+                "{name}: the node has lost {} records of this sender that it had acknowledged, because it lost power or a backup was \
+                 restored: start the sender again, which continues with the first of them",
+                first_kept - reported
+            );
+            return self.finish(Error::new(ErrorKind::Config, text));
+        }
         if self.channel.is_none() {
             let first = PublishNote { next_sequence: reported, note: opened.note.clone() };
             self.notes.push(first, reported);
@@ -90,7 +104,9 @@ impl PublisherCore {
             && !self.notes.allow(&opened.note, reported)
         {
             // The sequence numbers alone may look right, and the records of the other program would pass for those of this one.
-            let text = format!("{name}: another program uses the same producer id");
+            let text = format!(
+                "{name}: another program uses the same producer id, or the node was restored from a backup"
+            );
             return self.finish(Error::new(ErrorKind::Superseded, text));
         }
         let in_doubt = self.queue.in_doubt();
@@ -102,19 +118,6 @@ impl PublisherCore {
                 in_doubt.end - 1
             );
             return self.finish(Error::new(ErrorKind::Forgotten, text));
-        }
-        let first_unacked = self.outgoing.iter().find_map(|item| match item {
-            Outgoing::Batch(batch) => Some(batch.first),
-            Outgoing::Note(_) => None,
-        });
-        let first_kept = first_unacked.unwrap_or(self.queue.written());
-        if self.can_resume && reported < first_kept && !is_forgotten {
-            let text = format!(
-                "{name}: the node has lost {} records of this sender that it had acknowledged, because it lost power or a backup was \
-                 restored: start the sender again, which continues with the first of them",
-                first_kept - reported
-            );
-            return self.finish(Error::new(ErrorKind::Config, text));
         }
         self.channel = Some(OpenedChannel {
             log: opened.log,
