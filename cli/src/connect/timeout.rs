@@ -159,8 +159,8 @@ impl ConnectTimeout {
     /// Ready at the deadline, with the last reason why there is no connection. Until then it says on stderr that there is none:
     /// at once, and then once a minute. Cancel safe.
     pub(crate) async fn expired(&mut self, status: Status) -> anyhow::Error {
-        if self.missing.is_none() && std::mem::take(&mut self.was_reported) && !status.is_verbose() {
-            status.tell(format_args!("{}: connected", self.target));
+        if self.missing.is_none() {
+            self.report_connected(status);
         }
         loop {
             let silent_at = self.silent_owner.as_ref().map(|owner| owner.warn_at);
@@ -172,6 +172,13 @@ impl ConnectTimeout {
                 error = self.at_deadline() => return error,
                 () = sleep_until(report_at) => self.report(status),
             }
+        }
+    }
+
+    /// Says that the wait is over, if it was reported.
+    pub(crate) fn report_connected(&mut self, status: Status) {
+        if std::mem::take(&mut self.was_reported) && !status.is_verbose() {
+            status.tell(format_args!("{}: connected", self.target));
         }
     }
 

@@ -60,14 +60,14 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
     }
 }
 
-/// The library's message without the channel's name at its beginning: the caller prints `target` there.
+/// The library's message without the node's address and the channel's name at its beginning: the caller prints `target` there.
 pub(crate) fn reason(why: &Error, target: &str) -> String {
-    let name = match target.split_once('/') {
-        Some((node, name)) if node.contains(':') => name,
-        _ => target,
-    };
     let text = why.to_string();
-    text.strip_prefix(&format!("{name}: ")).map(str::to_owned).unwrap_or(text)
+    let without = |text: &str, part: &str| text.strip_prefix(&format!("{part}: ")).unwrap_or(text).to_owned();
+    match target.split_once('/') {
+        Some((node, name)) if node.contains(':') => without(&without(&text, node), name),
+        _ => without(&text, target),
+    }
 }
 
 /// Prints a gap or a roll-back, and returns its exit code.

@@ -464,3 +464,16 @@ fn a_worker_says_why_jobs_are_not_done() {
     says("work parts@0 --retries 0 -- false", 0, "moved to parts.dead");
     assert_eq!(records(&dir, "parts.dead").len(), 1);
 }
+
+#[test]
+fn a_worker_names_a_node_that_is_down_once_and_says_when_it_is_back() {
+    let dir = TestDir::new();
+    let (node, address) = serve(&dir);
+    dir.run("create jobs").success();
+    node.kill();
+    let mut worker = work(&dir, &format!("{address}/jobs"), "true");
+    let said = worker.wait_for_line("retrying");
+    assert_eq!((said.matches(&address).count(), said.matches("jobs").count()), (1, 1), "{said}");
+    let _node = dir.spawn(&format!("serve --listen {address}"));
+    worker.wait_for_line("jobs: connected");
+}

@@ -72,11 +72,11 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
     loop {
         let event = match node.info(target.to_string()).await {
             // A token that only lets its holder work may not look.
-            Ok(_) => return Ok(()),
-            Err(error) if error.kind() == ErrorKind::Permission => return Ok(()),
+            Ok(_) => break,
+            Err(error) if error.kind() == ErrorKind::Permission => break,
             // The worker looks for it in the cluster.
             Err(error) if error.kind() == ErrorKind::NoChannel && is_elsewhere(node, target, args).await => {
-                return Ok(());
+                break;
             }
             Err(error) if error.kind() == ErrorKind::NoChannel => Event::Waiting,
             Err(why) if why.is_retryable() => Event::Lost { why, retry_in: LOOK_PAUSE },
@@ -92,6 +92,8 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             () = sleep(LOOK_PAUSE) => {}
         }
     }
+    timeout.report_connected(status);
+    Ok(())
 }
 
 /// The channel with the address of its node, if that is another member of the cluster.
