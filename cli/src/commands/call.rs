@@ -46,14 +46,13 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     let node = node.start().await?;
     if target.remote.is_none() {
         let found = tokio::select! {
-            found = members::elsewhere(&node, &args.cluster, &target.name) => found,
+            found = members::elsewhere(&node, &args.cluster, &target.name, status) => found,
             exit = stop.wait() => return Ok(exit),
         };
         target.remote = match found {
             Err(error) if args.cluster.is_given() => return Err(error),
             found => found.unwrap_or_default(),
         };
-        members::warn_of_namesakes(&node, target.name.as_str(), status).await;
     }
     let sender = node.sender(target.to_string()).open().await?;
     let is_local = target.remote.is_none();

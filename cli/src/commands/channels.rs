@@ -134,10 +134,9 @@ pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
     };
     let mut is_elsewhere = false;
     if target.remote.is_none()
-        && let Ok(Some(remote)) = members::elsewhere(&node, &args.cluster, &target.name).await
+        && let Ok(Some(remote)) = members::elsewhere(&node, &args.cluster, &target.name, status).await
     {
         (target.remote, is_elsewhere) = (Some(remote), true);
-        members::warn_of_namesakes(&node, target.name.as_str(), status).await;
     }
     if target.remote.is_none() {
         existing::require(&args.home, &args.target)?;

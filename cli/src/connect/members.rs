@@ -33,26 +33,30 @@ pub(crate) async fn holders(node: &Node, cluster: &Cluster, name: &str) -> Resul
     }
 }
 
-/// The address of a member that has the channel, if this machine does not have it.
+/// The address of a member that has the channel, if this machine does not have it. Warns if there are several.
 ///
 /// # Errors
 /// Those of [`list`].
-pub(crate) async fn elsewhere(node: &Node, cluster: &Cluster, name: &ChannelName) -> Result<Option<Remote>> {
-    match node.info(name.as_str()).await {
+pub(crate) async fn elsewhere(
+    node: &Node,
+    cluster: &Cluster,
+    name: &ChannelName,
+    status: Status,
+) -> Result<Option<Remote>> {
+    match node.info(format!("./{name}")).await {
         Err(error) if existing::is_elsewhere(&error) => {}
         _ => return Ok(None),
     }
     let found = holders(node, cluster, name.as_str()).await?;
+    if found.len() > 1 {
+        warn_of_namesakes(node, name, &found, status).await;
+    }
     Ok(found.iter().find_map(address).map(|address| address.parse()).transpose()?)
 }
 
-/// Warns if a name that was looked for in the cluster means channels of several other nodes, as far as they have answered by now.
-pub(crate) async fn warn_of_namesakes(node: &Node, name: &str, status: Status) {
-    let name = name.strip_prefix("./").unwrap_or(name);
+/// Warns if the `holders` of a name have different channels.
+async fn warn_of_namesakes(node: &Node, name: &ChannelName, holders: &[MemberInfo], status: Status) {
     let find = async {
-        node.info(format!("./{name}")).await.err().filter(existing::is_elsewhere)?;
-        let holders =
-            node.list_members(format!("./{name}")).await.ok().filter(|holders| holders.len() > 1)?;
         let mut logs = Vec::new();
         for at in holders.iter().filter(|member| member.state.is_running()).filter_map(address) {
             let channel = format!("{at}/{name}");
@@ -63,9 +67,9 @@ pub(crate) async fn warn_of_namesakes(node: &Node, name: &str, status: Status) {
                 logs.push((info.id, channel));
             }
         }
-        Some(logs.into_iter().map(|(_, channel)| channel).collect::<Vec<_>>())
+        logs.into_iter().map(|(_, channel)| channel).collect::<Vec<_>>()
     };
-    if let Ok(Some(channels)) = timeout(ANSWER_TIME, find).await
+    if let Ok(channels) = timeout(ANSWER_TIME, find).await
         && channels.len() > 1
     {
         status.warn(format_args!(

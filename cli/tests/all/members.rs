@@ -456,7 +456,12 @@ fn commands_say_which_channels_of_the_cluster_they_leave_out() {
     first.run("create twice").success();
     wait_until("the channel to be found", || second.run("find twice").status.success().then_some(()));
     says(&second, "send twice --listen none", "has a channel of that name too");
-    for args in ["recv twice --no-follow", "info twice", "work twice --no-follow --token secret -- true"] {
+    for args in [
+        "recv twice --no-follow",
+        "info twice",
+        "call twice",
+        "work twice --no-follow --token secret -- true",
+    ] {
         says(&third, args, "several nodes have a channel twice");
     }
     says(&first, "-v recv t* --no-follow", "A pattern selects channels of one node");

@@ -110,8 +110,7 @@ async fn located(mut args: args::Recv, status: Status) -> Result<args::Recv> {
     let target: Target = args.target.parse()?;
     if target.remote.is_none() && args.via.is_none() {
         let node = existing::finder(&args.home, &args.cluster)?.start().await?;
-        if let Some(remote) = members::elsewhere(&node, &args.cluster, &target.name).await? {
-            members::warn_of_namesakes(&node, target.name.as_str(), status).await;
+        if let Some(remote) = members::elsewhere(&node, &args.cluster, &target.name, status).await? {
             args.target = format!("{remote}/{}", target.name);
         }
         node.shutdown(SHUTDOWN).await?;
@@ -205,9 +204,18 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             how_to_start_again(args)
         ));
     }
-    drop((receiving, running));
-    if let Some(notice) = notice {
-        notice.await?;
+    drop(receiving);
+    match (notice, &ended) {
+        // `run` asks the cluster after these errors.
+        (Some(notice), Err(error)) if last::is_absent(error) || is_partitioned(error) => {
+            notice.abort();
+            let _ = notice.await;
+        }
+        (Some(notice), _) => {
+            drop(running);
+            notice.await?;
+        }
+        (None, _) => {}
     }
     node.shutdown(SHUTDOWN).await?;
     ended.and(finished).map(|()| exit)
@@ -217,7 +225,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
 async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receiver<()>, status: Status) {
     let _ = timeout(members::ANSWER_TIME, end).await;
     if !Pattern::is_meant(&args.target) {
-        members::warn_of_namesakes(&node, &args.target, status).await;
+        let Ok(Target { name, .. }) = args.target.parse() else { return };
+        // The receiver finds the channel by itself: only the warning is wanted.
+        let _ = timeout(members::ANSWER_TIME, members::elsewhere(&node, &args.cluster, &name, status)).await;
     } else if status.is_verbose()
         && !args.target.ends_with("@*")
         && let Ok(missing) =

@@ -99,8 +99,8 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
 /// The channel with the address of its node, if that is another member of the cluster.
 async fn located(node: &Node, mut target: Target, args: &args::Work, status: Status) -> Target {
     if target.remote.is_none() {
-        target.remote = members::elsewhere(node, &args.cluster, &target.name).await.unwrap_or_default();
-        members::warn_of_namesakes(node, target.name.as_str(), status).await;
+        target.remote =
+            members::elsewhere(node, &args.cluster, &target.name, status).await.unwrap_or_default();
     }
     target
 }
