@@ -330,4 +330,10 @@ impl Cluster {
     pub(crate) fn is_given(&self) -> bool {
         self.lan || !self.join.is_empty()
     }
+
+    /// The options as they are typed, for advice.
+    pub(crate) fn options(&self) -> String {
+        let joins = self.join.iter().map(|seed| format!("--join {seed}"));
+        joins.chain(self.lan.then(|| "--lan".to_owned())).collect::<Vec<_>>().join(" ")
+    }
 }

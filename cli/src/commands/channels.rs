@@ -30,6 +30,7 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
         return ls_of_cluster(&args, status).await;
     }
     let (remote, names) = parse_names(&args.place)?;
+    members::mention_local_only(&args.cluster, &args.place, status);
     let missing = if remote.is_some() { None } else { existing::missing_dir(&args.home)? };
     let channels = if let Some(dir) = missing {
         status.say(format_args!("there is no data directory {}", dir.display()));
@@ -40,6 +41,7 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
         let channels = node.channels(&args.place).await?;
         if channels.is_empty()
             && remote.is_none()
+            && !args.cluster.is_given()
             && status.is_verbose()
             && let Some(advice) = members::explain_missing(&node, &args.cluster).await
         {
@@ -122,6 +124,7 @@ fn node_hint(is_remote: bool, name: &str) -> String {
 
 pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
     if Pattern::is_meant(&args.target) {
+        members::mention_local_only(&args.cluster, &args.target, status);
         let (node, selection) = select(&args.home, &args.target).await?;
         let show =
             async |target: &Target| print(&described(&node, target, false, args.json).await?).map(drop);

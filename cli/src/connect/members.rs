@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote};
+use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
 use netchan_proto::ChannelName;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
@@ -75,6 +75,16 @@ async fn warn_of_namesakes(node: &Node, name: &ChannelName, holders: &[MemberInf
         status.warn(format_args!(
             "several nodes have a channel {name}, and only one of them is used: to choose it, write {}",
             channels.join(" or ")
+        ));
+    }
+}
+
+/// Says that the prefix or pattern `names` is not looked up in the cluster, if the command names one.
+pub(crate) fn mention_local_only(cluster: &Cluster, names: &str, status: Status) {
+    if cluster.is_given() && matches!(parse_names(names), Ok((None, _))) {
+        status.tell(format_args!(
+            "only this machine's channels are shown: netchan ls --all {} lists those of the cluster",
+            cluster.options()
         ));
     }
 }

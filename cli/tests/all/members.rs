@@ -153,7 +153,7 @@ fn a_new_channel_with_the_name_of_another_member_s_is_reported() {
     first.run_with_stdin("send known", b"old\n").success();
     second.run_with_stdin("send far", b"old\n").success();
     let away = format!("--join {seed} --token secret --listen 127.0.0.1:0");
-    let send = |name: &str| here.run_with_stdin(&format!("send {name} {away}"), b"new\n").success().stderr;
+    let send = |name: &str| here.run_with_stdin(&format!("send {name} -q {away}"), b"new\n").success().stderr;
     for (name, at) in [("known", &seed), ("far", &other)] {
         let said = send(name);
         assert!(said.contains(&format!("netchan send {at}/{name}")), "{said}");
@@ -482,4 +482,28 @@ fn a_node_whose_address_a_sender_has_says_that_it_does_not_join_yet() {
     let (mut sender, _stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
     sender.wait_for_line("sending to my_log");
     second.spawn(&format!("serve {options} --join {seed}")).wait_for_line("joins no cluster");
+}
+
+#[test]
+fn commands_that_name_a_cluster_say_when_they_use_this_machine_alone() {
+    let [first, here] = [TestDir::new(), TestDir::new()];
+    let (_first, seed) = serve(&first, "");
+    let said = |args: &str| here.run(&format!("{args} --join {seed} --token secret")).success().stderr;
+    let all = format!("netchan ls --all --join {seed}");
+    let send = "send logs/web --listen 127.0.0.1:0";
+    for (args, advice) in [
+        ("ls", &*all),
+        (send, &format!("netchan serve --join {seed}")),
+        ("ls logs/", &all),
+        ("info logs/*", &all),
+        ("recv logs/* --from earliest --no-follow", "netchan recv 'HOST:PORT/logs/*'"),
+    ] {
+        let text = said(args);
+        assert_eq!(text.matches(advice).count(), 1, "{args}: {text}");
+        assert_eq!(said(&format!("{args} -q")), "");
+    }
+    assert_eq!(said(&format!("ls {seed}")), "");
+    assert_eq!(said(&format!("send {seed}/x")), "");
+    let _here = serve(&here, &format!("--join {seed}"));
+    assert_eq!(said(send), "");
 }

@@ -228,13 +228,17 @@ async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receive
         let Ok(Target { name, .. }) = args.target.parse() else { return };
         // The receiver finds the channel by itself: only the warning is wanted.
         let _ = timeout(members::ANSWER_TIME, members::elsewhere(&node, &args.cluster, &name, status)).await;
-    } else if status.is_verbose()
-        && !args.target.ends_with("@*")
-        && let Ok(missing) =
-            timeout(members::ANSWER_TIME, members::explain_missing(&node, &args.cluster)).await
-        && let Some(advice) = pattern_advice(&args, missing)
-    {
-        status.say(advice);
+    } else if (status.is_verbose() || args.cluster.is_given()) && !args.target.ends_with("@*") {
+        // The message that no channel matches has the advice already.
+        if args.cluster.is_given()
+            && matches!(timeout(members::ANSWER_TIME, node.channels(&args.target)).await, Ok(Ok(found)) if found.is_empty())
+        {
+            return;
+        }
+        let missing = timeout(members::ANSWER_TIME, members::explain_missing(&node, &args.cluster)).await;
+        if let Some(advice) = pattern_advice(&args, missing.unwrap_or_default()) {
+            status.tell(advice);
+        }
     }
 }
 

@@ -132,8 +132,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         }
         Err(error) => Err(error),
     };
-    if let Ok(Exit::Done) = done {
+    if let Ok(Exit::Done | Exit::Gap) = done {
         namesake.finish().await;
+        mention_unserved(&node, &args, &target, status);
     }
     // The node's own end is no lost connection.
     drop(lost);
@@ -239,6 +240,18 @@ fn announce(node: &Node, target: &Target, status: Status) {
         }
         (None, None) if node.is_holder() => status.say(format_args!("sending to {}", target.name)),
         (None, None) => status.say(format_args!("sending to {} through this machine's node", target.name)),
+    }
+}
+
+/// Says that the cluster cannot read the records after this command, if it is this machine's node.
+fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Status) {
+    if args.cluster.is_given() && target.remote.is_none() && node.is_holder() && !args.serve {
+        status.tell(format_args!(
+            "{0} is stored on this machine only, and others can read it only while a node runs here: run netchan serve {1}, or send \
+             to another node with netchan send HOST:PORT/{0}",
+            target.name,
+            args.cluster.options()
+        ));
     }
 }
 
