@@ -49,6 +49,7 @@ Commands (--exec):
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the commands run again that came after the last saved position (of --cursor or --position).
+  To put each record into a database once, store NETCHAN_POSITION in the same transaction, and start the next run with --from POSITION.
 
 Coming from kcat:
   A topic is a channel. kcat's -o is --from or --last (here -o names an output file), its -e is --no-follow, its -c is --count. In a format, \

@@ -130,3 +130,19 @@ fn partitions_that_a_channel_does_not_have_are_refused() {
     assert!(dir.run("cursor ls whole").success().stdout.is_empty());
     assert_says(&dir.run("cursor ls nosuch").code(1).stderr, &["there is no channel nosuch"]);
 }
+
+#[test]
+fn a_sealed_channel_without_a_start_says_how_to_receive_its_records() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --seal --listen none", b"a\n").success();
+    dir.run_with_stdin("send parts --partitions 2 --seal --listen none", b"a\n").success();
+    dir.run("send empty --seal --listen none").success();
+    let said = |words: &str| dir.run(&format!("recv {words}")).success().stderr;
+    for words in ["x", "parts", "x --position at", "x --cursor c"] {
+        assert_says(&said(words), &["the channel is sealed", "--from earliest"]);
+    }
+    for words in ["empty", "x --from latest", "x --position at", "x --cursor c"] {
+        assert_eq!(said(words), "", "{words}");
+    }
+    assert_says(&said("empty -o beginning"), &["kcat's -o beginning is --from earliest"]);
+}

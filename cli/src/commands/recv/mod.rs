@@ -47,6 +47,11 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
+    if args.output.as_ref().is_some_and(|path| path.as_os_str() == "beginning")
+        && args.start.place().is_none()
+    {
+        status.tell("writing to the file beginning; kcat's -o beginning is --from earliest here");
+    }
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
@@ -153,8 +158,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
 
     let node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
-    let begins_at_end =
-        args.no_follow && args.start.place().is_none() && default_start(args) == Start::Latest;
+    let begins_at_end = args.start.place().is_none() && default_start(args) == Start::Latest;
     let is_first_run = begins_at_end && writer.saved_positions().is_none() && !has_cursor(&node, args).await;
     let ignores_start = status.is_verbose()
         && args.start.place().is_some()
@@ -190,9 +194,14 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         receiving.explain_nothing();
     }
     let exit = receiving.exit();
-    if receiving.is_empty() && ended.is_ok() && is_first_run {
+    let is_sealed = args.until.is_none() && receiving.is_after_last_record();
+    if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {
+        let why = match args.no_follow {
+            true => "--no-follow ends where new records begin",
+            false => "the channel is sealed and receiving began at its end",
+        };
         status.warn(format_args!(
-            "{}: nothing was received, since --no-follow ends where new records begin; {}",
+            "{}: nothing was received, since {why}; {}",
             args.target,
             how_to_start_earlier(args)
         ));

@@ -58,6 +58,8 @@ pub(super) struct Receiving {
     /// How many records are still wanted. `None`: all.
     left: Option<u64>,
     received: u64,
+    /// The source has no more records.
+    is_at_end: bool,
     exit: Exit,
     /// The error that ended one channel, or all of them: then nothing follows it.
     ended: Option<Error>,
@@ -99,6 +101,7 @@ impl Receiving {
             unfinished: None,
             left: args.count,
             received: 0,
+            is_at_end: false,
             exit: Exit::Done,
             ended: None,
             timeout,
@@ -137,6 +140,11 @@ impl Receiving {
         self.received == 0
     }
 
+    /// Returns whether it has reached the end of a channel that is not empty.
+    pub(super) fn is_after_last_record(&self) -> bool {
+        self.is_at_end && self.source.positions().iter().any(|(_, position)| position.offset > Offset::ZERO)
+    }
+
     /// Receives until the end, a stop, or so many records as are wanted. `reader_gone` is ready when nobody reads the output.
     ///
     /// # Errors
@@ -148,7 +156,11 @@ impl Receiving {
                     self.execute(&record).await?;
                 }
                 Next::Record(Ok(Some(record))) => self.take(&record)?,
-                Next::Record(Ok(None)) | Next::Stopped => break,
+                Next::Record(Ok(None)) => {
+                    self.is_at_end = true;
+                    break;
+                }
+                Next::Stopped => break,
                 Next::Record(Err(error)) => self.report(error)?,
                 Next::SaveIsDue => self.writer.save_now()?,
                 // The position is written before the next wait.
