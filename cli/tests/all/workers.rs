@@ -474,6 +474,12 @@ fn a_worker_names_a_node_that_is_down_once_and_says_when_it_is_back() {
     let mut worker = work(&dir, &format!("{address}/jobs"), "true");
     let said = worker.wait_for_line("retrying");
     assert_eq!((said.matches(&address).count(), said.matches("jobs").count()), (1, 1), "{said}");
-    let _node = dir.spawn(&format!("serve --listen {address}"));
+    let node = dir.spawn(&format!("serve --listen {address}"));
     worker.wait_for_line("jobs: connected");
+    dir.run_with_stdin(&format!("call {address}/jobs"), b"a\n").success();
+    node.kill();
+    let twice = |text| wait_until(text, || (worker.stderr().matches(text).count() == 2).then_some(()));
+    twice("retrying");
+    let _node = dir.spawn(&format!("serve --listen {address}"));
+    twice("jobs: connected");
 }

@@ -59,7 +59,7 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
             None => pending().await,
         }
     };
-    let working = Working { command, retries: args.retries, status };
+    let working = Working { command, target: args.target.clone(), retries: args.retries, status };
     let exit = working.run(open(&node, &args).await?, args.jobs.into(), end, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
     exit.map_err(|error| advice::explain(error, &args.target))
@@ -137,6 +137,8 @@ async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
 #[derive(Clone, Debug)]
 struct Working {
     command: JobCommand,
+    /// As the user named it.
+    target: String,
     retries: u32,
     status: Status,
 }
@@ -164,6 +166,8 @@ impl Working {
         let (mut exit, mut counts) = (Exit::Done, Counts::default());
         status.say(format_args!("{name}: working"));
         let mut end = pin!(end);
+        // It only reports: the worker gives up by itself.
+        let mut outage = ConnectTimeout::new(&working.target, None, false, true);
         let ended = loop {
             tokio::select! {
                 biased;
@@ -176,6 +180,13 @@ impl Working {
                 }
                 ended = &mut end => break ended,
                 Some(done) = running.join_next() => counts.add(done?),
+                Some(event) = worker.next_event() => {
+                    outage.see(&event, Instant::now());
+                    if matches!(event, Event::Lost { .. } | Event::Resumed { .. }) {
+                        events::print(&event, &working.target, status);
+                    }
+                }
+                error = outage.expired(status) => break Err(error),
                 job = worker.next(), if running.len() < at_once => match job {
                     Ok(Some(job)) => {
                         let (working, name) = (Arc::clone(&working), name.clone());
