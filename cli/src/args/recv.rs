@@ -195,6 +195,9 @@ pub(crate) struct Recv {
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.
     ///
+    /// Records count as received once they are in a pipe, and are lost if its reader is killed. --exec, --output and `netchan copy`
+    /// lose none.
+    ///
     /// For a pattern, the file holds a position for each channel.
     #[arg(long, help_heading = POSITION, value_name = "FILE")]
     pub(crate) position: Option<PathBuf>,
