@@ -201,3 +201,17 @@ mod for_all_runtimes {
         node.id()
     }
 }
+
+/// The last parameter of these types has a default, but may be given.
+fn all_type_parameters(
+    _: PartitionedSender<Tokio, Sender>,
+    values: TypedPatternReceiver<Tokio, u8, Receiver>,
+) -> PatternReceiver<Tokio, Receiver> {
+    values.into_inner()
+}
+
+/// The documentation no longer shows these.
+fn hidden_methods(code: netchan_proto::ErrorCode) {
+    let _ = (Sender::local, Sender::remote, Sender::publisher, Sender::served_by, Sender::running_jobs_on);
+    let _: Error = Error::of_code(code, None, "text", "a");
+}

@@ -35,12 +35,14 @@ macro_rules! common_handles {
 
         /// Receives from all channels whose names match a pattern. Receivers of values are a
         /// [`Typed<PatternReceiver, T>`](Typed).
-        pub type PatternReceiver<Rt = $runtime> = $crate::PatternReceiver<Rt>;
+        pub type PatternReceiver<Rt = $runtime, R = <Rt as $crate::api::Handles>::Receiver> =
+            $crate::PatternReceiver<Rt, R>;
 
         /// Settings of a [`PartitionedSender`]. Made by [`SenderBuilder::partitions`].
         pub type PartitionedBuilder<Rt = $runtime> = $crate::PartitionedBuilder<Rt>;
 
         /// Sends into a channel with partitions. Senders of values are a [`Typed<PartitionedSender, T>`](Typed).
-        pub type PartitionedSender<Rt = $runtime> = $crate::PartitionedSender<Rt>;
+        pub type PartitionedSender<Rt = $runtime, S = <Rt as $crate::api::Handles>::Sender> =
+            $crate::PartitionedSender<Rt, S>;
     };
 }
