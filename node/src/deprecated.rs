@@ -1,20 +1,26 @@
 //! Old public names of this crate, each forwarding to the one that replaced it.
 #![allow(missing_docs, clippy::missing_errors_doc)] // the notes name what is documented
 
-use netchan_proto::wire::NamePrefix;
-
-use crate::error::Error;
-use crate::target::Remote;
-
 pub use crate::driver::Runtime as Adapter;
 pub use crate::machine::ConnectingMachine as Dialling;
+#[allow(deprecated)]
+pub use crate::target::parse_place;
 
 #[deprecated(note = "use `DialOut`")]
 pub type Calling = crate::server::DialOut;
 
-#[deprecated(note = "use `parse_prefix`")]
-pub fn parse_place(text: &str) -> Result<(Option<Remote>, NamePrefix), Error> {
-    crate::target::parse_prefix(text)
+impl<T> crate::reply::ReplySender<T> {
+    #[deprecated(note = "use `send`")]
+    pub fn give(self, value: T) {
+        self.send(value);
+    }
+}
+
+impl<T> crate::reply::ReplyFuture<T> {
+    #[deprecated(note = "use `is_ready`")]
+    pub fn is_given(&self) -> bool {
+        self.is_ready()
+    }
 }
 
 impl crate::ReceiverCore {
@@ -44,13 +50,21 @@ pub mod handles {
     pub use crate::driver::Left;
     pub use crate::driver::{
         Accepted as Entered, BoxFuture as Task, ConnectWith as Connects, Connected as Reached,
-        Connector as Way, FAR_FUTURE as FAR, FromStream as Brings, ReadSize as Gulp, Runtime as Adapter,
-        TaskHandle as Running, Timer as Alarm,
+        Connector as Way, FAR_FUTURE as FAR, FromStream as Brings, NodeRuntime as Hub, ReadSize as Gulp,
+        Runtime as Adapter, TaskHandle as Running, Timer as Alarm,
     };
+
+    #[deprecated(note = "use `driver::Keepalive`")]
+    pub const KEEPALIVE: std::time::Duration = std::time::Duration::from_secs(60);
 
     pub mod blocking {
         pub use crate::api::blocking::{BlockingRuntime as Blocks, *};
     }
+}
+
+#[deprecated(note = "use `NodeCore`")]
+pub mod node {
+    pub type Node = crate::NodeCore;
 }
 
 #[deprecated(note = "use `core::location`")]
@@ -76,7 +90,7 @@ pub mod sender {
 
 #[deprecated(note = "use `server`")]
 pub mod serve {
-    pub use crate::server::*;
+    pub use crate::server::{DialOut as Calling, *};
 }
 
 #[deprecated(note = "use `api::prelude`")]

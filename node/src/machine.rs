@@ -58,6 +58,12 @@ pub trait ConnectingMachine: Machine {
     /// Whether to connect a byte stream now. If not, ask again at the [`deadline`](Machine::deadline) or when woken.
     fn wants_connect(&self, now: Instant) -> bool;
 
+    #[doc(hidden)]
+    #[deprecated(note = "use `wants_connect`")]
+    fn wants_dial(&self, now: Instant) -> bool {
+        self.wants_connect(now)
+    }
+
     /// A byte stream is connected. `side` is this program's side of it. `trusted`: only this machine's user can be the peer, so no
     /// token is needed.
     fn connected(&mut self, side: Side, trusted: bool, now: Instant);
@@ -150,3 +156,9 @@ impl From<ConnectionError> for DisconnectReason {
         DisconnectReason::Connection(error)
     }
 }
+
+/// The old name of [`ConnectingMachine`].
+pub use ConnectingMachine as Dialling;
+#[doc(hidden)]
+#[deprecated(note = "use `DisconnectReason`")]
+pub type Lost = DisconnectReason;

@@ -273,6 +273,12 @@ fn refuse(text: &str, why: &str) -> Error {
     Error::new(ErrorKind::Target, format!("{text:?} is not a valid address: {why}"))
 }
 
+#[doc(hidden)]
+#[deprecated(note = "use `parse_prefix`")]
+pub fn parse_place(text: &str) -> Result<(Option<Remote>, NamePrefix), Error> {
+    parse_prefix(text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

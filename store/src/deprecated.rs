@@ -12,6 +12,8 @@ use crate::{
     Log, LogError, RepairReport, Store, StoreError, VerifyReport,
 };
 
+#[deprecated(note = "use `ChannelSettings`")]
+pub type Kept = ChannelSettings;
 #[deprecated(note = "use `Watermark`")]
 pub type Mark = crate::Watermark;
 #[deprecated(note = "use `Batches`")]
@@ -122,4 +124,17 @@ impl RepairReport {
     pub fn was_well(&self) -> bool {
         self.is_clean()
     }
+}
+
+impl crate::disk::SimDisk {
+    #[deprecated(note = "use `has_pending_fault`")]
+    pub fn is_to_fail(&self) -> bool {
+        self.has_pending_fault()
+    }
+}
+
+impl crate::TailRead {
+    #[deprecated(note = "use `NotCached`")]
+    #[allow(non_upper_case_globals)]
+    pub const Cold: Self = Self::NotCached;
 }
