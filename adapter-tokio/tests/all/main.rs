@@ -1,0 +1,10 @@
+//! The tests of the adapter for tokio, in one binary.
+
+mod channels;
+mod handles;
+mod remote;
+mod runtimes;
+mod shared;
+mod silence;
+mod status;
+mod streams;

@@ -1,0 +1,4 @@
+//! The tests of the simulator, in one binary.
+
+mod members;
+mod seeds;
