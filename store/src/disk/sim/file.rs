@@ -114,7 +114,7 @@ impl DiskFile for SimFile {
         if is_due(&mut sim.failing_write) && outcome == Outcome::Done {
             outcome = Outcome::Fails(Errno::IO);
         }
-        let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let mut bytes = parts.iter().map(|part| &part[..]).collect::<Vec<_>>().concat();
         if outcome == Outcome::Fails(Errno::ROFS) {
             bytes.clear();
         } else if let Outcome::Fails(_) = outcome {

@@ -80,6 +80,12 @@ impl Dir {
     }
 }
 
+/// Like `Vec::resize` with zeros, which without optimisation takes most of the time of the tests with power cuts.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
+}
+
 impl File {
     /// A file whose contents are all on disk.
     pub(super) fn durable(bytes: Vec<u8>) -> File {
@@ -94,7 +100,7 @@ impl File {
 
     pub(super) fn set_len(&mut self, len: usize) {
         let had = self.now.len();
-        self.now.resize(len, 0);
+        resize(&mut self.now, len);
         self.touch(len.min(had), had);
     }
 
@@ -104,14 +110,14 @@ impl File {
         }
         let end = at + bytes.len();
         if self.now.len() < end {
-            self.now.resize(end, 0);
+            resize(&mut self.now, end);
         }
         self.now[at..end].copy_from_slice(bytes);
         self.touch(at, end);
     }
 
     pub(super) fn sync(&mut self) {
-        self.durable.resize(self.now.len(), 0);
+        resize(&mut self.durable, self.now.len());
         for sector in std::mem::take(&mut self.dirty) {
             let range = sector * SECTOR..((sector + 1) * SECTOR).min(self.now.len());
             if !range.is_empty() && range.start < self.now.len() {
@@ -157,7 +163,7 @@ impl File {
             _ => new,
         };
         let mut survived = std::mem::take(&mut self.durable);
-        survived.resize(len, 0);
+        resize(&mut survived, len);
         for sector in std::mem::take(&mut self.dirty) {
             let start = sector * SECTOR;
             let end = (start + SECTOR).min(len);
