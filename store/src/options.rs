@@ -30,6 +30,7 @@ pub struct StoreOptions {
     /// what happens to appends. Default 5; 0 disables the check.
     pub min_free_percent: u8,
     /// Bytes that a log queues before appends fail with [`AppendError::Full`](crate::AppendError::Full). Default 8 MiB.
+    /// While all logs together have queued twice as many, each queues only 64 KiB.
     pub max_queued: usize,
     /// The most bytes of newest batches that one log keeps in memory for readers. Default 4 MiB.
     pub tail_cache: usize,

@@ -120,11 +120,13 @@ impl BatchBuilder {
     }
 
     /// The encoded length in bytes, header included.
+    #[inline]
     pub fn byte_len(&self) -> usize {
         self.buffer.len()
     }
 
     /// The producer of the records.
+    #[inline]
     pub fn producer(&self) -> Option<ProducerId> {
         self.producer
     }

@@ -1,8 +1,9 @@
 //! The newest segment's file: opens it, reserves space in it, and replaces it by the next one when it is full.
 
+use std::io::IoSlice;
 use std::sync::Arc;
 
-use netchan_proto::Timestamp;
+use netchan_proto::{Durability, Timestamp};
 
 use super::handle::LogCore;
 use super::segment::{self, NewHead};
@@ -21,6 +22,12 @@ use crate::sync::locked;
 const MAX_STEP: u64 = 8 << 20;
 /// Preallocation ends at multiples of this.
 const PAGE: u64 = 4096;
+/// The largest commit that zeros are written ahead of. Larger ones need the disk's bandwidth more than a short sync.
+const MAX_SMALL_COMMIT: u64 = 8 << 10;
+/// The most pages of zeros that are written at once.
+const ZERO_PAGES: u64 = 16;
+
+static ZEROS: [u8; PAGE as usize] = [0; PAGE as usize];
 
 impl Writer {
     /// The newest segment's file. Opens it again if the log was evicted.
@@ -141,6 +148,22 @@ impl Writer {
         Ok(())
     }
 
+    /// The zeros to write after a commit of `len` bytes.
+    ///
+    /// A file system notes in its journal when a reserved block is first written, which makes that sync take half as long
+    /// again. So one small commit pays for the blocks of the following ones.
+    pub(super) fn zeros_after<'a>(&mut self, len: u64) -> impl Iterator<Item = IoSlice<'a>> + use<'a> {
+        let end = self.pos + len;
+        let mut pages = 0;
+        // Not in a channel that has hardly any records, and not while space is short.
+        let is_worth_it = len <= MAX_SMALL_COMMIT && self.pos >= ZERO_PAGES * PAGE && self.stalled.is_none();
+        if is_worth_it && end > self.zeroed && self.options.durability == Durability::Sync {
+            pages = ZERO_PAGES.min(self.allocated.saturating_sub(end) / PAGE);
+            self.zeroed = (end + pages * PAGE).next_multiple_of(PAGE);
+        }
+        (0..pages).map(|_| IoSlice::new(&ZEROS))
+    }
+
     /// Refuses records if an opened log has reached its size limit already. Otherwise each opening would let some more in.
     pub(super) fn refuse_if_full(&mut self, log: &LogCore) {
         let retention = self.options.retention;
@@ -220,7 +243,7 @@ impl Writer {
         self.data_start = data_start;
         self.pos = data_start;
         self.last_batch = 0;
-        self.allocated = data_start;
+        (self.allocated, self.zeroed) = (data_start, 0);
         self.synced_epoch = epochs.last();
         {
             let mut state = locked(&log.state);

@@ -4,6 +4,7 @@ use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::batch::{Batch, BatchKind};
 use netchan_proto::{Compression, Offset, ProducerId, Record, RecordRef};
 
+use super::committer::Effort;
 use super::handle::{Log, LogCore};
 use super::results::{Appended, Claim};
 use super::state::State;
@@ -25,8 +26,7 @@ impl Log {
     /// [`AppendError`]: the record was not queued.
     #[inline]
     pub fn append(&self, record: &RecordRef<'_>) -> Result<Offset, AppendError> {
-        self.0.check(record)?;
-        self.0.enqueue(|state| state.append(record, &*self.0.env.options.clock), WriteBy::Committer)
+        self.0.append_if_scheduled(record).map_or_else(|| self.0.append(record, WriteBy::Committer), Ok)
     }
 
     /// As [`append`](Self::append), for threads that may block on a write. Such a thread writes the first four records after a
@@ -37,8 +37,7 @@ impl Log {
     /// As [`append`](Self::append).
     #[inline]
     pub fn append_blocking(&self, record: &RecordRef<'_>) -> Result<Offset, AppendError> {
-        self.0.check(record)?;
-        self.0.enqueue(|state| state.append(record, &*self.0.env.options.clock), WriteBy::CallerIfIdle)
+        self.0.append_if_scheduled(record).map_or_else(|| self.0.append(record, WriteBy::CallerIfIdle), Ok)
     }
 
     /// Queues all records of a published batch that are not in the log yet, or none. The batch's base offset is the producer's
@@ -91,6 +90,19 @@ impl Log {
 }
 
 impl LogCore {
+    /// Queues a record if nothing else has to be done, as for nearly all of a stream. Its result stays in registers, whereas one
+    /// with room for an error takes as long to return as the record does to copy.
+    fn append_if_scheduled(&self, record: &RecordRef<'_>) -> Option<Offset> {
+        self.check(record).ok()?;
+        let mut state = locked(&self.state);
+        state.is_scheduled.then(|| state.append(record, &*self.env.options.clock).ok())?
+    }
+
+    fn append(&self, record: &RecordRef<'_>, by: WriteBy) -> Result<Offset, AppendError> {
+        self.check(record)?;
+        self.enqueue(|state| state.append(record, &*self.env.options.clock), by)
+    }
+
     /// Checks a record's lengths. One that no file can hold would keep all later ones from being written.
     #[inline]
     fn check(&self, record: &RecordRef<'_>) -> Result<(), AppendError> {
@@ -112,11 +124,14 @@ impl LogCore {
         let mut state = locked(&self.state);
         let before = state.queue.times.newest();
         let done = append(&mut state);
-        let schedule = done.is_ok() && state.must_schedule();
-        let by_caller = by == WriteBy::CallerIfIdle && schedule && state.may_write_at_once(before);
+        let mut left = (done.is_ok() && state.must_schedule()).then(|| state.effort());
+        let by_caller = by == WriteBy::CallerIfIdle && left.is_some() && state.may_write_at_once(before);
         drop(state);
-        if schedule && !(by_caller && self.commit_at_once()) {
-            self.schedule();
+        if by_caller && !self.env.cache.is_over_budget() {
+            left = self.commit_by_write(self.now());
+        }
+        if let Some(effort) = left {
+            self.schedule(effort);
         }
         match done {
             Err(AppendError::NoSpace { .. } | AppendError::AtCeiling { .. }) if self.has_space_again() => {
@@ -132,9 +147,9 @@ impl LogCore {
 
     /// Hands the log to the committer. The caller has marked it as scheduled.
     #[cold]
-    pub(super) fn schedule(&self) {
+    pub(super) fn schedule(&self, effort: Effort) {
         if let Some(this) = self.this.upgrade() {
-            self.env.committer.schedule(this);
+            self.env.committer.schedule(this, effort);
         }
     }
 }

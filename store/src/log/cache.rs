@@ -10,7 +10,7 @@
 //!
 //! Logs are evicted from the front of a queue, for three reasons:
 //! - a sweep every `idle_after` takes those that were not used since the last sweep. They also release preallocated space;
-//! - the batches in memory of all logs exceed `tail_budget`;
+//! - the batches in memory of all logs exceed `tail_budget`. Then files stay open;
 //! - `max_open_files` are open, or the system has no more file descriptors.
 //!
 //! Any thread may have to evict a log, so it only tries that log's writer lock and never waits for it. The queue is not locked
@@ -22,14 +22,14 @@ use std::sync::{Arc, Weak};
 
 use crate::sync::{Mutex, locked};
 
-/// Bytes of newest batches that each log may keep, however many logs there are.
+/// Bytes of newest batches that each log may keep, however many logs there are, while a quarter of the budget is free.
 const MIN_TAIL: usize = 64 << 10;
 
 /// A log that can be evicted.
 pub(crate) trait Evict {
     fn usage(&self) -> &Usage;
 
-    /// Gives up what `reason` asks for. False if the log is busy, or still has batches in memory.
+    /// Gives up what `reason` asks for. False if the log is busy, or may still have something to give up.
     fn evict(&self, reason: EvictReason) -> bool;
 }
 
@@ -38,10 +38,12 @@ pub(crate) trait Evict {
 pub(crate) enum EvictReason {
     /// Other logs need its files. It keeps its batches in memory, and its place in the queue.
     Files,
-    /// Other logs need its files and its memory.
+    /// Other logs need its memory. It keeps its files, since closing one takes a sync, and its place in the queue.
     Memory,
     /// It was not used for a while.
     Idle,
+    /// It takes no more records.
+    Closed,
 }
 
 /// Whether a log is in the cache's queue, and whether it was used since the last sweep.
@@ -64,6 +66,7 @@ pub(crate) struct LogCache<L> {
     tail_budget: usize,
     open_files: AtomicUsize,
     tail_bytes: Arc<AtomicUsize>,
+    backlog_bytes: Arc<AtomicUsize>,
     logs: Mutex<VecDeque<Weak<L>>>,
 }
 
@@ -74,6 +77,7 @@ impl<L: Evict> LogCache<L> {
             tail_budget,
             open_files: AtomicUsize::new(0),
             tail_bytes: Arc::default(),
+            backlog_bytes: Arc::default(),
             logs: Mutex::default(),
         })
     }
@@ -94,13 +98,20 @@ impl<L: Evict> LogCache<L> {
     }
 
     /// A counter for one log's batches in memory, which adds to the total of all logs.
-    pub(crate) fn tail_counter(&self) -> TailBytes {
-        TailBytes { own: 0, all: Arc::clone(&self.tail_bytes) }
+    pub(crate) fn tail_counter(&self) -> CountedBytes {
+        CountedBytes { own: 0, all: Arc::clone(&self.tail_bytes) }
+    }
+
+    /// The same for its batches that wait to be committed.
+    pub(crate) fn backlog_counter(&self) -> CountedBytes {
+        CountedBytes { own: 0, all: Arc::clone(&self.backlog_bytes) }
     }
 
     /// Bytes of newest batches that each log may keep now.
     pub(crate) fn tail_limit(&self) -> usize {
-        (self.tail_budget / locked(&self.logs).len().max(1)).max(MIN_TAIL).min(self.tail_budget)
+        let share = self.tail_budget / locked(&self.logs).len().max(1);
+        let has_spare = self.tail_bytes.load(Ordering::Relaxed) < self.tail_budget / 4 * 3;
+        if has_spare { share.max(MIN_TAIL).min(self.tail_budget) } else { share }
     }
 
     /// Whether all logs together keep more batches in memory than the budget allows.
@@ -177,14 +188,20 @@ impl<L: Evict> LogCache<L> {
 
 /// Counts one log's bytes of batches in memory, and adds them to the total of all logs. Dropping it subtracts them.
 #[derive(Debug)]
-pub(crate) struct TailBytes {
+pub(crate) struct CountedBytes {
     own: usize,
     all: Arc<AtomicUsize>,
 }
 
-impl TailBytes {
+impl CountedBytes {
+    #[inline]
     pub(crate) fn get(&self) -> usize {
         self.own
+    }
+
+    #[inline]
+    pub(crate) fn of_all_logs(&self) -> usize {
+        self.all.load(Ordering::Relaxed)
     }
 
     pub(crate) fn add(&mut self, bytes: usize) {
@@ -199,7 +216,7 @@ impl TailBytes {
     }
 }
 
-impl Drop for TailBytes {
+impl Drop for CountedBytes {
     fn drop(&mut self) {
         self.subtract(self.own);
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use netchan_proto::batch::{BatchBuilder, Stamp, header_crc};
 use netchan_proto::{Durability, Epoch, Timestamp};
 
-use super::committer::{CommitTarget, Timer};
+use super::committer::{CommitTarget, Effort, Timer};
 use super::handle::LogCore;
 use super::log_clock::{self, ClockChange};
 use super::state::Refusal;
@@ -24,10 +24,13 @@ use crate::{StoreError, WhenFull, reserve};
 const GROUP_BYTES: usize = 4 << 20;
 
 impl CommitTarget for LogCore {
-    fn commit(&self, now: Timestamp) -> bool {
-        let has_more = self.commit_scheduled(&mut locked(&self.writer), now);
+    fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort> {
+        let left = match effort {
+            Effort::Write => self.commit_by_write(now),
+            Effort::Disk => self.commit_scheduled(&mut locked(&self.writer), now),
+        };
         self.env.cache.shrink();
-        has_more
+        left
     }
 
     fn on_timer(&self, timer: Timer, now: Timestamp) {
@@ -36,30 +39,23 @@ impl CommitTarget for LogCore {
 }
 
 impl LogCore {
-    /// Commits a group for a log that is marked as scheduled. Says whether it has to be scheduled again.
-    fn commit_scheduled(&self, writer: &mut Writer, now: Timestamp) -> bool {
+    /// Commits a group for a log that is marked as scheduled. Says what it has to be scheduled again for.
+    fn commit_scheduled(&self, writer: &mut Writer, now: Timestamp) -> Option<Effort> {
         writer.commit(self, now, false);
         // Before another thread gets the writer and finds that it can continue. A stalled log has a timer instead.
         let mut state = locked(&self.state);
         state.is_scheduled = writer.stalled.is_none()
             && (!state.queue.is_empty() || (state.sync_wanted > state.durable && state.failure().is_none()));
-        state.is_scheduled
+        state.is_scheduled.then(|| state.effort())
     }
 
-    /// Commits the queue in this thread, if that takes one write and no other thread commits the log. False if the log, which the
-    /// caller has marked as scheduled, is still to be handed to the committer.
-    #[cold]
-    pub(super) fn commit_at_once(&self) -> bool {
-        let Ok(mut writer) = self.writer.try_lock() else { return false };
-        if self.env.cache.is_over_budget() || !writer.needs_only_a_write(&locked(&self.state)) {
-            return false;
+    /// As [`commit_scheduled`](Self::commit_scheduled), if that takes one write and no other thread commits the log.
+    pub(super) fn commit_by_write(&self, now: Timestamp) -> Option<Effort> {
+        let Ok(mut writer) = self.writer.try_lock() else { return Some(Effort::Disk) };
+        if !writer.needs_only_a_write(&locked(&self.state)) {
+            return Some(Effort::Disk);
         }
-        let has_more = self.commit_scheduled(&mut writer, self.now());
-        drop(writer);
-        if has_more {
-            self.schedule();
-        }
-        true
+        self.commit_scheduled(&mut writer, now)
     }
 
     /// Saves the changes of the clock, by which the times of unwritten records are understood.
@@ -275,8 +271,9 @@ impl Writer {
     ) -> Result<(), WriteFailure> {
         let Some(last) = batches.last() else { return Ok(()) };
         let end = last.header.next_offset();
-        let parts: Vec<IoSlice<'_>> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
+        let mut parts: Vec<IoSlice<'_>> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
+        parts.extend(self.zeros_after(len));
         // A write that lacks space loses nothing that was written before, and can be repeated. Only a sync cannot.
         self.open_file(log)?.write_all_at(&parts, self.pos).map_err(retryable("writing"))?;
         log.env.counters.wrote(end.0 - self.written.0, len);
@@ -365,7 +362,7 @@ impl Writer {
         drop(state);
         wake_all(wake);
         if schedule {
-            log.schedule();
+            log.schedule(Effort::Disk);
         }
     }
 

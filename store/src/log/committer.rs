@@ -5,6 +5,9 @@
 //!
 //! The pool grows while logs are queued and no thread is free. One busy log needs a thread or two; a thousand logs get as many
 //! concurrent syncs as there are threads. The pool does not shrink: a waiting thread costs a few pages of memory.
+//!
+//! A commit without a sync waits for a processor and not for the disk. Only a few threads make such commits at a time: more would
+//! take the processors from the senders, and then find one record in each log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, PoisonError, Weak};
@@ -23,10 +26,19 @@ const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 /// Nanoseconds that the clock must go back before timers are run for it.
 const BACKWARD_JUMP: i64 = 1_000_000_000;
 
+/// What a commit is expected to take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effort {
+    /// One write to the page cache.
+    Write,
+    /// Waiting for the disk: a sync, or opening or extending a file.
+    Disk,
+}
+
 /// A log as the committer sees it.
 pub(crate) trait CommitTarget {
-    /// Commits a group of batches. Says whether there is more to commit.
-    fn commit(&self, now: Timestamp) -> bool;
+    /// Commits a group of batches, unless that takes more than `effort`. Says what is left to do.
+    fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort>;
 
     /// Does what is due at `now`.
     fn on_timer(&self, timer: Timer, now: Timestamp);
@@ -52,8 +64,13 @@ struct Queue<L> {
     /// Threads that may still be started.
     spare_threads: usize,
     waiting_threads: usize,
-    /// Logs with something to commit.
-    dirty: VecDeque<Arc<L>>,
+    /// Logs with something to commit, by the effort that it takes.
+    for_write: VecDeque<Arc<L>>,
+    for_disk: VecDeque<Arc<L>>,
+    /// Further threads that may take logs from `for_write` now.
+    spare_writers: usize,
+    /// The effort of the last commit that was taken. The other one is next, so that neither starves.
+    last_effort: Effort,
     timers: BTreeMap<Timer, Weak<L>>,
     /// Timers set before the clock went back. They run at once.
     overtaken: VecDeque<(Timer, Weak<L>)>,
@@ -65,7 +82,7 @@ struct Queue<L> {
 }
 
 enum Work<L> {
-    Commit(Arc<L>),
+    Commit(Arc<L>, Effort),
     Timer(Arc<L>, Timer),
     Sweep,
 }
@@ -75,7 +92,10 @@ impl<L> Queue<L> {
         Queue {
             spare_threads: 0,
             waiting_threads: 0,
-            dirty: VecDeque::new(),
+            for_write: VecDeque::new(),
+            for_disk: VecDeque::new(),
+            spare_writers: 1,
+            last_effort: Effort::Disk,
             timers: BTreeMap::new(),
             overtaken: VecDeque::new(),
             latest: None,
@@ -108,10 +128,32 @@ impl<L> Queue<L> {
                 return Some(Work::Timer(log, timer));
             }
         }
-        if let Some(log) = self.dirty.pop_front() {
-            return Some(Work::Commit(log));
+        self.take_commit().or_else(|| self.next_sweep.take_if(|due| *due <= now).map(|_| Work::Sweep))
+    }
+
+    fn take_commit(&mut self) -> Option<Work<L>> {
+        let writes = self.has_write() && (self.last_effort == Effort::Disk || self.for_disk.is_empty());
+        let effort = if writes { Effort::Write } else { Effort::Disk };
+        let log = self.logs(effort).pop_front()?;
+        self.spare_writers -= usize::from(writes);
+        self.last_effort = effort;
+        Some(Work::Commit(log, effort))
+    }
+
+    fn logs(&mut self, effort: Effort) -> &mut VecDeque<Arc<L>> {
+        match effort {
+            Effort::Write => &mut self.for_write,
+            Effort::Disk => &mut self.for_disk,
         }
-        self.next_sweep.take_if(|due| *due <= now).map(|_| Work::Sweep)
+    }
+
+    fn has_write(&self) -> bool {
+        self.spare_writers > 0 && !self.for_write.is_empty()
+    }
+
+    /// Whether one more thread would find something to commit.
+    fn has_commit(&self) -> bool {
+        self.has_write() || !self.for_disk.is_empty()
     }
 
     /// The time of the next timer or sweep.
@@ -139,10 +181,15 @@ impl<L: CommitTarget + Evict> Committer<L> {
 
     /// Adds a log that has something to commit. The log sees to it that it is queued once. After [`stop`](Self::stop) this does
     /// nothing: closing a log commits what is left.
-    pub(crate) fn schedule(&self, log: Arc<L>) {
+    pub(crate) fn schedule(&self, log: Arc<L>, effort: Effort) {
         let mut queue = locked(&self.queue);
-        if !queue.is_stopping {
-            queue.dirty.push_back(log);
+        if queue.is_stopping {
+            return;
+        }
+        // Otherwise a thread is on its way already, and calls the next one.
+        let had_commit = queue.has_commit();
+        queue.logs(effort).push_back(log);
+        if !had_commit && queue.has_commit() {
             drop(queue);
             self.work.notify_one();
         }
@@ -197,9 +244,12 @@ impl<L: CommitTarget + Evict> Committer<L> {
 
     fn work_on(&self, work: Work<L>, now: Timestamp) {
         match work {
-            Work::Commit(log) => {
-                if log.commit(now) {
-                    locked(&self.queue).dirty.push_back(log);
+            Work::Commit(log, effort) => {
+                let left = log.commit(effort, now);
+                let mut queue = locked(&self.queue);
+                queue.spare_writers += usize::from(effort == Effort::Write);
+                if let Some(effort) = left {
+                    queue.logs(effort).push_back(log);
                 }
             }
             Work::Timer(log, timer) => log.on_timer(timer, now),
@@ -230,14 +280,20 @@ impl<L: CommitTarget + Evict> Committer<L> {
                 let _ = thread.join();
             }
         }
-        locked(&self.queue).dirty.clear();
+        let mut queue = locked(&self.queue);
+        queue.for_write.clear();
+        queue.for_disk.clear();
     }
 }
 
 impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
     /// Starts the first thread. Up to `threads` follow as they are needed.
     pub(crate) fn start(self: &Arc<Self>, threads: usize) -> std::io::Result<()> {
-        locked(&self.queue).spare_threads = threads.saturating_sub(1);
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut queue = locked(&self.queue);
+        queue.spare_threads = threads.saturating_sub(1);
+        queue.spare_writers = processors.div_ceil(2);
+        drop(queue);
         self.start_thread()
     }
 
@@ -249,13 +305,16 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         Ok(())
     }
 
-    /// Starts one more thread if a log is queued and no thread waits.
-    fn grow(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>) {
-        if queue.dirty.is_empty()
-            || queue.waiting_threads > 0
-            || queue.spare_threads == 0
-            || queue.is_stopping
-        {
+    /// Wakes or starts one more thread, if there is something for it to commit.
+    fn call_next(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue<L>>) {
+        if !queue.has_commit() {
+            return;
+        }
+        if queue.waiting_threads > 0 {
+            drop(queue);
+            return self.work.notify_one();
+        }
+        if queue.spare_threads == 0 || queue.is_stopping {
             return;
         }
         queue.spare_threads -= 1;
@@ -270,7 +329,7 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
         loop {
             let now = self.clock.now();
             if let Some(work) = queue.take(now) {
-                self.grow(queue);
+                self.call_next(queue);
                 self.work_on(work, now);
                 queue = locked(&self.queue);
                 continue;
@@ -289,5 +348,33 @@ impl<L: CommitTarget + Evict + Send + Sync + 'static> Committer<L> {
             };
             queue.waiting_threads -= 1;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn taken(spare_writers: usize) -> String {
+        let mut queue = Queue { spare_writers, ..Queue::new() };
+        queue.for_write.extend("abc".chars().map(Arc::new));
+        queue.for_disk.extend("XYZ".chars().map(Arc::new));
+        let next = || match queue.take(Timestamp(0))? {
+            Work::Commit(log, _) => Some(*log),
+            Work::Timer(..) | Work::Sweep => None,
+        };
+        let taken = std::iter::from_fn(next).collect();
+        assert!(!queue.has_commit());
+        taken
+    }
+
+    #[test]
+    fn writes_and_syncs_take_turns() {
+        assert_eq!(taken(3), "aXbYcZ");
+    }
+
+    #[test]
+    fn writes_wait_for_a_writer_without_holding_up_syncs() {
+        assert_eq!(taken(1), "aXYZ");
     }
 }

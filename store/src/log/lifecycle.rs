@@ -107,7 +107,7 @@ impl LogCore {
         let mut wake = Vec::new();
         locked(&self.state).waiters.take_all(&mut wake);
         wake_all(wake);
-        self.evict(EvictReason::Memory);
+        self.evict(EvictReason::Closed);
         let writer = locked(&self.writer);
         let is_sealed = locked(&self.state).sealed_at.is_some() && !writer.is_unproven();
         CloseNote { durable: writer.durable, last_batch: writer.last_batch, is_sealed }
@@ -145,6 +145,10 @@ impl Evict for LogCore {
     }
 
     fn evict(&self, reason: EvictReason) -> bool {
+        if reason == EvictReason::Memory {
+            locked(&self.state).tail.clear();
+            return false;
+        }
         let mut writer = match self.writer.try_lock() {
             Ok(writer) => writer,
             Err(TryLockError::Poisoned(writer)) => writer.into_inner(),

@@ -135,6 +135,7 @@ impl LogClock {
     }
 
     /// The time of the newest record.
+    #[inline]
     pub(super) fn newest(&self) -> Timestamp {
         self.newest
     }

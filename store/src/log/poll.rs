@@ -4,6 +4,7 @@ use std::task::{Context, Poll, Waker};
 
 use netchan_proto::{Durability, Offset};
 
+use super::committer::Effort;
 use super::handle::Log;
 use super::results::{ChangeCount, Watermark};
 use crate::LogError;
@@ -45,7 +46,7 @@ impl Log {
         let schedule = wants_sync && state.must_schedule();
         drop(state);
         if schedule {
-            self.0.schedule();
+            self.0.schedule(Effort::Disk);
         }
         Poll::Pending
     }

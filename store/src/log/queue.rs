@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 
 use netchan_proto::batch::BatchBuilder;
+use netchan_proto::limits::BATCH_TARGET;
 use netchan_proto::{Offset, ProducerId, RecordRef, Timestamp};
 
+use super::cache::CountedBytes;
 use super::log_clock::LogClock;
 use crate::AppendError;
 use crate::clock::Clock;
@@ -16,6 +18,10 @@ const RECORDS_PER_CLOCK: u32 = 32;
 const PAUSE: i64 = 50_000;
 /// Records after a pause that their sender may write itself. More are a stream.
 const FEW: u8 = 4;
+/// All logs together have a backlog of at most so many full queues. Beyond that, each queues one batch.
+const FULL_QUEUES: usize = 2;
+/// The smallest buffer of a batch.
+const MIN_BUFFER: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct BatchQueue {
@@ -24,7 +30,9 @@ pub(super) struct BatchQueue {
     /// The producer's sequence that continues the open batch, if a producer fills it.
     open_sequence: u64,
     /// Bytes of full batches, and of batches being committed.
-    backlog: usize,
+    backlog: CountedBytes,
+    /// The size of the next batch's buffer: what the last one needed.
+    buffer_size: usize,
     max_bytes: usize,
     /// Bytes that the queue may take because of the channel's size limit.
     room: u64,
@@ -39,12 +47,18 @@ pub(super) struct BatchQueue {
 }
 
 impl BatchQueue {
-    pub(super) fn new(max_bytes: usize, times: LogClock, is_partition: bool) -> BatchQueue {
+    pub(super) fn new(
+        backlog: CountedBytes,
+        max_bytes: usize,
+        times: LogClock,
+        is_partition: bool,
+    ) -> BatchQueue {
         BatchQueue {
             open: None,
             full: VecDeque::new(),
             open_sequence: 0,
-            backlog: 0,
+            backlog,
+            buffer_size: MIN_BUFFER,
             max_bytes,
             room: u64::MAX,
             refused_bytes: 0,
@@ -60,15 +74,18 @@ impl BatchQueue {
     }
 
     /// Bytes of all batches, with those being committed.
+    #[inline]
     pub(super) fn byte_len(&self) -> usize {
-        self.backlog + self.open.as_ref().map_or(0, BatchBuilder::byte_len)
+        self.backlog.get() + self.open.as_ref().map_or(0, BatchBuilder::byte_len)
     }
 
     /// Whether `bytes` more fit. An empty queue takes any number, or the largest records could never be appended.
     #[inline]
     fn fits(&self, bytes: usize) -> bool {
         let queued = self.byte_len();
-        queued == 0 || queued + bytes <= self.max_bytes && (queued + bytes) as u64 <= self.room
+        let len = queued + bytes;
+        let has_memory = len <= BATCH_TARGET || self.backlog.of_all_logs() / FULL_QUEUES < self.max_bytes;
+        queued == 0 || len <= self.max_bytes && len as u64 <= self.room && has_memory
     }
 
     pub(super) fn set_room(&mut self, bytes: u64) {
@@ -114,7 +131,9 @@ impl BatchQueue {
         if !continues {
             self.close_batch();
         }
-        let open = self.open.get_or_insert_with(|| BatchBuilder::new(offset, from));
+        let open = self
+            .open
+            .get_or_insert_with(|| BatchBuilder::reusing(Vec::with_capacity(self.buffer_size), offset, from));
         open.push(time, record);
         if let Some((_, sequence)) = from {
             self.open_sequence = sequence.saturating_add(1);
@@ -124,7 +143,8 @@ impl BatchQueue {
     #[cold]
     fn close_batch(&mut self) {
         if let Some(open) = self.open.take() {
-            self.backlog += open.byte_len();
+            self.backlog.add(open.byte_len());
+            self.buffer_size = open.byte_len().clamp(MIN_BUFFER, BATCH_TARGET).next_power_of_two();
             self.full.push_back(open);
         }
     }
@@ -154,8 +174,8 @@ impl BatchQueue {
 
     /// Batches of `bytes` bytes were committed.
     pub(super) fn release(&mut self, bytes: usize) {
-        self.backlog = self.backlog.saturating_sub(bytes);
-        if self.backlog == 0 {
+        self.backlog.subtract(bytes);
+        if self.backlog.get() == 0 {
             self.refused_bytes = 0;
         }
     }
@@ -164,7 +184,7 @@ impl BatchQueue {
     pub(super) fn clear(&mut self) {
         self.open = None;
         self.full.clear();
-        self.backlog = 0;
+        self.backlog.subtract(self.backlog.get());
     }
 
     /// Counts what was just appended to an empty queue, after a record at `before`. Says whether it is among the first few

@@ -432,6 +432,7 @@ impl Recovery<'_> {
             last_batch: end.last_batch,
             pos: end.at.pos,
             allocated: size.unwrap_or(end.at.pos).max(end.at.pos),
+            zeroed: 0,
             file: Some(file),
             durable,
             written: end.at.offset,
@@ -468,7 +469,12 @@ impl Recovery<'_> {
             created_before: (!is_new).then_some(self.meta.created),
             is_partition: partition_count(&options).is_some(),
         };
-        let mut state = State::new(opened, &self.env.options, self.env.cache.tail_counter());
+        let mut state = State::new(
+            opened,
+            &self.env.options,
+            self.env.cache.tail_counter(),
+            self.env.cache.backlog_counter(),
+        );
         if self.env.is_read_only {
             state.refuse(Refusal::Stalled(READ_ONLY.into()), &mut Vec::new());
         }

@@ -9,7 +9,8 @@ use netchan_proto::{
     Compression, Digest, Durability, Epoch, Offset, ProducerId, Record, RecordRef, Timestamp,
 };
 
-use super::cache::TailBytes;
+use super::cache::CountedBytes;
+use super::committer::Effort;
 use super::epochs::{Epochs, number_at};
 use super::log_clock::LogClock;
 use super::producers::{Claims, Producers};
@@ -121,7 +122,12 @@ pub(super) struct Opened {
 }
 
 impl State {
-    pub(super) fn new(opened: Opened, options: &StoreOptions, tail_bytes: TailBytes) -> State {
+    pub(super) fn new(
+        opened: Opened,
+        options: &StoreOptions,
+        tail_bytes: CountedBytes,
+        backlog: CountedBytes,
+    ) -> State {
         let sealed_at = opened.is_sealed.then_some(opened.end);
         State {
             // Only durable records are truncated. If a power cut took some all the same, the log ends before `start`.
@@ -138,7 +144,7 @@ impl State {
             segments: opened.segments,
             visible_pos: opened.end_pos,
             tail: Tail::new(tail_bytes, options.tail_cache),
-            queue: BatchQueue::new(options.max_queued, opened.times, opened.is_partition),
+            queue: BatchQueue::new(backlog, options.max_queued, opened.times, opened.is_partition),
             is_scheduled: false,
             refusal: sealed_at.map(Refusal::Sealed),
             epochs: opened.epochs,
@@ -156,7 +162,7 @@ impl State {
     }
 
     /// Queues one record, whose lengths the caller has checked.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append(
         &mut self,
         record: &RecordRef<'_>,
@@ -306,6 +312,11 @@ impl State {
     #[inline]
     pub(super) fn must_schedule(&mut self) -> bool {
         !std::mem::replace(&mut self.is_scheduled, true)
+    }
+
+    /// What the next commit takes, as far as the durability tells.
+    pub(super) fn effort(&self) -> Effort {
+        if self.durability == Durability::Sync { Effort::Disk } else { Effort::Write }
     }
 
     /// Whether the record just appended to an empty queue, after one at `before`, may be visible before a sync and is among the

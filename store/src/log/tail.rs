@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netchan_proto::Offset;
 use netchan_proto::batch::BatchHeader;
 
-use super::cache::TailBytes;
+use super::cache::CountedBytes;
 
 /// Bytes of newest batches that a log keeps while no reader follows it.
 const UNREAD_TAIL: usize = 4 << 10;
@@ -30,14 +30,14 @@ impl StoredBatch {
 #[derive(Debug)]
 pub(super) struct Tail {
     batches: VecDeque<StoredBatch>,
-    bytes: TailBytes,
+    bytes: CountedBytes,
     max_bytes: usize,
     /// Whether the tail was read since it was last cleared.
     is_read: bool,
 }
 
 impl Tail {
-    pub(super) fn new(bytes: TailBytes, max_bytes: usize) -> Tail {
+    pub(super) fn new(bytes: CountedBytes, max_bytes: usize) -> Tail {
         Tail { batches: VecDeque::new(), bytes, max_bytes, is_read: false }
     }
 
@@ -75,6 +75,10 @@ impl Tail {
         let oldest = self.batches.front()?;
         if offset < oldest.header.base_offset {
             return None;
+        }
+        // Most readers are at the end, and a search would fetch a dozen other batches into the processor's cache.
+        if let Some(newest) = self.batches.back().filter(|newest| newest.header.base_offset == offset) {
+            return Some(newest);
         }
         let index = self.batches.partition_point(|batch| batch.header.next_offset() <= offset);
         self.batches.get(index)

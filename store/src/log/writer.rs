@@ -37,6 +37,8 @@ pub(super) struct Writer {
     pub(super) pos: u64,
     /// The end of the disk space reserved for the file. At least `pos`.
     pub(super) allocated: u64,
+    /// The end of the zeros that were written to the reserved space.
+    pub(super) zeroed: u64,
 
     pub(super) durable: Offset,
     pub(super) written: Offset,
@@ -77,6 +79,7 @@ impl Writer {
     pub(super) fn needs_only_a_write(&self, state: &State) -> bool {
         let end = self.pos + (state.queue.byte_len() as u64).next_multiple_of(8);
         !self.is_stopped
+            && self.options.durability != Durability::Sync
             && self.file.is_some()
             && self.stalled.is_none()
             && !self.must_roll

@@ -208,3 +208,46 @@ fn what_was_refused_before_the_queue_was_empty_keeps_nobody_waiting() {
     assert!(matches!(log.append(&"x".repeat(3000).as_record()), Err(AppendError::Full)));
     assert!(!is_ready());
 }
+
+#[test]
+fn all_logs_together_queue_twice_the_limit_and_then_one_batch_each() {
+    let store = with(&SimDisk::new(1), &HandClock::default(), 1 << 20);
+    let logs: Vec<Log> = (0..6)
+        .map(|n| store.create_or_open(&name(&format!("log{n}")), &LogOptions::default()).unwrap())
+        .collect();
+    let fill = |log: &Log| (0..).take_while(|_| log.append(&[0; 1016].as_record()).is_ok()).count();
+    let kib: Vec<usize> = logs.iter().map(fill).collect();
+    assert!(kib[..2].iter().all(|&kib| kib > 1000), "{kib:?}");
+    assert!(kib[3..].iter().all(|kib| (60..=64).contains(kib)), "{kib:?}");
+    assert!(with_cx(|cx| logs[5].poll_capacity(cx)).is_pending());
+    commit(&store);
+    assert!(with_cx(|cx| logs[5].poll_capacity(cx)).is_ready());
+    assert!(fill(&logs[5]) > 1000);
+    // The queues of deleted logs do not count.
+    for log in &logs[..5] {
+        assert!(fill(log) > 1000);
+        store.delete(log.name()).unwrap();
+    }
+}
+
+#[test]
+fn small_commits_in_a_long_segment_survive_a_power_cut_at_any_moment() {
+    let text = |n: usize| format!("{n:03000}");
+    for cut in 0..120 {
+        let disk = SimDisk::new(cut);
+        let store = open(&disk);
+        let log = store.create_or_open(&name("a"), &LogOptions::default()).unwrap();
+        disk.cut_power_at(disk.operations() + 30 + cut);
+        for n in (0..100).take_while(|_| disk.is_on()) {
+            append(&log, &text(n));
+            store.run_commits(Timestamp(0));
+        }
+        let durable = log.durable();
+        drop((log, store));
+        disk.crash();
+        let store = open(&disk);
+        let found = texts(&store.create_or_open(&name("a"), &LogOptions::default()).unwrap());
+        assert!((durable.0..=durable.0 + 1).contains(&(found.len() as u64)), "cut {cut}");
+        assert!(found.iter().enumerate().all(|(n, found)| *found == text(n)), "cut {cut}");
+    }
+}

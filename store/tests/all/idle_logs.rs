@@ -435,3 +435,25 @@ fn what_a_power_cut_has_left_of_a_channel_that_was_never_made_gives_way() {
     assert_eq!(texts(&open(&disk).open_existing(&name("a")).unwrap().unwrap()), ["x"]);
     assert_eq!(disk.list("channels").unwrap().len(), 1);
 }
+
+#[test]
+fn a_log_gives_up_its_tail_without_a_sync() {
+    let disk = SimDisk::new(18);
+    let budget = 100 << 10;
+    let store = with(&disk, |options| {
+        options.tail_budget = budget;
+        options.idle_after = Duration::from_secs(1 << 32);
+    });
+    let options = LogOptions { durability: Durability::Os, ..LogOptions::default() };
+    let [early, late] = ["early", "late"].map(|text| {
+        let log = store.create_or_open(&name(text), &options).unwrap();
+        for _ in 0..9 {
+            log.read_tail(Offset(0));
+            append(&log, &"x".repeat(10_000));
+            commit(&store);
+        }
+        log
+    });
+    assert!(tail_bytes(&late) > 0 && tail_bytes(&early) + tail_bytes(&late) <= budget);
+    assert_eq!(early.durable(), Offset(1), "only the first record of an epoch is synced");
+}
