@@ -120,6 +120,9 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
             return self.pending_error.take().map(Err);
         }
         let driver = self.driver();
+        if let Some((channel, view)) = driver.machine.next_view(driver.now) {
+            return Some(Ok(Some(Received { channel: channel.clone(), record: view.to_record() })));
+        }
         match driver.machine.next(driver.now) {
             Next::Record(received) => Some(Ok(Some(received))),
             Next::Error(error) if driver.machine.has_ended() => Some(Err(self.failure.set(error))),

@@ -79,11 +79,8 @@ impl<Rt: Runtime> Receiver<Rt> {
     /// # Cancel safety
     /// Cancel safe: no record is lost.
     #[inline]
-    pub async fn recv(&mut self) -> Result<Option<Record>, Error> {
-        if let Some(view) = self.next_view() {
-            return Ok(Some(view.to_record()));
-        }
-        poll_fn(|cx| self.poll_recv_slow(cx)).await
+    pub fn recv(&mut self) -> impl Future<Output = Result<Option<Record>, Error>> {
+        Recv(self)
     }
 
     /// Returns the next record if it is there without waiting. The connection works only during calls, so
@@ -99,7 +96,7 @@ impl<Rt: Runtime> Receiver<Rt> {
     ///
     /// # Errors
     /// Like [`recv`](Self::recv).
-    #[inline]
+    #[inline(always)]
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         match self.next_view() {
             Some(view) => Poll::Ready(Ok(Some(view.to_record()))),
@@ -170,7 +167,10 @@ impl<Rt: Runtime> Receiver<Rt> {
         most: usize,
     ) -> Poll<Result<usize, Error>> {
         let Some(first) = ready!(self.poll_recv(cx))? else { return Poll::Ready(Ok(0)) };
-        let (count, error) = take_arrived(records, first, most, || self.try_next());
+        let (count, error) = take_arrived(records, first, most, || match self.next_view() {
+            Some(view) => Some(Ok(Some(view.to_record()))),
+            None => self.try_next(),
+        });
         self.pending_error = error;
         if self.needs_flush() {
             self.flush(cx);
@@ -307,6 +307,19 @@ impl<Rt: Runtime> Receiver<Rt> {
 
     fn look(&self) -> MutexGuard<'_, ClientDriver<ReceiverCore, Rt>> {
         self.driver.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The future of [`Receiver::recv`]. That of an `async fn` cannot be inlined on demand, and to return a record from a call takes
+/// as long as to decode it.
+struct Recv<'a, Rt: Runtime>(&'a mut Receiver<Rt>);
+
+impl<Rt: Runtime> Future for Recv<'_, Rt> {
+    type Output = Result<Option<Record>, Error>;
+
+    #[inline(always)]
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.0.poll_recv(cx)
     }
 }
 

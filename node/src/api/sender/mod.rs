@@ -203,7 +203,7 @@ impl Sender {
     }
 
     /// As [`send`](Self::send), to be polled with the ticket that is given to it each time.
-    #[inline]
+    #[inline(always)]
     fn poll_send(
         &self,
         record: &RecordRef<'_>,
@@ -229,6 +229,7 @@ impl Sender {
     }
 
     /// Who held this ticket waits no more.
+    #[inline]
     fn leave(&self, ticket: Option<Ticket>) {
         if let (Some(ticket), Destination::Remote(publisher)) = (ticket, &self.to) {
             publisher.queue().leave_room(ticket);
@@ -384,7 +385,7 @@ impl<R> Unpin for SendFuture<'_, R> {}
 impl<R: AsRecord> Future for SendFuture<'_, R> {
     type Output = Result<Sent, Error>;
 
-    #[inline]
+    #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let SendFuture { sender, record, ticket } = &mut *self;
         sender.poll_send(&record.as_record(), ticket, cx)

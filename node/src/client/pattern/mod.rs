@@ -25,6 +25,7 @@ mod state;
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 
+use netchan_proto::batch::RecordView;
 use netchan_proto::conn::Connection;
 use netchan_proto::limits::{MAX_CONTROL_RATE, SLOT_TURN};
 use netchan_proto::wire::{Roles, StreamId};
@@ -168,6 +169,20 @@ impl PatternCore {
                 return Next::Idle;
             }
         }
+    }
+
+    /// The next record, if it has arrived and nothing else is to be done for it. Otherwise call [`next`](Self::next).
+    #[inline(always)]
+    pub(crate) fn next_view(&mut self, now: Instant) -> Option<(&ChannelName, RecordView<'_>)> {
+        let is_in_turn = self.options.merge.is_none() && self.given_in_turn + 1 < SLOT_TURN;
+        if !(is_in_turn && self.pending.is_empty() && matches!(self.phase, Phase::Reading)) {
+            return None;
+        }
+        let channel = self.slots[*self.ready.front()?].as_mut()?;
+        let view = channel.subscription.next_view()?;
+        self.given_in_turn += 1;
+        channel.last_record = now;
+        Some((&channel.name, view))
     }
 
     /// The position after the last record given out, for each channel in which reading has begun: resume from them later. A
