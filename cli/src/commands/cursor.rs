@@ -1,6 +1,6 @@
 //! `netchan cursor`: the saved read positions of receivers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use netchan::{
@@ -127,7 +127,15 @@ async fn set(of: args::CursorOf, to: &args::Start, create: bool, json: bool, sta
         bail!("choose where to move the cursor with --from, --since or --last");
     };
     let node = start(&of.home, &of.target).await?;
-    let targets = channels(&node, &of, create).await?;
+    let mut targets = channels(&node, &of, create).await?;
+    if targets.len() > 1 && Pattern::is_meant(&of.target) {
+        // A cursor may be older than its channel, or outlive it.
+        let existing: BTreeSet<_> =
+            node.channels(&of.target).await?.into_iter().map(|info| info.name).collect();
+        if targets.iter().any(|target| existing.contains(&target.name)) {
+            targets.retain(|target| existing.contains(&target.name));
+        }
+    }
     if targets.len() > 1 && matches!(start_at, Start::Offset(_) | Start::Last(_) | Start::Resume(_)) {
         bail!(
             "{} means {} channels, each with offsets of its own: name one, or use --since, --from earliest or --from latest",

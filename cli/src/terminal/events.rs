@@ -50,7 +50,13 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
         }
         Event::Unavailable { why, .. } => status.warn_often("unavailable", format_args!("{why}; retrying")),
         Event::Left { channel, is_deleted: true } => {
-            status.say_often("deleted", format_args!("{channel} was deleted"));
+            status.warn_often(
+                "deleted",
+                format_args!(
+                    "{channel} was deleted, with any records that were not received; a new channel of \
+                 that name is received from its first record"
+                ),
+            );
         }
         Event::Left { channel, .. } => {
             status.say_often("left", format_args!("receiving from {channel} ended"));

@@ -8,6 +8,7 @@ use super::PatternCore;
 use super::options::{ChannelPositions, Received};
 use super::state::{ChannelState, MatchingChannel};
 use crate::client::receiver::options::Next;
+use crate::client::warn_of_new_log;
 use crate::error::{Error, ErrorKind};
 
 impl PatternCore {
@@ -43,6 +44,7 @@ impl PatternCore {
         }
         if watched.complete && std::mem::take(&mut self.is_listing) {
             self.forget_deleted(now);
+            self.keep_start();
         }
         if watched.complete && !self.is_listed {
             self.is_listed = true;
@@ -70,6 +72,9 @@ impl PatternCore {
             }
             Some(channel) => {
                 channel.log = log;
+                if matches!(channel.state, ChannelState::Queued(Start::Resume(_))) {
+                    warn_of_new_log(&name);
+                }
                 if !matches!(channel.state, ChannelState::Queued(_)) {
                     self.queue.push_back(name);
                 }
@@ -122,7 +127,11 @@ impl PatternCore {
             _ if self.commits.were_used == Some(true) => self.later_start(),
             Some(positions) => match positions.get(name) {
                 Some(position) if position.log == log => Start::Resume(position),
-                _ => Start::Earliest,
+                Some(_) => {
+                    warn_of_new_log(name);
+                    Start::Earliest
+                }
+                None => Start::Earliest,
             },
             None if self.is_listed => self.later_start(),
             None => self.options.start,

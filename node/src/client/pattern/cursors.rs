@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::SLOT_TIME;
-use netchan_proto::wire::{CursorKey, Cursors, Reply, Request, StreamId};
-use netchan_proto::{ChannelName, Instant, LogId, Position};
+use netchan_proto::wire::{CursorKey, CursorTake, Cursors, Reply, Request, StreamId};
+use netchan_proto::{ChannelName, Instant, LogId, Position, Start};
 
 use super::options::ChannelPositions;
 use super::state::{ActiveChannel, ChannelState, MatchingChannel};
@@ -32,6 +32,8 @@ pub(super) struct CursorCommits {
     queue: VecDeque<(ChannelName, Position)>,
     /// Channels whose commit has no outcome yet.
     unanswered: Vec<ChannelName>,
+    /// Commits that found no cursor. That is no error if the log is gone too, which the next complete list of channels shows.
+    without_cursor: Vec<(ChannelName, LogId, Error)>,
     /// Why a commit failed.
     error: Option<Error>,
     /// The channel whose cursor was committed last without having moved.
@@ -59,7 +61,7 @@ impl CursorCommits {
     }
 
     pub(super) fn is_committing(&self) -> bool {
-        !self.queue.is_empty() || !self.unanswered.is_empty()
+        !self.queue.is_empty() || !self.unanswered.is_empty() || !self.without_cursor.is_empty()
     }
 
     /// Fails the commits that have no outcome yet.
@@ -67,6 +69,7 @@ impl CursorCommits {
         if self.is_committing() {
             self.queue.clear();
             self.unanswered.clear();
+            self.without_cursor.clear();
             self.error = Some(error.clone());
         }
     }
@@ -128,15 +131,31 @@ impl PatternCore {
         let mut unanswered = std::mem::take(&mut self.commits.unanswered);
         unanswered.retain(|name| {
             // Without a subscription, the channel was deleted.
-            let outcome = subscription_of(&mut self.channels, &mut self.slots, name);
-            let outcome = outcome.map(ChannelSubscription::take_outcome);
-            if let Some(Some(outcome)) = outcome {
-                self.commits.see_outcome(outcome);
+            let Some(subscription) = subscription_of(&mut self.channels, &mut self.slots, name) else {
                 return false;
+            };
+            match subscription.take_outcome() {
+                Some(Err(error)) if error.kind() == ErrorKind::NoCursor => {
+                    self.commits.without_cursor.push((name.clone(), self.channels[name].log, error));
+                }
+                Some(outcome) => self.commits.see_outcome(outcome),
+                // That of a channel that was created again has no commit.
+                None => return subscription.is_committing(),
             }
-            outcome.is_some()
+            false
         });
         let is_reading = matches!(self.phase, Phase::Reading);
+        if !self.is_listing || !is_reading {
+            for (name, log, error) in std::mem::take(&mut self.commits.without_cursor) {
+                if self
+                    .channels
+                    .get(&name)
+                    .is_some_and(|channel| channel.log == log && channel.recreated.is_none())
+                {
+                    self.commits.see_outcome(Err(error));
+                }
+            }
+        }
         // Until the channels are listed, it is not known which were deleted.
         while (self.is_listed || !is_reading)
             && unanswered.len() < MAX_COMMITS
@@ -245,6 +264,23 @@ impl PatternCore {
             self.search_cursors(Request::Cursors(Cursors { channel: None, after: None }), 0);
         }
         true
+    }
+
+    /// If no channel matches, creates the cursor under a placeholder name. It tells the next receiver that all records are new.
+    pub(super) fn keep_start(&mut self) {
+        let PatternCore { options, commits, .. } = &*self;
+        if self.channels.is_empty()
+            && options.follow
+            && commits.were_used == Some(false)
+            && !commits.has_sought
+            && let (Some(channel), Some(cursor)) = (options.placeholder(), options.cursor.clone())
+            && let Some(connection) = self.reconnect.connection()
+        {
+            let key = CursorKey { channel, cursor };
+            let take = CursorTake { key, start: Start::Earliest, make: true, wait: true, mine: 0 };
+            // A node that refuses this refuses the first channel's cursor too, which is reported.
+            let _ = connection.request(Request::CursorTake(take));
+        }
     }
 
     fn search_cursors(&mut self, request: Request, items: usize) {

@@ -149,6 +149,12 @@ impl PatternOptions {
         self.pattern.as_str().strip_suffix("@*").filter(|name| !Pattern::is_meant(name))
     }
 
+    /// A name that the pattern [covers](Self::covers), for its cursor while no channel matches: `logs/_` for `logs/*`.
+    pub(super) fn placeholder(&self) -> Option<ChannelName> {
+        let pattern = self.partitioned_channel().unwrap_or(self.pattern.as_str());
+        ChannelName::new(&pattern.replace("@*", "@0").replace('*', "_")).ok()
+    }
+
     /// Whether a cursor of this channel tells that the pattern was received before. Before a channel with partitions exists, its
     /// cursor is that of the name without a partition.
     pub(super) fn covers(&self, name: &ChannelName) -> bool {

@@ -12,6 +12,7 @@ use super::cursor_state::{CursorState, Ownership};
 use super::late_start::start_before_wait;
 use super::{ChannelSubscription, Phase, StreamFailure};
 use crate::client::reconnect::Reconnect;
+use crate::client::warn_of_new_log;
 use crate::error::{Error, ErrorKind};
 
 impl ChannelSubscription {
@@ -183,6 +184,7 @@ impl ChannelSubscription {
         if let (Some(log), Some(position)) = (cursor.log, info.position.only())
             && position.log != log
         {
+            warn_of_new_log(self.name());
             self.send_set(reconnect);
             return self.expect_request();
         }
