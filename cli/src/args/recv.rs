@@ -53,7 +53,7 @@ the commands run again that came after the last saved position (of --cursor or -
 
 Coming from kcat:
   A topic is a channel. kcat's -o is --from or --last (here -o names an output file), its -e is --no-follow, its -c is --count. In a format, \
-use %c for %t and %t{ms} for %T; the newline is added.
+kcat's %t is %c here, and its %T is %t{ms}. Leave out the \\n at the end: netchan adds it.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node lost records that recv already had. \
@@ -97,6 +97,9 @@ Examples:
 /// Receive a channel's records
 ///
 /// Each record is printed as a line. Without --from, --since, --last, --until or a saved position, only new records come.
+///
+/// If the input of `send` had no newline at its end, the output has none either, so that files stay the same. With --cursor or
+/// --position, every line on stdout has its newline.
 ///
 /// The command waits for a channel that does not exist yet, reconnects after a lost connection, and ends when the channel is sealed. With a
 /// PATTERN it continues, since new channels may match.
@@ -206,6 +209,8 @@ pub(crate) struct Recv {
     /// So receiving can continue on another machine. A new cursor starts where --from, --since or --last say. After a crash, records since
     /// the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
     ///
+    /// As with --position, records in a pipe are lost if its reader is killed; --exec and --output lose none.
+    ///
     /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created later is received from its
     /// first record.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
@@ -306,7 +311,8 @@ pub(crate) struct Start {
     /// Start at `earliest`, `latest` (default), an offset or a position
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
-    /// that record. A position, the bookmark that `--json --epoch` prints with each record, starts after its record.
+    /// that record. A position is the field `position` that `--json --epoch` prints, not the file of --position: it starts after
+    /// its record, and works for one channel, not for patterns or all partitions.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15
@@ -317,8 +323,8 @@ pub(crate) struct Start {
     pub(crate) since: Option<When>,
     /// Start with the last N records
     ///
-    /// Only records that --from, --since, --until and --filter select are counted. For several channels, N is the total over all
-    /// of them, or the number per channel with --each.
+    /// Only records that --from, --since, --until and --filter select are counted. For several channels, these are the N that were
+    /// added last to any of them; with --each, the last N of each.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

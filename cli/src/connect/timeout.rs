@@ -19,7 +19,7 @@ pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
 /// connect before the other listens.
 const NODE_STARTS: Duration = Duration::from_secs(2);
 /// How often to say that there is still no connection or no channel.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time without an answer after which a warning is printed. A node on this machine answers within much less.
 const ANSWER: Duration = Duration::from_secs(1);
 

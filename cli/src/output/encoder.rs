@@ -31,18 +31,34 @@ pub(crate) struct Encoder {
     /// Fields that JSON objects have besides those of the record.
     has_channel: bool,
     has_position: bool,
+    /// Also a record that had no delimiter in the input gets one.
+    ends_all: bool,
 }
 
 impl Encoder {
     /// Writes `delimiter` after each record. A JSON object always has its own line instead.
     pub(crate) fn new(style: Style, delimiter: Vec<u8>, escape: Escape) -> Encoder {
         let (clock, scratch) = (Clock::default(), Vec::new());
-        Encoder { style, delimiter, escape, clock, scratch, has_channel: true, has_position: false }
+        Encoder {
+            style,
+            delimiter,
+            escape,
+            clock,
+            scratch,
+            has_channel: true,
+            has_position: false,
+            ends_all: false,
+        }
     }
 
     /// Whether JSON objects have the fields `channel` (they do by default), and `epoch` and `position`.
     pub(crate) fn with_fields(self, has_channel: bool, has_position: bool) -> Encoder {
         Encoder { has_channel, has_position, ..self }
+    }
+
+    /// Sets whether a record that had no delimiter in the input gets one at once, rather than when another record follows.
+    pub(crate) fn ending_all(self, ends_all: bool) -> Encoder {
+        Encoder { ends_all, ..self }
     }
 
     /// Whether the bytes of a record are exactly those of its payload.
@@ -91,7 +107,7 @@ impl Encoder {
         unterminated: &mut bool,
     ) {
         let is_payload = self.style == Style::Payload;
-        let is_open = is_payload && record.headers().get(UNTERMINATED).is_some();
+        let is_open = is_payload && !self.ends_all && record.headers().get(UNTERMINATED).is_some();
         if std::mem::take(unterminated) {
             out.extend_from_slice(self.ending());
         }

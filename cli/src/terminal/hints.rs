@@ -26,8 +26,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
             "{text}; netchan verify lists all damage, and netchan repair sets damaged files aside (see --dry-run)"
         ),
         (ErrorKind::OtherLog, _) => format!(
-            "{text}; the channel was created again, or is a copy: choose where to start with --from, after deleting the file of --position \
-             (its `offset` is where it ended), or with netchan cursor reset"
+            "{text}; the channel was created again, or the position is of another one: choose where to start with --from"
         ),
         // The error begins with the quoted address.
         (ErrorKind::Target, _) if text.starts_with("\"/") => format!(

@@ -87,5 +87,5 @@ fn a_place_in_a_channel_that_was_created_again_is_refused_with_one_advice() {
     node.wait_for_line("serving");
     let done = dir.run("recv x --no-follow --position at").code(1);
     assert_eq!(done.stderr.matches("the channel was created again").count(), 1, "{}", done.stderr);
-    assert_eq!(done.stderr.matches("netchan cursor reset").count(), 1, "{}", done.stderr);
+    assert_eq!(done.stderr.matches("delete at").count(), 1, "{}", done.stderr);
 }

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, parse_names, parse_pattern};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -167,7 +167,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
-        source = open => source?,
+        source = open => source.map_err(|error| with_advice(error, args))?,
         exit = stop.wait() => return Ok(exit),
         () = &mut reader_gone => return Ok(Exit::Done),
     };
@@ -227,7 +227,26 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         (None, _) => {}
     }
     node.shutdown(SHUTDOWN).await?;
-    ended.and(finished).map(|()| exit)
+    ended.and(finished).map(|()| exit).map_err(|error| with_advice(error, args))
+}
+
+/// Adds what to do to an error about the saved position.
+fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Error {
+    match error.downcast_ref().map(Error::kind) {
+        Some(ErrorKind::OtherLog) if args.cursor.is_some() || args.position.is_some() => anyhow!(
+            "{error}; the channel was created again, or is a copy. To begin with its first record, {}{}",
+            how_to_start_again(args),
+            if args.position.is_some() {
+                " (its `offset` is where it ended) and use --from earliest"
+            } else {
+                ""
+            }
+        ),
+        Some(ErrorKind::NoCursor) => anyhow!(
+            "{error}; it was deleted, or the node has lost its data. To begin with the first record, run again with --from earliest"
+        ),
+        _ => error,
+    }
 }
 
 /// Says which channels of the cluster a name or pattern without an address leaves out: when members had time to answer, or at the `end`.

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{ChannelName, ChannelPositions, Error, ErrorKind, Event, Filter, Offset, Position, Record};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::source::Source;
 use super::writer::Writer;
 use crate::args;
-use crate::connect::timeout::ConnectTimeout;
+use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL};
 use crate::exit::Exit;
 use crate::output::closed::OutputClosed;
 use crate::output::commit_schedule::CommitSchedule;
@@ -25,6 +25,9 @@ use crate::terminal::units::counted;
 
 /// How long the last commit may take, and each one with `--no-follow`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a commit may take before a warning is printed.
+const SLOW_COMMIT: Duration = Duration::from_secs(3);
 
 /// The cursor of `--cursor`.
 struct Cursor {
@@ -343,9 +346,20 @@ impl Receiving {
         let Some(positions) = cursor.schedule.begin() else { return Ok(()) };
         self.writer.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
+        // Events cannot be taken during a commit, which lasts as long as the node is down.
+        let (status, target, mut was_reported) = (self.status, self.target.clone(), false);
+        let report = async {
+            sleep(SLOW_COMMIT).await;
+            was_reported = true;
+            loop {
+                status.warn(format_args!("{target}: the node does not answer; retrying"));
+                sleep(REPORT_INTERVAL).await;
+            }
+        };
         let committed = tokio::select! {
             biased;
             committed = self.source.commit(&positions) => committed,
+            never = report => never,
             exit = self.stop.wait() => {
                 self.stopped(exit);
                 return Ok(());
@@ -355,6 +369,9 @@ impl Receiving {
                 bail!("{}: the cursor could not be committed: the node does not answer", self.target);
             }
         };
+        if was_reported {
+            status.tell(format_args!("{target}: connected"));
+        }
         match committed {
             Ok(()) => cursor.schedule.set_committed(positions),
             Err(error) if error.kind() == ErrorKind::CursorMoved => {
