@@ -46,8 +46,8 @@ Examples:
 /// Change a channel's retention and size limits
 ///
 /// Limits that are not given stay as they are; `none` removes one. The oldest records are deleted first, and a receiver that still
-/// wanted them reports a gap. Disk space is freed in segments, so a channel can take up to twice its limits, plus a few MiB. Only
-/// --ceiling is never exceeded. New limits take effect with the next segment that the channel begins.
+/// wanted them reports a gap. Disk space is freed in segments, so a channel can take up to twice its limits, plus a few MiB.
+/// --ceiling is exceeded by one batch of records at most. New limits take effect with the next segment that the channel begins.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SET_HELP, mut_args = without_variable)]
 pub(crate) struct Set {

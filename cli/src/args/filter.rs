@@ -49,7 +49,7 @@ fn read_time(value: UnknownValue<'_>, now: &Zoned) -> Result<(usize, Timestamp),
     let read = &text[..len];
     if let (When::Ago(_), false) = (when, is_time || read == "now" || read.ends_with("ago")) {
         return Err(Some(format!(
-            "a time, a number or a text in quotes; for the time {read} before now write `{read} ago`"
+            "expected a time, a number or a text in quotes; for the time {read} before now write `{read} ago`"
         )));
     }
     Ok((len, when.at(time::timestamp(now))))
@@ -113,6 +113,7 @@ mod tests {
             ("time > yesterday morning", "line 1, column 18: expected 'and', 'or' or the end"),
             ("time > yesterday and time < 'today'", "line 1, column 29: a time has no quotes"),
             ("json.latency > 10s", "for the time 10s before now write `10s ago`"),
+            ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),
             ("time >", "line 1, column 7: expected a time"),
         ] {

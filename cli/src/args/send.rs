@@ -98,7 +98,10 @@ pub(crate) struct Send {
     ///
     /// No line is lost or repeated, even if that run was killed or FILE was rotated. Use the same --null or --delimiter each time: this is
     /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
-    /// first 4 KiB of FILE have changed since, the command fails; later changes go unnoticed.
+    /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
+    ///
+    /// FILE is known by its path, also after `gzip FILE`. Under any other name it is a new file, and is sent again: give files in a
+    /// directory their final names first. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the
     /// last run, the rest of its previous file and the files with dates in between are sent first.
@@ -114,7 +117,8 @@ pub(crate) struct Send {
     /// With --follow or --resume: recognize FILE by NAME and file name, not its path
     ///
     /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that
-    /// was moved is sent again from its first line. Give each machine its own NAME, the same in each run. It is for different
+    /// was moved is sent again from its first line. Give each machine its own NAME, the same from the first run on:
+    /// adding or changing it sends FILE again too. It is for different
     /// files of the same path: of two commands for one file, stop one.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,

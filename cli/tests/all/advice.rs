@@ -20,13 +20,18 @@ fn a_field_that_no_line_has_is_named() {
     for (words, text) in [
         ("--key-field idd", "3 of 3 lines have no field idd: sent without a key"),
         ("--key-delimiter ;", "3 of 3 lines have no key delimiter \";\": sent without a key"),
-        ("--event-time at.t", "3 of 3 lines have no field at.t: sent without an event time"),
+        ("--event-time at.t", "line 1: no field 'at.t'"),
     ] {
         assert_says(&send(words), &[text]);
     }
     for words in ["--key-field id", "--key-field idd --key all", "--key-delimiter :"] {
         assert_eq!(send(words), "", "{words}");
     }
+    for option in ["--event-time", "--key-field"] {
+        let said = dir.run_with_stdin(&format!("send x {option} ts"), b"{}\n").success().stderr;
+        assert!(said.lines().count() == 1 && !said.contains("1 of 1"), "{said}");
+    }
+    assert!(dir.run("info x").success().lines().iter().any(|line| line.ends_with("in 1 segment")));
     let many = "{\"id\":1}\n".repeat(1001);
     fs::write(dir.path("log"), many).unwrap();
     let mut sender = dir.spawn("send x log --follow --key-field idd");

@@ -3,15 +3,18 @@
 //! `--resume` knows a link by its target, so that a file has one place under any name. If the link has moved on to a later date, the
 //! targets that it has left are continued first, each with its own producer.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use netchan::{Node, Target};
+use netchan::{Node, Sender, Target};
 use tokio::task::spawn_blocking;
 
 use super::sender::ChannelSender;
 use crate::args;
-use crate::input::follow::{Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail};
+use crate::input::follow::{
+    Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail, name_before_gzip,
+};
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
 pub(super) const MAX_TAILS: usize = 256;
@@ -122,6 +125,9 @@ impl Continuing<'_> {
             match open.await {
                 // The progress bar counts the given files alone.
                 Ok((tail, begin)) => opened.push((sender, tail, Begin { log: Some(link.to_owned()), passed: 0, ..begin })),
+                Err(error) if is_new && error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::Unsupported) => {
+                    return Err(error);
+                }
                 // An error would keep all later runs from the link's target too.
                 Err(_) if is_new => lost.push(format!(
                     "{}, an earlier file of {}, has changed or cannot be read: lines that it got after the last run are not sent",
@@ -133,6 +139,34 @@ impl Continuing<'_> {
             }
         }
         Ok(opened)
+    }
+
+    /// The sender and the place of a file that was sent before gzip gave it this name.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
+        let is_free = |before: &PathBuf| !self.args.whole && !self.options.files.contains(before);
+        let Some(before) = name_before_gzip(path).filter(is_free) else { return Ok(None) };
+        let mut sender = self.sender(&before, 0).await?;
+        let known = self.known(&mut sender, &before).await?;
+        Ok(known.is_in(path).then_some((sender, known)))
+    }
+
+    /// Says which files are `new` to a channel that has records: it cannot tell whether they were sent under another name.
+    pub(super) async fn mention_new(&self, sender: &ChannelSender, new: &[PathBuf]) {
+        let logs = sender.logs();
+        let (Some(first), Some(publisher)) = (new.first(), logs.first().and_then(Sender::publisher)) else {
+            return;
+        };
+        if publisher.info().await.is_ok_and(|info| info.next.0 > 0) {
+            let more = if new.len() > 1 { format!(" and {} more", new.len() - 1) } else { String::new() };
+            self.options.status.tell(format_args!(
+                "{}{more}: new to {}, sending from the first line. Lines that were sent under another path or --source are repeated",
+                first.display(),
+                self.target
+            ));
+        }
     }
 
     /// The index and the sender of the first file in which the channel has a place.

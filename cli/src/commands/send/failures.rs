@@ -129,10 +129,9 @@ pub(super) async fn disk_full(
 pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Superseded => anyhow!(
-            "{error}. If the node was restored from a backup, run the same command again: it sends what the backup lacks. \
-             If two commands send the same file, stop one of them: the other goes on, and no line is missing. If they send different \
-             files of the same path, from machines or containers with the same /etc/machine-id, give each of them another \
-             `--source NAME`, which sends its file from the first line again"
+            "another run has taken over this file. If two commands send the same file, stop one of them: no line is missing. If they \
+             are on cloned machines, give each its own `--source NAME`. If instead the node was restored from a backup, run this \
+             command again"
         ),
         ErrorKind::Deleted => anyhow!(
             "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \

@@ -241,8 +241,9 @@ impl Input {
         let continuing =
             Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); inputs.len()]);
-        let mut lost = Vec::new();
-        for (at, TailInput { path, link, beginning, saved, unreached, .. }) in inputs.into_iter().enumerate()
+        let (mut lost, mut new) = (Vec::new(), Vec::new());
+        for (mut at, TailInput { path, link, beginning, saved, unreached, .. }) in
+            inputs.into_iter().enumerate()
         {
             let mut known = continuing.known(&mut senders[at], &path).await?;
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
@@ -254,6 +255,15 @@ impl Input {
                     begins.push(begin);
                 }
             }
+            if known.note.is_empty() && link.is_none() && !args.from_start {
+                if let Some((sender, before)) = continuing.before_gzip(&path).await? {
+                    (at, known) = (senders.len(), before);
+                    senders.push(sender);
+                    begins.push(Begin::default());
+                } else if path.metadata().is_ok_and(|file| file.len() > 0) {
+                    new.push(path.clone());
+                }
+            }
             if let Some(note) = unreached.filter(|_| known.sequence == 0 && known.note.is_empty()) {
                 known = Known { sequence: 0, note, is_local: true };
             }
@@ -261,6 +271,7 @@ impl Input {
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }
+        continuing.mention_new(&senders[0], &new).await;
         let steps = on_a_thread(READ_AHEAD, move |out| {
             let reported = lost.into_iter().try_for_each(|text| give(&out, 0, Step::Lost(text)));
             let read = reported

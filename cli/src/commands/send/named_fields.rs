@@ -1,10 +1,8 @@
-//! Warns when the input does not have the keys or event times that the command line says it has.
+//! Warns when the input does not have the keys that the command line says it has.
 
 use netchan_proto::AsRecord;
-use netchan_proto::batch::record::Headers;
 
 use crate::args;
-use crate::args::time::EventTime;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -14,21 +12,13 @@ const EARLY: u64 = 1000;
 /// What the command line says that each record of the input has.
 #[derive(Debug)]
 pub(super) struct NamedFields {
-    key: Option<Field>,
-    event_time: Option<Field>,
+    /// For messages: `field user.id`.
+    key: Option<String>,
     records: u64,
+    missing: u64,
     /// What the input calls a record.
     word: &'static str,
     status: Status,
-}
-
-#[derive(Debug)]
-struct Field {
-    /// For messages: `field user.id`.
-    name: String,
-    /// What the records are sent without.
-    lacks: &'static str,
-    missing: u64,
 }
 
 impl NamedFields {
@@ -42,53 +32,31 @@ impl NamedFields {
             (None, Some(path)) => Some(format!("field {}", path.0.join("."))),
             (None, None) => None,
         };
-        let event_time = match &args.event_time {
-            Some(EventTime::Field(path, _)) => Some(format!("field {}", path.join("."))),
-            _ => None,
-        };
-        let field = |lacks| move |name| Field { name, lacks, missing: 0 };
-        NamedFields {
-            key: key.map(field("a key")),
-            event_time: event_time.map(field("an event time")),
-            records: 0,
-            word,
-            status,
-        }
+        NamedFields { key, records: 0, missing: 0, word, status }
     }
 
     /// Counts a record that is sent.
     pub(super) fn count(&mut self, record: &impl AsRecord) {
-        if self.key.is_none() && self.event_time.is_none() {
-            return;
-        }
-        let record = record.as_record();
+        let Some(name) = &self.key else { return };
         self.records += 1;
-        if let Some(key) = &mut self.key {
-            key.missing += u64::from(record.key.is_none());
-        }
-        if let Some(event_time) = &mut self.event_time {
-            event_time.missing += u64::from(Headers::decode(record.headers).event_time().is_none());
-        }
-        if self.records == EARLY {
-            for Field { name, lacks, .. } in self.fields().filter(|field| field.missing == EARLY) {
-                self.status.warn(format_args!(
-                    "none of the first {} has the {name}: they are sent without {lacks}",
-                    counted(EARLY, self.word)
-                ));
-            }
+        self.missing += u64::from(record.as_record().key.is_none());
+        if self.records == EARLY && self.missing == EARLY {
+            let first = counted(EARLY, self.word);
+            self.status
+                .warn(format_args!("none of the first {first} has the {name}: they are sent without a key"));
         }
     }
 
-    /// Warns how many records had no such field.
+    /// Warns how many records had no key.
     pub(super) fn report(&self) {
-        for Field { name, lacks, missing } in self.fields().filter(|field| field.missing > 0) {
-            let have = if *missing == 1 { "has" } else { "have" };
-            let all = counted(self.records, self.word);
-            self.status.warn(format_args!("{missing} of {all} {have} no {name}: sent without {lacks}"));
-        }
-    }
-
-    fn fields(&self) -> impl Iterator<Item = &Field> {
-        self.key.iter().chain(&self.event_time)
+        let Some(name) = &self.key else { return };
+        let all = counted(self.records, self.word);
+        let subject = match self.missing {
+            0 => return,
+            1 if self.records == 1 => format!("the {} has", self.word),
+            1 => format!("1 of {all} has"),
+            missing => format!("{missing} of {all} have"),
+        };
+        self.status.warn(format_args!("{subject} no {name}: sent without a key"));
     }
 }

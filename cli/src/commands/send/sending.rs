@@ -154,7 +154,17 @@ impl Sending {
 
     /// For messages when sending ended before all records were known to be durable.
     pub(super) fn unconfirmed(&self) -> String {
-        format!("{} read, but not all are known to be durable", self.sent())
+        let logs = self.sources.iter().flat_map(|source| source.sender.logs());
+        let durable: Option<u64> = logs.map(|log| Some(log.publisher()?.durable_sequence())).sum();
+        let before = self.sources.iter().map(|source| source.sequence).sum::<u64>() - self.sent;
+        let count =
+            durable.filter(|all| *all > before).map(|all| format!(" (at least {} are)", all - before));
+        let next = if self.has_tails { "; the next run sends the rest" } else { "" };
+        format!(
+            "{} read, but not all are known to be durable{}{next}",
+            self.sent(),
+            count.unwrap_or_default()
+        )
     }
 
     /// Whether some records of the input could not be sent, since their file is gone.
@@ -228,10 +238,11 @@ impl Sending {
                 (all.own + counts.own, all.before + counts.before, all.none + counts.none);
         }
         let Counts { own, before, none } = all;
-        if own == 0 && none > 0 {
+        // The first such line was named already.
+        if own == 0 && none > 1 {
             self.status
                 .warn("no line has a time as --event-time describes it: all were sent without an event time");
-        } else if before + none > 0 {
+        } else if before + none > 1 {
             self.status.tell(format_args!(
                 "{} without a time: {before} got that of the line before, {none} got none",
                 counted(before + none, self.word)

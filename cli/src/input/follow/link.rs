@@ -5,9 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::rotation::{self, date};
-use super::{Beginning, Log};
+use super::{Beginning, Log, packed};
 use crate::input::content::Content;
-use crate::input::encoding::Kind;
 
 /// A file beside a link's target that has the name of the link with an earlier date.
 #[derive(Debug)]
@@ -40,10 +39,10 @@ impl EarlierTarget {
     /// Looks at the file as a log of its own.
     ///
     /// # Errors
-    /// It cannot be read, or was compressed by another program than gzip.
+    /// It cannot be read, or was compressed by another program than gzip ([`Unsupported`](io::ErrorKind::Unsupported)).
     pub(crate) fn beginning(&self, others: &[PathBuf]) -> io::Result<Beginning> {
-        if let Some(Kind::Packed { .. }) = Kind::of(&Content::open(&self.path, true)?.bytes(0, 8)?) {
-            return Err(io::ErrorKind::Unsupported.into());
+        if let Some(advice) = packed::advice(&Content::open(&self.path, true)?, &self.path, false) {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, advice));
         }
         Beginning::look(&Log { path: self.path.clone(), rotated: Vec::new() }, others)
     }

@@ -18,6 +18,7 @@ mod joined;
 mod late;
 mod link;
 mod logs;
+mod packed;
 mod past;
 mod place;
 mod resume;
@@ -33,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use self::copied::Truncation;
 use self::current::{Current, End};
@@ -46,11 +47,10 @@ pub(crate) use self::past::Beginning;
 use self::past::Past;
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::rotation::dated_target;
+pub(crate) use self::rotation::{dated_target, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
 use crate::input::content::{Content, FileId};
-use crate::input::encoding::Kind;
 use crate::input::split::Split;
 use crate::input::{PlaceWhen, Step};
 use crate::terminal::status::Status;
@@ -133,6 +133,12 @@ pub(crate) struct Known {
 }
 
 impl Known {
+    /// Returns whether the file at `path` has what was sent.
+    pub(crate) fn is_in(&self, path: &Path) -> bool {
+        let Ok(Note::Place { place, .. }) = self.note.parse() else { return false };
+        Content::open(path, true).and_then(|content| place.is_in(&content)).unwrap_or(false)
+    }
+
     /// Whether the channel had more records when the note was saved: it remembers a limited number of producers.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(self.note.parse(), Ok(Note::Place { sequence, .. }) if sequence > self.sequence)
@@ -454,17 +460,18 @@ impl Tail {
             }
             let why = match file.open(self.unpacks()) {
                 Ok((content, _)) if self.past.has(&content, &series, current) => continue,
-                Ok((content, path)) => match Kind::of(&content.bytes(0, 8)?) {
-                    Some(kind @ Kind::Packed { .. }) => format!("it {}", kind.advice()),
-                    _ => return Ok(Some((content, path))),
+                Ok((content, path)) => match packed::advice(&content, &path, self.options.follows) {
+                    Some(advice) if self.options.follows => advice,
+                    Some(advice) => bail!(advice),
+                    None => return Ok(Some((content, path))),
                 },
                 // It was deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => error.to_string(),
+                Err(error) => format!("{} was not sent: {error}", file.path.display()),
             };
             if self.unreadable.is_none_or(|time| file.modified > time) {
                 self.unreadable = Some(file.modified);
-                out(Step::Lost(format!("{} was not sent: {why}", file.path.display())))?;
+                out(Step::Lost(why))?;
             }
         }
         Ok(None)

@@ -12,9 +12,14 @@ use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{Start, Tail, cannot_list, emptied, gone, rotation};
+use super::{Start, Tail, cannot_list, emptied, gone, packed, rotation};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
+
+/// Nanoseconds of a second.
+const SECOND: i64 = 1_000_000_000;
+/// Rotations are counted below this. A higher number in a name may be a time or a process id.
+const MAX_COUNT: u64 = 100;
 
 impl Tail {
     /// Finds out which rotated files are older than what was sent last, and how many are not. `place` is what was saved of that.
@@ -180,6 +185,10 @@ impl Tail {
                 self.go_beside()?;
                 self.warn_of_moved_link().with_context(what)?;
                 self.set_past(Some(&place)).with_context(what)?;
+                // No sure loss: a rotation that finds no log, or is under way, leaves a number out too.
+                if let Some(warning) = self.missing_number() {
+                    self.options.status.warn(warning);
+                }
                 Ok(Start { skip: next.saturating_sub(sequence + sent), offset })
             }
             Note::Prefix(prefix) => {
@@ -209,6 +218,39 @@ impl Tail {
                 Ok(Start { skip, offset })
             }
         }
+    }
+
+    /// Says between which of the files that are still to be sent a number is missing.
+    fn missing_number(&self) -> Option<String> {
+        let (current, log) = (self.current.as_ref()?.content.id, rotation::real(&self.path));
+        let series =
+            Series::look(&self.path, &self.options.files, Some(current), |file| self.past.age(file)).ok()?;
+        let number = |file: &Neighbour| match Name::of(&file.path, &log)? {
+            Name::Number(number @ ..MAX_COUNT) => Some(number),
+            _ => None,
+        };
+        let mut pairs = series.files.windows(2).skip_while(|pair| pair[0].id != current);
+        let pair = pairs
+            .find(|pair| number(&pair[0]).zip(number(&pair[1])).is_some_and(|(a, b)| a.abs_diff(b) > 1))?;
+        Some(format!(
+            "a number is missing between the rotated files {} and {}: if there was one, its lines are lost. Keep rotated files in the same \
+             directory until they are sent",
+            pair[0].path.display(),
+            pair[1].path.display()
+        ))
+    }
+
+    /// The time of the oldest rotated file that may have the place but cannot be unpacked, and what to do about it.
+    fn packed_since(&self, place: &Place) -> Option<(i64, String)> {
+        // bzip2 keeps only the whole seconds of a file's time.
+        let second = place.modified.saturating_sub(place.modified.rem_euclid(SECOND));
+        let files = rotation::rotated(&self.path, &self.options.files).ok()?;
+        let files = files.iter().filter(|file| file.modified >= place.modified || file.modified == second);
+        let advice = |file: &Neighbour| {
+            let (content, path) = file.open(true).ok()?;
+            Some((file.modified, packed::advice(&content, &path, self.options.follows)?))
+        };
+        files.filter_map(advice).min()
     }
 
     /// Warns if the log is a link that has got another target, and names do not tell which ones it had in between.
@@ -280,7 +322,12 @@ impl Tail {
         let is_rotated = self.set_past(Some(place)).with_context(|| cannot_list(&self.path))? > 0;
         // A file of which `--resume` has sent nothing may be written anew.
         let is_unsent = lines == 0 && !self.options.follows && !is_rotated;
-        if !place.is_blank() && !is_unsent {
+        if !place.is_blank()
+            && let Some((modified, advice)) = self.packed_since(place)
+        {
+            ensure!(self.options.follows, advice);
+            (self.lost, self.unreadable) = (Some(advice), Some(modified));
+        } else if !place.is_blank() && !is_unsent {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));

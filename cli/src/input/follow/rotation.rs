@@ -127,6 +127,11 @@ pub(super) fn unpacked(path: &Path) -> Option<PathBuf> {
     Some(PathBuf::from(OsStr::from_bytes(path)))
 }
 
+/// The name that a file had if gzip has compressed it since, and no file has that name now.
+pub(crate) fn name_before_gzip(path: &Path) -> Option<PathBuf> {
+    unpacked(path).filter(|before| name(path).ends_with(b".gz") && !before.exists())
+}
+
 /// The path of a log without links: its rotated files are where it points to.
 pub(super) fn real(log: &Path) -> PathBuf {
     log.canonicalize().unwrap_or_else(|_| log.to_owned())

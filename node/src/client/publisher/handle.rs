@@ -48,6 +48,11 @@ impl Publisher {
         self.queue().producer
     }
 
+    /// The first sequence that is not known to be durable.
+    pub fn durable_sequence(&self) -> u64 {
+        self.queue().durable()
+    }
+
     /// What happens to the connection.
     pub fn events(&self) -> Events {
         self.queue().events.clone()
