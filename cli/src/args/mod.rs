@@ -267,6 +267,7 @@ mod tests {
             Some("header") => "a=b",
             Some("join" | "listen" | "metrics") => "a:1",
             Some("since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age") => "1s",
+            Some("peer-timeout") => "9s",
             _ => "1",
         };
         value.to_owned()

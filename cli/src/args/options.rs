@@ -8,7 +8,7 @@ use clap::{Arg, Args, ValueEnum};
 use netchan::{DEFAULT_PORT, Remote, Settings};
 
 use super::tls::Tls;
-use super::units::{Limit, age_limit, count_limit, size_limit};
+use super::units::{Limit, age_limit, count_limit, peer_timeout, size_limit};
 
 /// Heading of the options that all commands with channels have.
 pub(super) const COMMON: &str = "Common options";
@@ -45,6 +45,9 @@ pub(crate) struct Home {
         hide_short_help = true
     )]
     pub(crate) token: Option<String>,
+    /// Close a connection when the other machine has not responded for this long: 6s to 1h, by default 30s
+    #[arg(long, value_name = "TIME", env = "NETCHAN_PEER_TIMEOUT", value_parser = peer_timeout, hide_short_help = true)]
+    pub(crate) peer_timeout: Option<Duration>,
     #[command(flatten)]
     pub(crate) tls: Tls,
 }

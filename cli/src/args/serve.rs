@@ -24,6 +24,7 @@ Examples:
   netchan serve --data-dir data --listen 0.0.0.0:4747 --token s3cret
   netchan serve --listen [::]:4747 --insecure      # whoever reaches the port can read and write
   netchan serve --keep-size 20G --durability os --when-full block   # for new channels
+  netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve -v --log info,netchan_store=debug --color never
   netchan recv app --last 10 --via 'ssh build7 netchan serve --stdio'";
 

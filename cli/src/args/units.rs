@@ -23,6 +23,12 @@ pub(super) fn lease(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// The time until a vanished peer is noticed, within what TCP keepalive can do.
+pub(super) fn peer_timeout(text: &str) -> Result<Duration, String> {
+    let time = duration(text)?;
+    if (6..=3600).contains(&time.as_secs()) { Ok(time) } else { Err("must be from 6s to 1h".into()) }
+}
+
 pub(super) fn duration_or_zero(text: &str) -> Result<Duration, String> {
     if text.trim_start().starts_with('-') {
         return Err("a duration cannot be negative".into());

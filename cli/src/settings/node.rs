@@ -36,6 +36,9 @@ impl Home {
         if let Some(authorities) = tls_ca {
             builder = builder.tls_authorities(authorities);
         }
+        if let Some(time) = self.peer_timeout {
+            builder = builder.peer_timeout(time);
+        }
         if let Ok(dir) = self.data_dir() {
             builder = builder.known_nodes(dir.join("tls-nodes"));
         }
