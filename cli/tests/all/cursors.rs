@@ -22,7 +22,7 @@ fn node(dir: &TestDir, lines: u64) -> (Process, String) {
     serve(dir, "127.0.0.1:0")
 }
 
-fn serve(dir: &TestDir, address: &str) -> (Process, String) {
+pub(crate) fn serve(dir: &TestDir, address: &str) -> (Process, String) {
     let mut node = dir.spawn(&format!("serve --listen {address}"));
     let line = node.wait_for_line("serving");
     (node, line.rsplit(' ').next().unwrap().to_owned())

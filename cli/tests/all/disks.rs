@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::program::{Output, TestDir};
 
 /// Runs a shell script in the test's directory. `$NC` is the program.
-fn shell(dir: &TestDir, script: &str) -> Output {
+pub(crate) fn shell(dir: &TestDir, script: &str) -> Output {
     run_shell(dir, Command::new("sh"), script)
 }
 

@@ -191,6 +191,16 @@ impl Output {
     }
 }
 
+/// Whether a tool is not installed, so that a test must be skipped. If `NETCHAN_TOOLS` is set, as in CI, the test fails instead.
+pub(crate) fn is_missing(tool: &str) -> bool {
+    let is_there = Command::new(tool).arg("--version").output().is_ok();
+    if !is_there {
+        eprintln!("skipped: this test needs {tool} (apt-get install {tool})");
+        assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "{tool} is missing");
+    }
+    !is_there
+}
+
 /// Polls `ready` until it returns a value. `what` completes the message "timed out waiting for ...".
 pub(crate) fn wait_until<T>(what: &str, mut ready: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();

@@ -3,17 +3,7 @@
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
-use crate::program::{Output, TestDir, wait_until};
-
-/// Whether a tool is not installed, so that a test must be skipped. If `NETCHAN_TOOLS` is set, as in CI, the test fails instead.
-fn is_missing(tool: &str) -> bool {
-    let is_there = Command::new(tool).arg("--version").output().is_ok();
-    if !is_there {
-        eprintln!("skipped: this test needs {tool} (apt-get install {tool})");
-        assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "{tool} is missing");
-    }
-    !is_there
-}
+use crate::program::{Output, TestDir, is_missing, wait_until};
 
 fn openssl(dir: &TestDir, args: &str) -> Command {
     let mut command = Command::new("openssl");

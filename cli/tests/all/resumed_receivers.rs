@@ -1,0 +1,93 @@
+//! `recv --cursor` and `--position` over several runs, and while their node dies or loses its data.
+
+use std::fs;
+
+use crate::cursors::serve;
+use crate::program::{TestDir, wait_until};
+
+fn send(dir: &TestDir, words: &str, input: &str) {
+    dir.run_with_stdin(&format!("send {words} --listen none"), input.as_bytes()).success();
+}
+
+#[test]
+fn each_run_prints_whole_lines_and_an_output_file_has_the_exact_bytes() {
+    for (channel, target) in [("x", "x"), ("x", "x*"), ("x --partitions 2 --key k", "x")] {
+        let dir = TestDir::new();
+        let recv = |words| dir.run(&format!("recv {target} --from earliest --no-follow {words}")).success();
+        for input in ["1\n2", "3\n4"] {
+            send(&dir, channel, input);
+            for place in ["--cursor c", "--position at"] {
+                assert_eq!(recv(place).stdout, format!("{input}\n").as_bytes(), "{target} {place}");
+            }
+            recv("--cursor file --output out");
+        }
+        assert_eq!(fs::read(dir.path("out")).unwrap(), b"1\n2\n3\n4");
+    }
+}
+
+#[test]
+fn a_cursor_keeps_its_start_while_no_channel_matches() {
+    for (target, channel) in [("y/*", "y/a"), ("**", "y/a"), ("y --partition 0", "y --partitions 1")] {
+        let dir = TestDir::new();
+        let _node = serve(&dir, "127.0.0.1:0");
+        let first = dir.spawn(&format!("recv {target} --cursor c"));
+        wait_until("the cursor", || dir.run("cursor ls --json").lines().pop());
+        first.kill();
+        send(&dir, channel, "alarm\n");
+        let recv = || dir.run(&format!("recv {target} --cursor c --no-follow")).success().lines();
+        assert_eq!(recv(), ["alarm"], "{target}");
+        dir.run("cursor reset ** c --from earliest").success();
+        assert_eq!(recv(), ["alarm"], "{target}");
+    }
+}
+
+#[test]
+fn running_receivers_report_a_dead_node_and_its_lost_data() {
+    let (dir, wiped) = (TestDir::new(), TestDir::new());
+    send(&dir, "s/a", "old\n");
+    send(&wiped, "s/a", "new\n");
+    let (node, address) = serve(&dir, "127.0.0.1:0");
+    let mut all = ["*", "* --cursor p", "a", "a --cursor c"]
+        .map(|words| dir.spawn(&format!("recv {address}/s/{words} --from earliest")));
+    for receiver in &all {
+        receiver.wait_for_stdout(4);
+    }
+    node.kill();
+    for receiver in &mut all {
+        receiver.wait_for_line("; retrying");
+    }
+    let _node = serve(&wiped, &address);
+    let [pattern, pattern_with_cursor, plain, with_cursor] = all;
+    for mut receiver in [pattern, pattern_with_cursor] {
+        receiver.wait_for_line("s/a was deleted");
+        assert_eq!(receiver.wait_for_stdout(8), b"old\nnew\n");
+    }
+    let said = plain.wait().code(1).stderr;
+    assert!(said.contains("--from") && !said.contains("--position") && !said.contains("cursor"), "{said}");
+    let said = with_cursor.wait().code(1).stderr;
+    assert!(said.contains("--from earliest"), "{said}");
+}
+
+#[test]
+fn a_pattern_ends_when_its_cursor_is_deleted() {
+    let dir = TestDir::new();
+    send(&dir, "s/a", "old\n");
+    let receiver = dir.spawn("recv s/* --cursor c --from earliest");
+    receiver.wait_for_stdout(4);
+    dir.run("cursor rm s/a c").success();
+    assert!(receiver.wait().code(1).stderr.contains("it was deleted"));
+}
+
+#[test]
+fn the_next_run_of_a_pattern_reports_a_channel_that_was_created_again() {
+    let dir = TestDir::new();
+    for line in ["old\n", "new\n"] {
+        send(&dir, "s/a", line);
+        for place in ["--cursor c", "--position at"] {
+            let done = dir.run(&format!("recv s/* --from earliest --no-follow {place}")).success();
+            assert_eq!(done.stdout, line.as_bytes());
+            assert_eq!(done.stderr.contains("created again"), line == "new\n", "{}", done.stderr);
+        }
+        dir.run("rm s/a --yes").success();
+    }
+}

@@ -1,0 +1,115 @@
+//! What only strace shows: the order of system calls, and errors that no ordinary file system gives.
+#![cfg(target_os = "linux")]
+
+use crate::cursors::serve;
+use crate::disks::shell;
+use crate::program::{Output, TestDir, is_missing};
+
+/// A directory for a test, unless it must be skipped.
+fn dir() -> Option<TestDir> {
+    (!is_missing("strace")).then(TestDir::new)
+}
+
+/// Runs `netchan ARGS` with two lines on stdin under `strace OPTIONS`, and returns the trace too.
+fn traced(dir: &TestDir, options: &str, args: &str) -> (Output, String) {
+    let output = shell(dir, &format!("seq 2 | strace -f -y -qq -o trace {options} $NC {args}"));
+    (output, std::fs::read_to_string(dir.path("trace")).unwrap())
+}
+
+/// Asserts that these calls, each with a text in its arguments, begin in this order.
+#[track_caller]
+fn assert_order(trace: &str, calls: &[(&str, &str)]) {
+    let mut lines = trace.lines();
+    for (call, text) in calls {
+        assert!(lines.any(|line| line.contains(call) && line.contains(text)), "{call} {text} in:\n{trace}");
+    }
+}
+
+fn received(dir: &TestDir, words: &str) -> Vec<String> {
+    dir.run(&format!("recv x --from earliest --no-follow {words}")).success().lines()
+}
+
+#[test]
+fn the_output_is_synced_before_the_cursor_is_committed() {
+    let Some(dir) = dir() else { return };
+    shell(&dir, "seq 2 | $NC send x").success();
+    for every in ["0s", "1h"] {
+        let recv =
+            format!("recv x --from earliest --no-follow --cursor {every} --commit-every {every} -o out");
+        let (output, trace) = traced(&dir, "", &recv);
+        output.success();
+        assert_order(&trace, &[("write(", "/out>"), ("sync(", "/out>"), ("pwrite", "/state/")]);
+
+        dir.run(&format!("cursor rm x {every}")).success();
+        traced(&dir, "-P \"$PWD/out\" -e inject=fdatasync:error=EIO", &recv).0.code(1);
+        assert_eq!(received(&dir, &format!("--cursor {every}")), ["1", "2"], "nothing was committed");
+    }
+}
+
+#[test]
+fn a_new_data_directory_is_synced_with_its_parents_and_its_socket_is_never_open() {
+    let Some(dir) = dir() else { return };
+    let (output, trace) = traced(&dir, "", "send x --data-dir a/b/d");
+    output.success();
+    for parent in [".", "a", "a/b"] {
+        let parent = format!("<{}>", dir.path(parent).canonicalize().unwrap().display());
+        assert_order(&trace, &[("mkdir", "a/b\""), ("fsync(", &parent), ("pwrite", "/channels/")]);
+    }
+    // It listens in a private directory until it has its mode.
+    assert_order(
+        &trace,
+        &[
+            ("mkdir", "socket.d\", 0700"),
+            ("bind(", "socket.d/s"),
+            ("chmod", "socket.d/s\", 0600"),
+            ("rename", "/socket\""),
+        ],
+    );
+}
+
+#[test]
+fn directories_that_cannot_be_synced_are_no_error() {
+    let Some(dir) = dir() else { return };
+    for args in ["send x", "recv x --from earliest --no-follow --cursor c -o out"] {
+        // Files are synced by fdatasync.
+        let (output, trace) = traced(&dir, "-e trace=fsync -e inject=fsync:error=EINVAL", args);
+        output.success();
+        assert!(trace.contains("INJECTED"), "{trace}");
+    }
+    assert_eq!(std::fs::read(dir.path("out")).unwrap(), b"1\n2\n");
+}
+
+#[test]
+fn over_the_quota_records_are_refused_and_channels_can_be_read_and_deleted() {
+    let Some(dir) = dir() else { return };
+    shell(&dir, "echo 0 | $NC send x && echo 0 | $NC send y").success();
+    let over_quota = |args| traced(&dir, "-e inject=fallocate,pwritev,pwrite64:error=EDQUOT", args).0;
+    let said = over_quota("send x").code(1).stderr;
+    assert!(said.to_lowercase().contains("quota exceeded"), "{said}");
+    assert_eq!(over_quota("recv x --from earliest --no-follow").success().lines(), ["0"]);
+    over_quota("rm y --yes").success();
+    shell(&dir, "echo 3 | $NC send x").success();
+    assert_eq!(received(&dir, ""), ["0", "3"]);
+}
+
+#[test]
+fn a_node_on_a_file_system_without_sockets_is_reached_by_other_commands() {
+    let Some(dir) = dir() else { return };
+    shell(&dir, "echo 0 | $NC send x && rm -f data/socket").success();
+    // The receiver is the node while its command sends.
+    let recv = "recv x --from earliest -n 1 --exec 'ls netchan-*.socket && echo 1 | $NC send x --wait 20s'";
+    traced(&dir, "-e trace=bind -e inject=bind:error=EOPNOTSUPP:when=1", recv).0.success();
+    assert_eq!(received(&dir, ""), ["0", "1"]);
+}
+
+#[test]
+fn the_peer_timeout_sets_the_keepalive_of_connections() {
+    let Some(dir) = dir() else { return };
+    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    for (option, idle, interval) in [("", "[15]", "[3]"), ("--peer-timeout 20s", "[10]", "[2]")] {
+        let (output, trace) = traced(&dir, "-e trace=setsockopt", &format!("send {address}/x {option}"));
+        output.success();
+        assert_order(&trace, &[("TCP_KEEPIDLE", idle), ("TCP_KEEPINTVL", interval), ("TCP_KEEPCNT", "[5]")]);
+    }
+    assert!(dir.run("ls --peer-timeout 1s").code(2).stderr.contains("from 6s to 1h"));
+}
