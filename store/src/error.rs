@@ -115,7 +115,7 @@ pub enum AppendError {
     },
     /// The volume is nearly full. Try again when there is more space.
     #[error(
-        "less than {min_free_percent} % of the volume is free: nothing was queued; free space and try again"
+        "less than {min_free_percent} % of the volume is free: the record was refused; free space and try again"
     )]
     NoSpace {
         /// The share that must stay free, in percent.
@@ -123,7 +123,7 @@ pub enum AppendError {
     },
     /// The channel has reached its size limit. Try again when its oldest records were removed.
     #[error(
-        "the channel has reached its size limit of {}: nothing was queued; raise it with `netchan set NAME --ceiling SIZE`, or have \
+        "the channel has reached its size limit of {}: the record was refused; raise it with `netchan set NAME --ceiling SIZE`, or have \
          the oldest records deleted with `netchan set NAME --when-full trim-oldest`",
         in_units(*.bytes)
     )]

@@ -335,7 +335,7 @@ fn info_fields(info: &LogInfo) -> Vec<(&'static str, String)> {
         ("first", time(info.first_time).unwrap_or_else(none)),
         ("last", time(info.last_time).unwrap_or_else(none)),
         ("created", time(info.created).unwrap_or_else(none)),
-        ("size", format!("{} in {}", bytes(info.bytes), counted(info.segments.into(), "segment"))),
+        ("size", format!("{} in {}", bytes(info.bytes), counted(info.segments, "segment"))),
         ("log", format!("{} epoch {}", info.id, info.epoch.0)),
     ]
 }
