@@ -76,7 +76,7 @@ pub mod std {
 }
 
 /// Runs the examples of these pages as tests.
-#[cfg(all(doctest, feature = "tokio"))]
+#[cfg(all(doctest, feature = "tokio", feature = "blocking"))]
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/library.md")]
 #[doc = include_str!("../docs/workers.md")]
