@@ -12,7 +12,7 @@ use crate::clock::{Clock, SystemClock};
 #[non_exhaustive]
 pub enum Commit {
     /// A pool of up to this many threads, which grows while more logs wait than threads are free. One thread at a time commits a
-    /// log; several threads overlap the syncs of several logs.
+    /// log; several threads overlap the syncs of several logs. Commits without a sync use one thread for two processors at most.
     Threads(NonZeroUsize),
     /// None: [`Store::run_commits`](crate::Store::run_commits) does it in the caller's thread. For simulation.
     Manual,
@@ -30,7 +30,7 @@ pub struct StoreOptions {
     /// what happens to appends. Default 5; 0 disables the check.
     pub min_free_percent: u8,
     /// Bytes that a log queues before appends fail with [`AppendError::Full`](crate::AppendError::Full). Default 8 MiB.
-    /// While all logs together have queued twice as many, each queues only 64 KiB.
+    /// While twice as many wait in the full batches of all logs, a log takes records only until it has queued 64 KiB.
     pub max_queued: usize,
     /// The most bytes of newest batches that one log keeps in memory for readers. Default 4 MiB.
     pub tail_cache: usize,

@@ -158,7 +158,7 @@ impl Writer {
         // Not in a channel that has hardly any records, and not while space is short.
         let is_worth_it = len <= MAX_SMALL_COMMIT && self.pos >= ZERO_PAGES * PAGE && self.stalled.is_none();
         if is_worth_it && end > self.zeroed && self.options.durability == Durability::Sync {
-            pages = ZERO_PAGES.min(self.allocated.saturating_sub(end) / PAGE);
+            pages = ZERO_PAGES.min(self.allocated.min(self.segment_limit()).saturating_sub(end) / PAGE);
             self.zeroed = (end + pages * PAGE).next_multiple_of(PAGE);
         }
         (0..pages).map(|_| IoSlice::new(&ZEROS))

@@ -10,7 +10,7 @@
 //!
 //! Logs are evicted from the front of a queue, for three reasons:
 //! - a sweep every `idle_after` takes those that were not used since the last sweep. They also release preallocated space;
-//! - the batches in memory of all logs exceed `tail_budget`. Then files stay open;
+//! - the batches in memory of all logs exceed `tail_budget`. This drops only batches, also of a log that is being committed;
 //! - `max_open_files` are open, or the system has no more file descriptors.
 //!
 //! Any thread may have to evict a log, so it only tries that log's writer lock and never waits for it. The queue is not locked
@@ -187,7 +187,7 @@ impl<L: Evict> LogCache<L> {
 }
 
 /// Counts one log's bytes of batches in memory, and adds them to the total of all logs. Dropping it subtracts them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct CountedBytes {
     own: usize,
     all: Arc<AtomicUsize>,

@@ -17,6 +17,7 @@ use super::state::Refusal;
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
+use crate::error::is_shortage;
 use crate::sync::locked;
 use crate::{StoreError, WhenFull, reserve};
 
@@ -274,8 +275,13 @@ impl Writer {
         let mut parts: Vec<IoSlice<'_>> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
         parts.extend(self.zeros_after(len));
+        let file = self.open_file(log)?;
+        let mut written = file.write_all_at(&parts, self.pos);
+        if parts.len() > batches.len() && written.as_ref().is_err_and(is_shortage) {
+            written = file.write_all_at(&parts[..batches.len()], self.pos); // they may fit without the zeros
+        }
         // A write that lacks space loses nothing that was written before, and can be repeated. Only a sync cannot.
-        self.open_file(log)?.write_all_at(&parts, self.pos).map_err(retryable("writing"))?;
+        written.map_err(retryable("writing"))?;
         log.env.counters.wrote(end.0 - self.written.0, len);
         tracing::trace!(
             channel = %log.name, batches = batches.len(), bytes = len, pos = self.pos, next = end.0, "written"

@@ -10,6 +10,7 @@
 //! take the processors from the senders, and then find one record in each log.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
@@ -37,7 +38,7 @@ pub(crate) enum Effort {
 
 /// A log as the committer sees it.
 pub(crate) trait CommitTarget {
-    /// Commits a group of batches, unless that takes more than `effort`. Says what is left to do.
+    /// Commits a group of batches, unless that is known to take more than `effort`. Says what is left to do.
     fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort>;
 
     /// Does what is due at `now`.
@@ -245,11 +246,17 @@ impl<L: CommitTarget + Evict> Committer<L> {
     fn work_on(&self, work: Work<L>, now: Timestamp) {
         match work {
             Work::Commit(log, effort) => {
-                let left = log.commit(effort, now);
+                // A commit runs the wakers of a program. If one panics, the other logs must still get their turn.
+                let left = catch_unwind(AssertUnwindSafe(|| log.commit(effort, now)));
                 let mut queue = locked(&self.queue);
                 queue.spare_writers += usize::from(effort == Effort::Write);
-                if let Some(effort) = left {
-                    queue.logs(effort).push_back(log);
+                match left {
+                    Ok(Some(effort)) => queue.logs(effort).push_back(log),
+                    Ok(None) => {}
+                    Err(panic) => {
+                        self.work.notify_one();
+                        resume_unwind(panic);
+                    }
                 }
             }
             Work::Timer(log, timer) => log.on_timer(timer, now),

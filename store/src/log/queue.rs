@@ -18,7 +18,7 @@ const RECORDS_PER_CLOCK: u32 = 32;
 const PAUSE: i64 = 50_000;
 /// Records after a pause that their sender may write itself. More are a stream.
 const FEW: u8 = 4;
-/// All logs together have a backlog of at most so many full queues. Beyond that, each queues one batch.
+/// All logs together have a backlog of at most so many full queues. Beyond that, each takes records until it has a full batch.
 const FULL_QUEUES: usize = 2;
 /// The smallest buffer of a batch.
 const MIN_BUFFER: usize = 256;
@@ -84,7 +84,8 @@ impl BatchQueue {
     fn fits(&self, bytes: usize) -> bool {
         let queued = self.byte_len();
         let len = queued + bytes;
-        let has_memory = len <= BATCH_TARGET || self.backlog.of_all_logs() / FULL_QUEUES < self.max_bytes;
+        // By what is queued and not by `len`, or small records could keep a large one out forever.
+        let has_memory = queued < BATCH_TARGET || self.backlog.of_all_logs() / FULL_QUEUES < self.max_bytes;
         queued == 0 || len <= self.max_bytes && len as u64 <= self.room && has_memory
     }
 

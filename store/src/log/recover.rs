@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use netchan_proto::batch::{BatchHeader, BatchKind, HEADER_LEN, PRODUCER_PREFIX, header_crc};
 use netchan_proto::{Digest, LogId, Offset, Timestamp};
 
+use super::cache::CountedBytes;
 use super::cache::Usage;
 use super::closed::CloseNote;
 use super::epochs::Epochs;
@@ -32,6 +33,7 @@ use crate::disk::{DiskFile, Open, READ_ONLY};
 use crate::error::is_shortage;
 use crate::meta::{Meta, failed, partition_count};
 use crate::quarantine;
+use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError};
 
@@ -469,12 +471,10 @@ impl Recovery<'_> {
             created_before: (!is_new).then_some(self.meta.created),
             is_partition: partition_count(&options).is_some(),
         };
-        let mut state = State::new(
-            opened,
-            &self.env.options,
-            self.env.cache.tail_counter(),
-            self.env.cache.backlog_counter(),
-        );
+        // Busy channels must not slow the commits of cursors down.
+        let is_state_log = self.dir == STATE_DIR;
+        let backlog = if is_state_log { CountedBytes::default() } else { self.env.cache.backlog_counter() };
+        let mut state = State::new(opened, &self.env.options, self.env.cache.tail_counter(), backlog);
         if self.env.is_read_only {
             state.refuse(Refusal::Stalled(READ_ONLY.into()), &mut Vec::new());
         }

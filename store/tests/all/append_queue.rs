@@ -220,6 +220,9 @@ fn all_logs_together_queue_twice_the_limit_and_then_one_batch_each() {
     assert!(kib[..2].iter().all(|&kib| kib > 1000), "{kib:?}");
     assert!(kib[3..].iter().all(|kib| (60..=64).contains(kib)), "{kib:?}");
     assert!(with_cx(|cx| logs[5].poll_capacity(cx)).is_pending());
+    let mixed = store.create_or_open(&name("mixed"), &LogOptions::default()).unwrap();
+    append(&mixed, "a small record does not keep a large one out");
+    append(&mixed, &"x".repeat(100_000));
     commit(&store);
     assert!(with_cx(|cx| logs[5].poll_capacity(cx)).is_ready());
     assert!(fill(&logs[5]) > 1000);
