@@ -114,7 +114,7 @@ pub(crate) struct Recv {
     pub(crate) start: Start,
     /// Stop before the first record of this time or later
     ///
-    /// TIME is as for --since: 10m is 10 minutes ago. A future TIME ends the command when the node's clock reaches it. With a past one,
+    /// TIME is as for --since: 10m is 10 minutes ago. A future TIME ends the command when the node's clock reaches it. If TIME is in the past,
     /// receiving starts with the first record, unless another start is given.
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
@@ -227,6 +227,8 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = SEVERAL, value_name = "WINDOW", num_args = 0..=1, default_missing_value = "100ms", require_equals = true, value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) merge: Option<Duration>,
     /// With --last: start with the last N records of each channel, not of all together
+    ///
+    /// It cannot be used with --from, --since, --until or --filter.
     #[arg(long, help_heading = SEVERAL, requires = "last", conflicts_with_all = ["from", "since", "until", "filter"], hide_short_help = true)]
     pub(crate) each: bool,
     /// Receive only these partitions of the channel (0,3) [default: all]
@@ -311,8 +313,8 @@ pub(crate) struct Start {
     /// Start at `earliest`, `latest` (default), an offset or a position
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
-    /// that record. A position is the field `position` that `--json --epoch` prints, not the file of --position: it starts after
-    /// its record, and works for one channel, not for patterns or all partitions.
+    /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. Such a value
+    /// works for one channel, not for patterns or all partitions. To continue from a file instead, use --position.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15
@@ -324,7 +326,9 @@ pub(crate) struct Start {
     /// Start with the last N records
     ///
     /// Only records that --from, --since, --until and --filter select are counted. For several channels, these are the N that were
-    /// added last to any of them; with --each, the last N of each.
+    /// added last to any of them.
+    ///
+    /// --each takes the last N of each channel, but cannot be used with those four options: run one recv per channel instead.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

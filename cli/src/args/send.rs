@@ -88,6 +88,7 @@ pub(crate) struct Send {
     /// The first run begins with the first line of FILE. Each later one continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
+    /// A file that is only named like a rotation can be skipped or repeated: see --resume.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here.
     ///
@@ -96,7 +97,7 @@ pub(crate) struct Send {
     pub(crate) follow: bool,
     /// Send only what earlier runs have not sent of FILE
     ///
-    /// No line is lost or repeated, even if that run was killed or FILE was rotated. Use the same --null or --delimiter each time: this is
+    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null or --delimiter each time: this is
     /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
     ///
@@ -107,6 +108,10 @@ pub(crate) struct Send {
     /// last run, the rest of its previous file and the files with dates in between are sent first.
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
+    ///
+    /// Any file that is named like a rotation counts as one, and can then be skipped or repeated: orders-20260101.csv beside
+    /// orders.csv, or a copy app.log.2026-01-01 made by hand. Run one send per file for such exports, from the first run on, and keep
+    /// copies in another directory.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
     /// With --follow or --resume: send FILE from its first line again

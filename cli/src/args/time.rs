@@ -154,11 +154,13 @@ pub(crate) fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &Zoned::now())
 }
 
-/// Like [`parse`], at the time `now`, whose zone is that of times without one.
-fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
-    let text = text.trim();
+/// Parses a duration before now. `None` if the text does not look like one.
+///
+/// # Errors
+/// It looks like a duration, but is not a valid one.
+pub(super) fn parse_duration(text: &str) -> Result<Option<Duration>, String> {
     if text == "now" {
-        return Ok(When::Ago(Duration::ZERO));
+        return Ok(Some(Duration::ZERO));
     }
     // As for journalctl, -1h is an hour ago.
     let length = text.strip_prefix('-').unwrap_or(text);
@@ -177,7 +179,16 @@ fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
         }
         let length =
             span.to_duration(SpanRelativeTo::days_are_24_hours()).map_err(|error| error.to_string())?;
-        return Duration::try_from(length).map(When::Ago).map_err(|_| "a duration cannot be negative".into());
+        return Duration::try_from(length).map(Some).map_err(|_| "a duration cannot be negative".into());
+    }
+    Ok(None)
+}
+
+/// Like [`parse`], at the time `now`, whose zone is that of times without one.
+fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
+    let text = text.trim();
+    if let Some(ago) = parse_duration(text)? {
+        return Ok(When::Ago(ago));
     }
     // As in filters and in headers.
     if let Some(time) = Timestamp::from_rfc3339(text) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::args::{time, time::When};
+use crate::args::time;
 
 /// The shortest lease of a job. A worker says three times within it that it still works.
 const MIN_LEASE: Duration = Duration::from_millis(100);
@@ -33,10 +33,8 @@ pub(super) fn duration_or_zero(text: &str) -> Result<Duration, String> {
     if text.trim_start().starts_with('-') {
         return Err("a duration cannot be negative".into());
     }
-    match time::parse(text)? {
-        When::Ago(duration) => Ok(duration),
-        When::At(_) => Err("expected a duration, such as 30s, 12h or 7d".into()),
-    }
+    time::parse_duration(text.trim())?
+        .ok_or_else(|| "expected a duration, such as 30s, 10m, 12h or 7d".into())
 }
 
 /// The value of a limit, or `none`.

@@ -203,7 +203,7 @@ pub(crate) fn describe(retention: &Retention) -> String {
     };
     let parts = [
         max_age.map(|max| format!("at most {}", age(max))),
-        max_bytes.map(|size| format!("at most {}", bytes(size))),
+        max_bytes.map(|size| format!("about {}", bytes(size))),
         max_records.map(|count| format!("at most {}", counted(count, "record"))),
         min_free.map(|size| format!("leaves {} free", bytes(size))),
         keep_bytes.map(|size| format!("at least {}", bytes(size))),

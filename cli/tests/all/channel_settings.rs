@@ -61,7 +61,7 @@ fn retention_is_set_by_the_first_send_and_changed_only_by_set() {
     let line = "set app --keep-age none --keep-size 1G --keep-free 1K --ceiling 2G --hold-cursors 3G \
                 --when-full trim-oldest";
     let output = dir.run(&format!("-v {line}")).success();
-    assert!(output.stderr.contains("app keeps at most 1.00 GiB"), "{}", output.stderr);
+    assert!(output.stderr.contains("app keeps about 1.00 GiB"), "{}", output.stderr);
     let changed = json!({
         "max_age_ns": null, "max_bytes": 1 << 30, "max_records": null, "min_free": 1024,
         "least_bytes": null, "least_records": 10, "ceiling": 2_u64 << 30, "hold_cursors": 3_u64 << 30,
@@ -498,5 +498,14 @@ fn a_sender_that_waits_for_room_says_which_channel_is_full_and_what_to_do() {
         assert!(line.contains("`netchan set app --ceiling SIZE`"), "{line}");
         std::thread::sleep(std::time::Duration::from_secs(2));
         assert_eq!(sender.kill().stderr.matches("is full").count(), 1, "once");
+    }
+}
+
+#[test]
+fn the_error_for_a_wrong_age_suggests_only_durations() {
+    let dir = TestDir::new();
+    for age in ["1M", "yesterday"] {
+        let said = dir.run(&format!("set app --keep-age {age}")).code(2).stderr;
+        assert!(said.contains("such as 30s, 10m, 12h or 7d") && !said.contains("a date"), "{said}");
     }
 }

@@ -140,7 +140,7 @@ fn a_channel_that_cannot_be_changed_does_not_stop_the_others() {
         "{}",
         done.stderr
     );
-    assert!(done.stderr.contains("logs/web keeps at most"), "{}", done.stderr);
+    assert!(done.stderr.contains("logs/web keeps about 1.00 GiB"), "{}", done.stderr);
 }
 
 #[test]

@@ -81,3 +81,20 @@ fn a_run_that_fills_the_channel_says_how_many_lines_are_durable() {
     let count = said.split("(at least ").nth(1).and_then(|rest| rest.split(' ').next()).expect(&said);
     assert!(count.parse::<usize>().unwrap() <= received(&dir).len() / 199, "{said}");
 }
+
+#[test]
+fn files_that_count_as_rotations_are_named_in_one_line_for_each_log() {
+    let dir = TestDir::new();
+    let run = |script: &str| shell(&dir, script).success().stderr;
+    assert_eq!(run("mkdir d; echo 1 >d/a.csv; : >d/b.csv; $NC send x d --resume"), "");
+    run("echo 2 >d/a-20260101.csv; echo 3 >d/a-20260102.csv; : >d/b-20260101.csv");
+    for input in ["d", "d/*.csv"] {
+        let said = run(&format!("$NC send x {input} --resume"));
+        assert!(said.contains("a-20260101.csv and 1 more are not sent separately"), "{said}");
+        assert!(said.contains("b-20260101.csv is not sent separately"), "{said}");
+        assert_eq!(said.matches("one `netchan send` per file").count(), 2, "{said}");
+    }
+    assert_eq!(run("$NC send x d --resume --quiet"), "");
+    run("for file in d/*; do $NC send x $file --resume || exit; done");
+    assert_eq!(received(&dir), "123");
+}

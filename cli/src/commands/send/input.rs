@@ -114,8 +114,8 @@ impl Input {
             paths.push(path);
         }
         let logs = Log::group(paths, &named);
-        if args.follow {
-            logs.iter().for_each(|log| warn_of_rotated(log, status));
+        for log in &logs {
+            mention_rotated(log, args, status);
         }
         let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
         ensure!(
@@ -383,13 +383,25 @@ fn read_all(
     Ok(())
 }
 
-/// Rotated files are read only if they came after the first run.
-fn warn_of_rotated(log: &Log, status: Status) {
-    for path in &log.rotated {
+/// Says which of the given files count as rotations of `log`: only their names tell, and they may be files of their own.
+fn mention_rotated(log: &Log, args: &args::Send, status: Status) {
+    let (files, they_count) = match log.rotated.as_slice() {
+        [] => return,
+        [file] => (format!("{} is", file.display()), "it counts as a rotation"),
+        [file, rest @ ..] => {
+            (format!("{} and {} more are", file.display(), rest.len()), "they count as rotations")
+        }
+    };
+    let reason = format!("by name {they_count} of {}", log.path.display());
+    if args.follow {
         status.warn(format_args!(
-            "{} is not followed: it is an older file of {}. To send it too, use `netchan send` without --follow",
-            path.display(),
-            log.path.display()
+            "{files} not followed: {reason}. For older files or files of their own, run one `netchan send` per file"
+        ));
+    } else {
+        // Real rotations get this in each run, so a job must be able to silence it.
+        status.tell(format_args!(
+            "{files} not sent separately: {reason}. Files that are no rotations can be skipped or repeated: for those, run \
+             one `netchan send` per file"
         ));
     }
 }

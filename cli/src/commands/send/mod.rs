@@ -97,7 +97,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let known: u64 = begins.iter().map(|begin| begin.sequence).sum();
     if known > 0 && !args.from_start {
         let known = counted(known, split(&args).word());
-        status.say(format_args!("{known} of the input are in the channel already: continuing after them"));
+        status.say(format_args!("the channel already has {known} of the input: continuing from there"));
     }
 
     let logs = senders.iter().flat_map(ChannelSender::logs).collect();
