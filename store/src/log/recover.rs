@@ -13,8 +13,7 @@ use std::sync::{Arc, OnceLock};
 use netchan_proto::batch::{BatchHeader, BatchKind, HEADER_LEN, PRODUCER_PREFIX, header_crc};
 use netchan_proto::{Digest, LogId, Offset, Timestamp};
 
-use super::cache::CountedBytes;
-use super::cache::Usage;
+use super::cache::{CountedBytes, Usage};
 use super::closed::CloseNote;
 use super::epochs::Epochs;
 use super::file::read_exactly;
