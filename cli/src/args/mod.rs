@@ -74,7 +74,7 @@ Exit codes:
   1  an error, described on stderr
   2  the command line, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, work: done, but some records had been deleted before they were received (a gap)
-     send --resume: done, but a rotated file is known to be lost
+     send --resume: done, but a rotated input file was gone before all of it was sent
   4  recv, copy: done, but a node lost records that recv or copy already had (a roll-back)
   5  recv --exec: a command failed; call: a job failed
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0";

@@ -99,7 +99,7 @@ Examples:
 /// Each record is printed as a line. Without --from, --since, --last, --until or a saved position, only new records come.
 ///
 /// If the input of `send` had no newline at its end, the output has none either, so that files stay the same. With --cursor or
-/// --position, every line on stdout has its newline.
+/// --position, that newline is added on stdout.
 ///
 /// The command waits for a channel that does not exist yet, reconnects after a lost connection, and ends when the channel is sealed. With a
 /// PATTERN it continues, since new channels may match.
@@ -157,7 +157,7 @@ pub(crate) struct Recv {
     ///
     /// If a node loses records (a restored backup, a power failure before a sync), new ones reuse their offsets in a higher epoch.
     /// Epoch and offset together are always unique. `--from POSITION` continues after the record,
-    /// and tells if the channel was rolled back since.
+    /// and warns if the node has lost that record since (exit code 4).
     // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.
     #[arg(long, help_heading = OUTPUT, requires = "json", conflicts_with_all = ["format", "time", "null", "delimiter"], hide_short_help = true)]
     pub(crate) epoch: bool,
@@ -240,7 +240,7 @@ pub(crate) struct Recv {
     /// succeeds.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
-    /// Connect through the stdin and stdout of this shell command
+    /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
     #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["join", "lan", "token", "token_file", "data_dir"], hide_short_help = true)]
     pub(crate) via: Option<String>,
     #[command(flatten)]
@@ -251,7 +251,7 @@ pub(crate) struct Recv {
 
 fn looks_here_first(join: Arg) -> Arg {
     join.long_help(format!(
-        "{FIND_THROUGH}\n\nIf this machine has a channel of that name, it is received. A PATTERN is not looked up in the cluster. {JOIN_ADDRESS}"
+        "{FIND_THROUGH}\n\nIf this machine has a channel of that name, it is received. A PATTERN without an address matches only this machine's channels. {JOIN_ADDRESS}"
     ))
 }
 

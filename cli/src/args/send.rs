@@ -204,7 +204,7 @@ pub(crate) struct Send {
     /// also wait this long for space in a full channel or disk.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
-    /// Connect through the stdin and stdout of this shell command
+    /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
     #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "serve", "join", "lan", "token", "token_file"], hide_short_help = true)]
     pub(crate) via: Option<String>,
     #[command(flatten, next_help_heading = NODE)]
