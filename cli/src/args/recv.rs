@@ -98,8 +98,8 @@ Examples:
 ///
 /// Each record is printed as a line. Without --from, --since, --last, --until or a saved position, only new records come.
 ///
-/// If the input of `send` had no newline at its end, the output has none either, so that files stay the same. With --cursor or
-/// --position, that newline is added on stdout.
+/// If the input of `send` had no newline at its end, the output has none either, so that files stay the same. `--format %s` adds
+/// that newline, and so does --cursor on stdout.
 ///
 /// The command waits for a channel that does not exist yet, reconnects after a lost connection, and ends when the channel is sealed. With a
 /// PATTERN it continues, since new channels may match.

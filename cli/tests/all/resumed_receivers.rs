@@ -16,7 +16,7 @@ fn each_run_prints_whole_lines_and_an_output_file_has_the_exact_bytes() {
         let recv = |words| dir.run(&format!("recv {target} --from earliest --no-follow {words}")).success();
         for input in ["1\n2", "3\n4"] {
             send(&dir, channel, input);
-            for place in ["--cursor c", "--position at"] {
+            for place in ["--cursor c", "--position at --format %s"] {
                 assert_eq!(recv(place).stdout, format!("{input}\n").as_bytes(), "{target} {place}");
             }
             recv("--cursor file --output out");

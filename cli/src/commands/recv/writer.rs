@@ -367,8 +367,8 @@ fn open(
             let file = OutputFile::stdout(cloned(stdout)?);
             Output::Stream(OutputStream::new(
                 file,
-                // The next run cannot finish the line: it may have another reader.
-                encoder(escape).ending_all(args.cursor.is_some() || args.position.is_some()),
+                // Unlike a position file, a cursor cannot tell the next run to finish the line.
+                encoder(escape).ending_all(args.cursor.is_some()),
                 saved.is_some_and(|saved| saved.unterminated),
             ))
         }
