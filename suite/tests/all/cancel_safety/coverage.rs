@@ -53,6 +53,8 @@ pub(crate) fn listed() -> Vec<Listed> {
     };
     let functions = texts.iter().flat_map(|text| functions(text));
     functions
+        // The deprecated name of an inner constructor. Its future is dropped as that of the handles that return it.
+        .filter(|function| function.name != "promise")
         .filter(|function| gives(&function.signature) && !sets(&function.name))
         .map(|Function { name, signature, docs, body }| {
             let given = signature.split_once("->").map_or("", |(_, given)| given);
