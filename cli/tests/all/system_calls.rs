@@ -1,4 +1,4 @@
-//! What only strace shows: the order of system calls, and errors that no ordinary file system gives.
+//! Uses strace to test the order of system calls, and errors that no ordinary file system gives.
 #![cfg(target_os = "linux")]
 
 use crate::cursors::serve;

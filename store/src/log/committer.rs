@@ -27,7 +27,7 @@ const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(1);
 /// Nanoseconds that the clock must go back before timers are run for it.
 const BACKWARD_JUMP: i64 = 1_000_000_000;
 
-/// What a commit is expected to take.
+/// The expected cost of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effort {
     /// One write to the page cache.
@@ -152,7 +152,7 @@ impl<L> Queue<L> {
         self.spare_writers > 0 && !self.for_write.is_empty()
     }
 
-    /// Whether one more thread would find something to commit.
+    /// Returns whether one more thread would find something to commit.
     fn has_commit(&self) -> bool {
         self.has_write() || !self.for_disk.is_empty()
     }

@@ -314,7 +314,7 @@ impl State {
         !std::mem::replace(&mut self.is_scheduled, true)
     }
 
-    /// What the next commit takes, as far as the durability tells.
+    /// Estimates the cost of the next commit from the durability.
     pub(super) fn effort(&self) -> Effort {
         if self.durability == Durability::Sync { Effort::Disk } else { Effort::Write }
     }
