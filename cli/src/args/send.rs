@@ -88,7 +88,6 @@ pub(crate) struct Send {
     /// The first run begins with the first line of FILE. Each later one continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
-    /// A file that is only named like a rotation can be skipped or repeated: see --resume.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here.
     ///
@@ -109,9 +108,8 @@ pub(crate) struct Send {
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
-    /// Any file that is named like a rotation counts as one, and can then be skipped or repeated: orders-20260101.csv beside
-    /// orders.csv, or a copy app.log.2026-01-01 made by hand. Run one send per file for such exports, from the first run on, and keep
-    /// copies in another directory.
+    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. Once a log has been
+    /// rotated, files with earlier dates count as sent; the command names the files that it reads as rotations.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
     /// With --follow or --resume: send FILE from its first line again

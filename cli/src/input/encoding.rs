@@ -11,24 +11,24 @@ const READ: usize = 64 << 10;
 pub(crate) enum Kind {
     /// UTF-16, after this many bytes of a byte-order mark.
     Utf16 { is_big_endian: bool, mark: usize },
-    /// Compressed, or an archive: the format, and a command that unpacks it.
-    Packed { format: &'static str, unpack: &'static str },
+    /// Compressed, or an archive: the format, a command that prints what is in it, and one that unpacks it in its place.
+    Packed { format: &'static str, print: &'static str, unpack: &'static str },
 }
 
 impl Kind {
     /// Recognises an input by its first bytes. `None` for UTF-8, and whatever else can be sent as lines.
     pub(crate) fn of(first: &[u8]) -> Option<Kind> {
-        let packed = |format, unpack| Some(Kind::Packed { format, unpack });
+        let packed = |format, print, unpack| Some(Kind::Packed { format, print, unpack });
         match first {
             [0xff, 0xfe, ..] => Some(Kind::Utf16 { is_big_endian: false, mark: 2 }),
             [0xfe, 0xff, ..] => Some(Kind::Utf16 { is_big_endian: true, mark: 2 }),
             [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some(Kind::Utf16 { is_big_endian: false, mark: 0 }),
             [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some(Kind::Utf16 { is_big_endian: true, mark: 0 }),
-            [0x1f, 0x8b, 8, ..] => packed("gzip", "gzip -dc"),
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => packed("zstd", "zstd -dc"),
-            [0xfd, b'7', b'z', b'X', b'Z', ..] => packed("xz", "xz -dc"),
-            [b'B', b'Z', b'h', b'1'..=b'9', ..] => packed("bzip2", "bzip2 -dc"),
-            [b'P', b'K', 3, 4, ..] => packed("a zip archive, or a spreadsheet", "unzip -p"),
+            [0x1f, 0x8b, 8, ..] => packed("gzip", "gzip -dc", "gzip -d"),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => packed("zstd", "zstd -dc", "zstd -d"),
+            [0xfd, b'7', b'z', b'X', b'Z', ..] => packed("xz", "xz -dc", "xz -d"),
+            [b'B', b'Z', b'h', b'1'..=b'9', ..] => packed("bzip2", "bzip2 -dc", "bzip2 -d"),
+            [b'P', b'K', 3, 4, ..] => packed("a zip archive, or a spreadsheet", "unzip -p", "unzip"),
             _ => None,
         }
     }
@@ -39,8 +39,8 @@ impl Kind {
             Kind::Utf16 { .. } => {
                 "is UTF-16; to send its text, convert it with: iconv -f UTF-16 -t UTF-8".into()
             }
-            Kind::Packed { format, unpack } => {
-                format!("is not text but {format}; to send what is in it, unpack it with: {unpack}")
+            Kind::Packed { format, print, .. } => {
+                format!("is not text but {format}; to send what is in it, unpack it with: {print}")
             }
         }
     }

@@ -82,19 +82,56 @@ fn a_run_that_fills_the_channel_says_how_many_lines_are_durable() {
     assert!(count.parse::<usize>().unwrap() <= received(&dir).len() / 199, "{said}");
 }
 
-#[test]
-fn files_that_count_as_rotations_are_named_in_one_line_for_each_log() {
+/// Sends the directory `d` twice after each of the scripts, which run in it, and returns the lines in the channel.
+fn after_each(scripts: &[&str]) -> String {
     let dir = TestDir::new();
-    let run = |script: &str| shell(&dir, script).success().stderr;
-    assert_eq!(run("mkdir d; echo 1 >d/a.csv; : >d/b.csv; $NC send x d --resume"), "");
-    run("echo 2 >d/a-20260101.csv; echo 3 >d/a-20260102.csv; : >d/b-20260101.csv");
-    for input in ["d", "d/*.csv"] {
-        let said = run(&format!("$NC send x {input} --resume"));
-        assert!(said.contains("a-20260101.csv and 1 more are not sent separately"), "{said}");
-        assert!(said.contains("b-20260101.csv is not sent separately"), "{said}");
-        assert_eq!(said.matches("one `netchan send` per file").count(), 2, "{said}");
+    for script in scripts {
+        let send = "$NC send x d --resume";
+        shell(&dir, &format!("set -e; mkdir -p d; (cd d; {script}); {send}; {send}")).success();
     }
-    assert_eq!(run("$NC send x d --resume --quiet"), "");
-    run("for file in d/*; do $NC send x $file --resume || exit; done");
-    assert_eq!(received(&dir), "123");
+    received(&dir)
+}
+
+#[test]
+fn files_that_are_only_named_like_rotations_are_sent_once() {
+    for (log, other) in [("o.csv", "o-20260101.csv"), ("o.log", "o-20260101.log"), ("o.log", "o-1.log")] {
+        for scripts in [
+            ["echo 1 >$L", "echo 2 >$O", "echo 3 >>$O; gzip $O; echo 4 >>$L"],
+            ["echo 1 >$O", "echo 2 >$L", "echo 3 >>$O; echo 4 >>$L"],
+            ["echo 1 >$O; echo 2 >$L", "rm $L", "seq 3 4 >o-20260102.${L#o.}"],
+        ] {
+            let scripts = scripts.map(|script| format!("L={log} O={other}; {script}"));
+            assert_eq!(after_each(&scripts.each_ref().map(String::as_str)), "1234", "{scripts:?}");
+        }
+    }
+}
+
+#[test]
+fn rotations_and_other_files_with_dates_can_alternate() {
+    let scripts = [
+        "echo 1 >o-20260101.csv; echo 2 >o.csv",
+        "echo 3 >>o.csv; mv o.csv o-20260102.csv; echo 4 >o.csv",
+        "echo 5 >o-20260109.csv",
+        "gzip o-*; mv o.csv o-20260103.csv; echo 6 >o.csv",
+    ];
+    assert_eq!(after_each(&scripts), "123456");
+}
+
+#[test]
+fn numbered_files_that_turn_out_to_be_rotations_are_not_sent_again() {
+    let rotate = "mv o-1.csv o-2.csv; echo 3 >>o.csv; mv o.csv o-1.csv; echo 4 >o.csv";
+    assert_eq!(after_each(&["echo 1 >o-1.csv; touch -d @9 o-1.csv; echo 2 >o.csv", rotate]), "1234");
+}
+
+#[test]
+fn rotated_files_are_not_sent_again_while_their_log_is_missing() {
+    let scripts = ["echo 1 >a.1; echo 2 >a", "echo 3 >>a; mv a.1 a.2; mv a a.1", "echo 4 >a", "rm a"];
+    assert_eq!(after_each(&scripts), "1234");
+    assert_eq!(after_each(&["echo 1 >a.1", "echo 2 >a", "mv a.1 a.2; mv a a.1; echo 3 >a"]), "123");
+}
+
+#[test]
+fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
+    let said = shell(&begun(), "echo 0 >d/a.7; $NC send x d --resume").success().stderr;
+    assert!(said.contains("a.7 is not sent separately"), "{said}");
 }

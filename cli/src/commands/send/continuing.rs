@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use netchan::{Node, Sender, Target};
 use tokio::task::spawn_blocking;
 
@@ -17,7 +17,14 @@ use crate::input::follow::{
 };
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
-pub(super) const MAX_TAILS: usize = 256;
+const MAX_TAILS: usize = 256;
+
+/// Fails if `count` files are too many to send over several runs.
+pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
+    let flag = if args.follow { "--follow" } else { "--resume" };
+    ensure!(count <= MAX_TAILS, "{flag} takes at most {MAX_TAILS} files, and these are {count}");
+    Ok(())
+}
 
 /// Where a sender begins.
 #[derive(Clone, Debug, Default)]
@@ -162,7 +169,7 @@ impl Continuing<'_> {
         if publisher.info().await.is_ok_and(|info| info.next.0 > 0) {
             let more = if new.len() > 1 { format!(" and {} more", new.len() - 1) } else { String::new() };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line. Lines that were sent under another path or --source are repeated",
+                "{}{more}: new to {}, sending from the first line (a file is known by its path, or by --source and its name)",
                 first.display(),
                 self.target
             ));
@@ -180,7 +187,7 @@ impl Continuing<'_> {
         Ok(None)
     }
 
-    async fn sender(&self, path: &Path, generation: u32) -> Result<ChannelSender> {
+    pub(super) async fn sender(&self, path: &Path, generation: u32) -> Result<ChannelSender> {
         ChannelSender::open(self.node, self.args, self.target, Some((path, generation))).await
     }
 

@@ -9,7 +9,7 @@ use netchan::{Node, Target};
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
-use super::continuing::{Begin, Continuing, MAX_TAILS};
+use super::continuing::{Begin, Continuing, check_count};
 use super::sender::{ChannelSender, producer};
 use crate::args;
 use crate::input::Step;
@@ -33,16 +33,16 @@ pub(super) type Steps = mpsc::Receiver<Result<(usize, Step)>>;
 pub(super) enum Input {
     /// Read from beginning to end.
     Once(Vec<Source>),
-    /// Files that are sent over several runs.
-    Tails(Vec<TailInput>),
+    /// Files that are sent over several runs. `given` has their paths, and those of their rotated files.
+    Tails { tails: Vec<TailInput>, given: Vec<PathBuf> },
 }
 
 /// A file that is sent over several runs.
 #[derive(Debug)]
 pub(super) struct TailInput {
-    pub(super) path: PathBuf,
+    pub(super) log: Log,
     /// The link by which `--resume` was given the file, if the file has the link's name with a date.
-    link: Option<PathBuf>,
+    pub(super) link: Option<PathBuf>,
     beginning: Beginning,
     saved: Option<SavedPlace>,
     /// The place that the last run, or this one, has saved on this machine.
@@ -53,31 +53,32 @@ pub(super) struct TailInput {
 
 impl TailInput {
     /// Looks at a log as it is now. With `--follow` its place is saved here, before anything is waited for.
-    fn new(
-        log: &Log,
+    pub(super) fn new(
+        log: Log,
         others: &[PathBuf],
         args: &args::Send,
         target: &Target,
         status: Status,
     ) -> Result<TailInput> {
         let what = || format!("the directory of {} cannot be read", log.path.display());
-        let beginning = Beginning::look(log, others).with_context(what)?;
-        let path = log.path.clone();
-        let mut tail = TailInput { path, link: None, beginning, saved: None, place: None, unreached: None };
+        let beginning = Beginning::look(&log, others).with_context(what)?;
+        let mut tail = TailInput { log, link: None, beginning, saved: None, place: None, unreached: None };
         let Some(data_dir) = args.home.data_dir().ok().filter(|_| args.follow) else { return Ok(tail) };
         let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
-        let saved = SavedPlace::new(&data_dir, &channel, producer(args, target, &tail.path, 0));
+        let saved = SavedPlace::new(&data_dir, &channel, producer(args, target, &tail.log.path, 0));
         if let Some(last) = saved.load().filter(|_| !args.from_start) {
             tail.unreached = last.is_first.then_some(last.note);
             tail.place = Some(last.place);
         } else {
-            let begun =
-                tail.beginning.place(&tail.path, others, &split(args)).and_then(|place| saved.begin(place));
+            let begun = tail
+                .beginning
+                .place(&tail.log.path, others, &split(args))
+                .and_then(|place| saved.begin(place));
             match begun {
                 Ok(first) => tail.place = Some(first.place),
                 Err(error) => status.tell(format_args!(
                     "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
-                    tail.path.display(),
+                    tail.log.path.display(),
                     data_dir.display()
                 )),
             }
@@ -113,16 +114,10 @@ impl Input {
             }
             paths.push(path);
         }
-        let logs = Log::group(paths, &named);
-        for log in &logs {
-            mention_rotated(log, args, status);
-        }
+        let given = paths;
+        let logs = Log::group(given.clone(), &named);
         let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
-        ensure!(
-            paths.len() <= MAX_TAILS,
-            "{flag} takes at most {MAX_TAILS} files, and these are {}",
-            paths.len()
-        );
+        check_count(paths.len(), args)?;
         if args.source.is_some() {
             for (at, path) in paths.iter().enumerate() {
                 let same = paths[..at].iter().find(|other| other.file_name() == path.file_name());
@@ -137,17 +132,17 @@ impl Input {
             }
         }
         let tails = logs.into_iter().map(|log| {
-            let log = if args.follow { Log { rotated: Vec::new(), ..log } } else { log };
+            let log = if args.follow { without_rotated(log, status) } else { log };
             Ok(TailInput {
                 link: links.remove(&log.path),
-                ..TailInput::new(&log, &paths, args, target, status)?
+                ..TailInput::new(log, &paths, args, target, status)?
             })
         });
         let tails: Vec<TailInput> = tails.collect::<Result<_>>()?;
         if args.follow {
-            History::watch(tails.iter().map(|tail| (tail.path.clone(), tail.beginning.history.clone())))?;
+            History::watch(tails.iter().map(|tail| (tail.log.path.clone(), tail.beginning.history.clone())))?;
         }
-        Ok(Input::Tails(tails))
+        Ok(Input::Tails { tails, given })
     }
 
     /// Opens the channel: once, or once for each file that is sent over several runs.
@@ -160,12 +155,12 @@ impl Input {
         args: &args::Send,
         target: &Target,
     ) -> Result<Vec<ChannelSender>> {
-        let Input::Tails(tails) = self else {
+        let Input::Tails { tails, .. } = self else {
             return Ok(vec![ChannelSender::open(node, args, target, None).await?]);
         };
         let mut senders = Vec::new();
-        for TailInput { path, .. } in tails {
-            senders.push(ChannelSender::open(node, args, target, Some((path, 0))).await?);
+        for TailInput { log, .. } in tails {
+            senders.push(ChannelSender::open(node, args, target, Some((&log.path, 0))).await?);
         }
         Ok(senders)
     }
@@ -174,7 +169,7 @@ impl Input {
     pub(super) fn tails(&self) -> &[TailInput] {
         match self {
             Input::Once(_) => &[],
-            Input::Tails(tails) => tails,
+            Input::Tails { tails, .. } => tails,
         }
     }
 
@@ -183,9 +178,9 @@ impl Input {
         let total: Option<u64> = match self {
             _ if !status.is_watched() || args.follow => None,
             Input::Once(sources) => sources.iter().map(Source::len).sum(),
-            Input::Tails(tails) => {
-                let len = |TailInput { path, beginning, .. }: &TailInput| {
-                    path.metadata().ok().map(|metadata| metadata.len() + beginning.rotated_len)
+            Input::Tails { tails, .. } => {
+                let len = |TailInput { log, beginning, .. }: &TailInput| {
+                    log.path.metadata().ok().map(|metadata| metadata.len() + beginning.rotated_len)
                 };
                 tails.iter().map(len).sum()
             }
@@ -209,7 +204,7 @@ impl Input {
     ) -> Result<(Vec<Begin>, Steps)> {
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
         let skips = args.skip_invalid.is_some();
-        let inputs = match self {
+        let (inputs, given) = match self {
             Input::Once(sources) => {
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
@@ -221,11 +216,11 @@ impl Input {
                 })?;
                 return Ok((vec![Begin::default()], steps));
             }
-            Input::Tails(inputs) => inputs,
+            Input::Tails { tails, given } => (tails, given),
         };
         let (follows, seals) = (args.follow, args.seal);
         let pauses = Pauses::default();
-        let files = inputs.iter().map(|input| input.path.clone()).collect();
+        let files = inputs.iter().map(|input| input.log.path.clone()).collect();
         let options = follow::Options {
             split,
             limit,
@@ -238,13 +233,13 @@ impl Input {
             status,
             pauses,
         };
-        let continuing =
+        let mut continuing =
             Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
-        let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); inputs.len()]);
+        let inputs = continuing.regroup(inputs, &given, senders).await?;
+        continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
+        let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new) = (Vec::new(), Vec::new());
-        for (mut at, TailInput { path, link, beginning, saved, unreached, .. }) in
-            inputs.into_iter().enumerate()
-        {
+        for (mut at, TailInput { log: Log { path, .. }, link, beginning, saved, unreached, .. }) in inputs {
             let mut known = continuing.known(&mut senders[at], &path).await?;
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
@@ -383,27 +378,15 @@ fn read_all(
     Ok(())
 }
 
-/// Says which of the given files count as rotations of `log`: only their names tell, and they may be files of their own.
-fn mention_rotated(log: &Log, args: &args::Send, status: Status) {
-    let (files, they_count) = match log.rotated.as_slice() {
-        [] => return,
-        [file] => (format!("{} is", file.display()), "it counts as a rotation"),
-        [file, rest @ ..] => {
-            (format!("{} and {} more are", file.display(), rest.len()), "they count as rotations")
-        }
-    };
-    let reason = format!("by name {they_count} of {}", log.path.display());
-    if args.follow {
+/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own.
+fn without_rotated(log: Log, status: Status) -> Log {
+    if let Some(files) = log.rotated_in_words() {
         status.warn(format_args!(
-            "{files} not followed: {reason}. For older files or files of their own, run one `netchan send` per file"
-        ));
-    } else {
-        // Real rotations get this in each run, so a job must be able to silence it.
-        status.tell(format_args!(
-            "{files} not sent separately: {reason}. Files that are no rotations can be skipped or repeated: for those, run \
-             one `netchan send` per file"
+            "{files} not followed: such names count as rotations of {}. For older files or files of their own, run another `netchan send`",
+            log.path.display()
         ));
     }
+    Log::alone(log.path)
 }
 
 /// How the input is split into records.

@@ -43,7 +43,7 @@ impl Lag {
     /// The signal cannot be handled.
     pub(super) fn report_on_signal(tails: &[TailInput], status: Status) -> Result<Lag> {
         let new = |tail: &TailInput| File {
-            path: tail.path.clone(),
+            path: tail.log.path.clone(),
             durable: tail.place.clone(),
             is_reached: false,
             sent: None,

@@ -15,6 +15,7 @@ mod lag;
 mod named_fields;
 mod namesake;
 mod order;
+mod regrouping;
 mod sender;
 mod sending;
 

@@ -12,7 +12,7 @@ use anyhow::Result;
 use super::current::Current;
 use super::place::Place;
 use super::series::Series;
-use super::{Options, Tail, emptied, gone, rotation};
+use super::{Options, Tail, backup, emptied, gone, rotation};
 use crate::input::content::{Content, Version};
 
 /// The state of a log after a copy of it was read to its end.
@@ -37,8 +37,24 @@ impl Tail {
         let series = Series::look(&self.path, &self.options.files, None, |file| self.past.age(file))?;
         let is_it =
             |content: &Content| place.is_in(content).unwrap_or(false) && !self.past.has_all_of(content);
-        let later = series.files.iter().filter(|file| file.modified >= time);
-        Ok(later.filter_map(|file| file.open(self.unpacks()).ok()).find(|(content, _)| is_it(content)))
+        let mut later = series.files.iter().filter(|file| file.modified >= time);
+        Ok(later.find_map(|file| {
+            let opened = file.open(self.unpacks()).ok();
+            opened.filter(|(content, _)| is_it(content) && !self.skips_backup(file, content, &series))
+        }))
+    }
+
+    /// The state of the log, now that the current file is read to its end.
+    pub(super) fn truncation_of(&self, log: &Content) -> io::Result<Truncation> {
+        let Some(current) = self.current.as_ref().filter(|_| !self.history.is_new(&self.path)) else {
+            return Ok(Truncation::Truncated);
+        };
+        let truncation = current.compare_with(log, &self.options)?;
+        if truncation == Truncation::Unclear && self.is_at_backup()? {
+            self.options.status.warn(backup::not_sent(&current.path, &self.path));
+            return Ok(Truncation::Copied);
+        }
+        Ok(truncation)
     }
 
     /// Returns true if the current file was truncated, also if it has the same lines again.
@@ -107,18 +123,22 @@ impl Tail {
 }
 
 impl Current {
+    /// Returns whether this file may have been copied from `log`, without a truncation since.
+    pub(super) fn may_be_copy_of(&self, log: &Content) -> bool {
+        // A file in which a place was saved counts as an original after a restart, but none is younger than its log.
+        let may_be_copy = match log.created.zip(self.content.created) {
+            Some((log, file)) if log != file => log < file,
+            _ => !self.is_original,
+        };
+        may_be_copy && !self.is_log_truncated && !self.content.is_gzip
+    }
+
     /// Compares `log` with this file, which may be a copy of it.
     ///
     /// # Errors
     /// One of them cannot be read.
-    pub(super) fn compare_with(&self, log: &Content, options: &Options) -> io::Result<Truncation> {
-        let is_older = log.created.zip(self.content.created).is_none_or(|(log, copy)| log <= copy);
-        if self.is_original
-            || self.is_log_truncated
-            || self.content.is_gzip
-            || !is_older
-            || !self.place(options).is_in(log)?
-        {
+    fn compare_with(&self, log: &Content, options: &Options) -> io::Result<Truncation> {
+        if !self.may_be_copy_of(log) || !self.place(options).is_in(log)? {
             return Ok(Truncation::Truncated);
         }
         let (log, copy) = (log.version()?, self.content.version()?);

@@ -44,6 +44,6 @@ impl EarlierTarget {
         if let Some(advice) = packed::advice(&Content::open(&self.path, true)?, &self.path, false) {
             return Err(io::Error::new(io::ErrorKind::Unsupported, advice));
         }
-        Beginning::look(&Log { path: self.path.clone(), rotated: Vec::new() }, others)
+        Beginning::look(&Log::alone(self.path.clone()), others)
     }
 }

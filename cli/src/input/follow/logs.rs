@@ -1,8 +1,9 @@
 //! Finds the rotated files among the files of a command line: `app.log*` names one log, not several.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::rotation::{is_rotated, may_be_another};
+use super::rotation::{is_rotated, log_of, may_be_another};
 
 /// A log, with those of its rotated files that were given too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +13,29 @@ pub(crate) struct Log {
 }
 
 impl Log {
+    pub(crate) fn alone(path: PathBuf) -> Log {
+        Log { path, rotated: Vec::new() }
+    }
+
+    /// The logs that do not exist, although some of `paths` are named like their rotated files.
+    pub(crate) fn missing<'a>(paths: impl Iterator<Item = &'a Path>) -> Vec<Log> {
+        let mut logs = BTreeMap::<_, Vec<_>>::new();
+        for path in paths {
+            if let Some(log) = log_of(path).filter(|log| !log.exists()) {
+                logs.entry(log).or_default().push(path.to_owned());
+            }
+        }
+        logs.into_iter().map(|(path, rotated)| Log { path, rotated }).collect()
+    }
+
+    /// The start of a sentence about its rotated files: `app.log.1 and 2 more are`.
+    pub(crate) fn rotated_in_words(&self) -> Option<String> {
+        Some(match self.rotated.split_first()? {
+            (file, []) => format!("{} is", file.display()),
+            (file, rest) => format!("{} and {} more are", file.display(), rest.len()),
+        })
+    }
+
     /// Assigns each rotated file to its log. `named` are the paths that are not from a directory: a numbered file among them, such as
     /// `worker-1.log`, is a log of its own.
     pub(crate) fn group(paths: Vec<PathBuf>, named: &[PathBuf]) -> Vec<Log> {
@@ -23,12 +47,11 @@ impl Log {
         };
         let (rotated, logs): (Vec<_>, Vec<_>) =
             paths.iter().cloned().partition(|path| paths.iter().any(|log| is_of(path, log)));
-        let new = |path| Log { path, rotated: Vec::new() };
-        let mut logs: Vec<Log> = logs.into_iter().map(new).collect();
+        let mut logs: Vec<Log> = logs.into_iter().map(Log::alone).collect();
         for path in rotated {
             match logs.iter_mut().find(|log| is_of(&path, &log.path)) {
                 Some(log) => log.rotated.push(path),
-                None => logs.push(new(path)),
+                None => logs.push(Log::alone(path)),
             }
         }
         logs

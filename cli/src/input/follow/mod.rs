@@ -8,8 +8,9 @@
 //! A log may be rotated at any time, also while nothing runs. [`rotation`] then finds the file that the place is in, and those
 //! that came after it in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
-//! while nobody could read it.
+//! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`].
 
+mod backup;
 mod copied;
 mod current;
 mod history;
@@ -22,6 +23,7 @@ mod packed;
 mod past;
 mod place;
 mod resume;
+mod roles;
 mod rotation;
 mod saved;
 mod series;
@@ -44,9 +46,10 @@ use self::late::Late;
 pub(crate) use self::link::EarlierTarget;
 pub(crate) use self::logs::Log;
 pub(crate) use self::past::Beginning;
-use self::past::Past;
+use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
+pub(crate) use self::roles::Role;
 pub(crate) use self::rotation::{dated_target, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
@@ -122,7 +125,7 @@ impl Default for Pauses {
 }
 
 /// What the channel knows of a file.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     /// Its records in the channel.
     pub(crate) sequence: u64,
@@ -316,11 +319,8 @@ impl Tail {
                 Next::None => return Ok(Reached::End),
             };
             let is_log = path == self.path;
-            let truncation = if is_log && !self.history.is_new(&self.path) {
-                current.compare_with(&content, &self.options)?
-            } else {
-                Truncation::Truncated
-            };
+            let truncation = if is_log { self.truncation_of(&content)? } else { Truncation::Truncated };
+            let Some(current) = &mut self.current else { return Ok(Reached::End) };
             match truncation {
                 Truncation::Truncated => {}
                 Truncation::Copied => {
@@ -460,6 +460,10 @@ impl Tail {
             }
             let why = match file.open(self.unpacks()) {
                 Ok((content, _)) if self.past.has(&content, &series, current) => continue,
+                Ok((content, _)) if self.skips_backup(file, &content, &series) => {
+                    self.past.add(Mark::new(&content, content.len()?, None)?);
+                    continue;
+                }
                 Ok((content, path)) => match packed::advice(&content, &path, self.options.follows) {
                     Some(advice) if self.options.follows => advice,
                     Some(advice) => bail!(advice),
@@ -505,7 +509,9 @@ impl Tail {
             }
         }
         let id = self.current.as_ref().map(|current| current.packed.as_ref().unwrap_or(&current.content).id);
-        if let Some((content, path)) = self.first_rotated(time, id, out)? {
+        if !self.is_at_backup()?
+            && let Some((content, path)) = self.first_rotated(time, id, out)?
+        {
             return Ok(Next::File(content, path));
         }
         if log.is_none_or(|log| log.len() == 0) {

@@ -17,7 +17,7 @@ const PACKED: [&[u8]; 4] = [b".gz", b".xz", b".zst", b".bz2"];
 /// How often a directory is read in which files are renamed all the time.
 const MAX_LISTS: usize = 100;
 /// The digits of a short date.
-const DATE: usize = 6;
+pub(super) const DATE: usize = 6;
 
 /// A file in the directory of a log.
 #[derive(Clone, Debug)]
@@ -224,6 +224,17 @@ pub(super) fn counter<'a>(name: &'a [u8], log: &[u8]) -> Option<&'a [u8]> {
     name.strip_prefix(stem)?.strip_suffix(extension).filter(|rest| is_counter(rest))
 }
 
+/// The log of which `path` is a rotated file by its name.
+pub(super) fn log_of(path: &Path) -> Option<PathBuf> {
+    let name = without_packing(name(path));
+    let dot = name.iter().rposition(|&byte| byte == b'.');
+    let log = [name.len()].into_iter().chain(dot).find_map(|end| {
+        let start = (1..end).find(|&start| is_counter(&name[start..end]))?;
+        Some([&name[..start], &name[end..]].concat())
+    })?;
+    Some(path.with_file_name(OsStr::from_bytes(&log)))
+}
+
 /// `.1`, `-20261219`, `.2026-12-19T08:15`, `.old`.
 fn is_counter(text: &[u8]) -> bool {
     match text {
@@ -297,6 +308,7 @@ mod tests {
             "app.1.log.gz",
         ] {
             assert!(has_rotated_name(name.as_bytes(), b"app.log"), "{name}");
+            assert_eq!(log_of(Path::new(name)), Some("app.log".into()), "{name}");
         }
         for name in [
             "app.log",

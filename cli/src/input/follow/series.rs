@@ -58,7 +58,12 @@ impl Series {
         };
         let is_number = |name: &Name| matches!(name, Name::Number(_));
         let count = names.iter().filter(|name| is_number(name)).count();
-        if count > 0 && count < names.len() {
+        // `2026-12-19` and `20261219` cannot be compared.
+        let width = |name: &Name| match name {
+            Name::Number(_) => None,
+            Name::Date(date) => date.first()?.checked_ilog10(),
+        };
+        if names.windows(2).any(|pair| width(&pair[0]) != width(&pair[1])) {
             // The way of rotation was changed.
             return Series { files, is_by_name: false, is_assumed: false };
         }
@@ -143,6 +148,7 @@ mod tests {
             ("a-20261219.log=9 a-20261220.log.gz=3", "a-20261219.log a-20261220.log.gz"),
             ("a.log-2026-12-19.10=1 a.log-2026-12-19.9=2", "a.log-2026-12-19.9 a.log-2026-12-19.10"),
             ("a.log-1766131200=2 a.log-1766131100=3", "a.log-1766131100 a.log-1766131200"),
+            ("a.log.2026-12-20=2 a.log-20261219=1", "a.log-20261219 a.log.2026-12-20"),
             // These do not begin with the year.
             ("a-19-12-2026.log=2 a-20-11-2026.log=1", "a-20-11-2026.log a-19-12-2026.log"),
             ("a.log-19122026=2 a.log-20112026=1", "a.log-20112026 a.log-19122026"),

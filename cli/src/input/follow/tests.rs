@@ -13,6 +13,7 @@ use super::place::Hash;
 use super::*;
 
 mod alike;
+mod backups;
 mod joined;
 mod repeated;
 

@@ -20,7 +20,7 @@ fn inode(path: impl AsRef<Path>) -> u64 {
 }
 
 /// Waits until new files get a later creation time than all that exist, if they get one.
-fn wait_for_tick() {
+pub(super) fn wait_for_tick() {
     let now = || tempfile::tempfile().unwrap().metadata().unwrap().created().ok();
     let first = now();
     while first.is_some() && now() == first {

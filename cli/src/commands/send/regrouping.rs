@@ -1,0 +1,96 @@
+//! Corrects which files of `--resume` are rotations of others, once the channel can be asked. Until then only their names tell.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use tokio::task::spawn_blocking;
+
+use super::continuing::{Continuing, check_count};
+use super::input::TailInput;
+use super::sender::ChannelSender;
+use crate::input::follow::{Known, Log, Role};
+
+impl Continuing<'_> {
+    /// Returns the files to send in the order in which they were `given`, each with the index of its sender. Adds to `senders`, which has
+    /// one for each of `inputs`.
+    ///
+    /// # Errors
+    /// The channel cannot be asked, or there are too many files.
+    pub(super) async fn regroup(
+        &self,
+        inputs: Vec<TailInput>,
+        given: &[PathBuf],
+        senders: &mut Vec<ChannelSender>,
+    ) -> Result<Vec<(usize, TailInput)>> {
+        let mut inputs: Vec<_> = inputs.into_iter().enumerate().collect();
+        if self.args.follow {
+            return Ok(inputs);
+        }
+        let mut added = Vec::new();
+        for (at, input) in inputs.iter_mut().filter(|(_, input)| !input.log.rotated.is_empty()) {
+            let known = self.known_unless_from_start(&mut senders[*at], &input.log.path).await?;
+            added.extend(self.take_separate(&mut input.log, &known).await?.into_iter().map(Log::alone));
+        }
+        // Between a rotation and the next line there may be no log.
+        let orphans = inputs.iter().filter(|(_, input)| input.link.is_none() && input.log.rotated.is_empty());
+        for mut log in Log::missing(orphans.map(|(_, input)| &*input.log.path)) {
+            let known =
+                self.known_unless_from_start(&mut self.sender(&log.path, 0).await?, &log.path).await?;
+            self.take_separate(&mut log, &known).await?;
+            inputs.retain(|(_, input)| !log.rotated.contains(&input.log.path));
+            if log.has_rest(&known) {
+                added.push(log);
+            }
+        }
+        let logs = inputs.iter().map(|(_, input)| &input.log).chain(&added);
+        let paths: Vec<PathBuf> = logs.map(|log| log.path.clone()).collect();
+        check_count(paths.len(), self.args)?;
+        for log in added {
+            let sender = self.sender(&log.path, 0).await?;
+            inputs.push((
+                senders.len(),
+                TailInput::new(log, &paths, self.args, self.target, self.options.status)?,
+            ));
+            senders.push(sender);
+        }
+        let position = |path: &PathBuf| given.iter().position(|given| given == path);
+        inputs.sort_by_cached_key(|(_, TailInput { log, .. })| {
+            position(&log.path).or_else(|| position(log.rotated.first()?))
+        });
+        Ok(inputs)
+    }
+
+    async fn known_unless_from_start(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {
+        if self.args.from_start { Ok(Known::default()) } else { self.known(sender, path).await }
+    }
+
+    /// Removes the files from `log` that are no rotations of it, and returns them.
+    async fn take_separate(&self, log: &mut Log, known: &Known) -> Result<Vec<PathBuf>> {
+        let roles = spawn_blocking({
+            let (log, known) = (log.clone(), known.clone());
+            move || log.roles(&known)
+        });
+        let mut separate = Vec::new();
+        for (file, role) in std::mem::take(&mut log.rotated).into_iter().zip(roles.await?) {
+            if role == Role::Separate || role == Role::Doubtful && self.was_sent_alone(&file).await? {
+                separate.push(file);
+            } else {
+                log.rotated.push(file);
+            }
+        }
+        if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
+            // Real rotations get this in each run, so a job must be able to silence it.
+            self.options.status.tell(format_args!(
+                "{files} not sent separately, but read as rotated or copied from {}: only lines that this log got since the last run \
+                 are sent",
+                log.path.display()
+            ));
+        }
+        Ok(separate)
+    }
+
+    async fn was_sent_alone(&self, file: &Path) -> Result<bool> {
+        let known = self.known(&mut self.sender(file, 0).await?, file).await?;
+        Ok(known.is_in(file) || self.before_gzip(file).await?.is_some())
+    }
+}

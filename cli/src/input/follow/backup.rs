@@ -1,0 +1,118 @@
+//! Copies of a log that somebody made by hand, and that are named like rotations: `cp app.log app.log.old`.
+//!
+//! Equal content does not prove a copy, since a job may write the same lines after each rotation. But a log is rotated to one kind of
+//! name, so a file is a backup if its name is of another kind, and another file begins with all that it has.
+
+use std::io::{self, Read};
+use std::path::Path;
+
+use super::Tail;
+use super::rotation::{self, Neighbour};
+use super::series::Series;
+use crate::input::content::Content;
+
+/// Bytes that are compared at a time.
+const BLOCK: u64 = 64 << 10;
+/// The [`kind`] of logrotate's names by default.
+const NUMBERED: &[u8] = b".N";
+/// The same with `dateext`.
+const DATED: &[u8] = b"-D";
+
+impl Tail {
+    /// Returns whether `file` is a backup of another rotated file, and says so.
+    pub(super) fn skips_backup(&self, file: &Neighbour, content: &Content, series: &Series) -> bool {
+        let log = rotation::real(&self.path);
+        let Some(own) = kind(&file.path, &log) else { return false };
+        // Of two equal files, one must stay.
+        let rank = |file: &Neighbour| {
+            let kind = kind(&file.path, &log).unwrap_or_default();
+            (kind != NUMBERED, kind != DATED, file.created, kind)
+        };
+        let is_original = |other: &&Neighbour| {
+            kind(&other.path, &log).is_some_and(|kind| kind != own)
+                && other.open(self.unpacks()).is_ok_and(|(original, _)| {
+                    if rank(other) < rank(file) {
+                        is_start_of(content, &original)
+                    } else {
+                        own != NUMBERED && has_grown_to(content, &original)
+                    }
+                })
+        };
+        let Some(original) = series.files.iter().find(is_original) else { return false };
+        self.options.status.warn(not_sent(&file.path, &original.path));
+        true
+    }
+
+    /// Returns whether the current file is a backup of the log: that begins with all of it, and no rotation gives such names.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub(super) fn is_at_backup(&self) -> io::Result<bool> {
+        let Some(current) = &self.current else { return Ok(false) };
+        let log = rotation::real(&self.path);
+        let Some(own) = kind(&current.path, &log) else { return Ok(false) };
+        let is_in_log = || {
+            Content::open(&log, self.unpacks())
+                .is_ok_and(|log| current.may_be_copy_of(&log) && has_grown_to(&current.content, &log))
+        };
+        if own == NUMBERED || self.history.is_new(&self.path) || !is_in_log() {
+            return Ok(false);
+        }
+        let files = rotation::rotated(&self.path, &self.options.files)?;
+        let is_earlier_backup = |file: &Neighbour| {
+            file.open(self.unpacks()).is_ok_and(|(content, _)| has_grown_to(&content, &current.content))
+        };
+        let older = files.iter().filter(|file| file.modified < current.modified && !is_earlier_backup(file));
+        let used: Vec<_> = older.filter_map(|file| kind(&file.path, &log)).collect();
+        let is_used = |kind: &[u8]| used.iter().any(|used| used == kind);
+        Ok(if own == DATED {
+            !is_used(DATED) && !used.is_empty()
+        } else {
+            !is_used(&own) || is_used(NUMBERED)
+        })
+    }
+}
+
+pub(super) fn not_sent(backup: &Path, original: &Path) -> String {
+    format!(
+        "{} counts as a copy of {}, which begins with all its lines: they are sent only once",
+        backup.display(),
+        original.display()
+    )
+}
+
+/// What a rotation has added to the name of `log`, with `N` for each short number and `D` for each long one: `.N`, `-N-N-N`, `.old`.
+fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
+    let counter = rotation::counter(rotation::without_packing(rotation::name(path)), rotation::name(log))?;
+    let parts = counter.chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
+    let letter = |part: &[u8]| match part {
+        [other] if !other.is_ascii_digit() => *other,
+        _ if part.len() < rotation::DATE => b'N',
+        _ => b'D',
+    };
+    Some(parts.map(letter).collect())
+}
+
+/// Returns whether `whole` has all of `part`, and then more.
+fn has_grown_to(part: &Content, whole: &Content) -> bool {
+    part.len().ok() < whole.len().ok() && is_start_of(part, whole)
+}
+
+/// Returns whether `whole` begins with all of `part`, which is not empty. A file that cannot be read does not.
+pub(super) fn is_start_of(part: &Content, whole: &Content) -> bool {
+    let compare = || -> io::Result<bool> {
+        if !(1..=whole.len()?).contains(&part.len()?) {
+            return Ok(false);
+        }
+        let (mut part, mut whole) = (part.from(0)?, whole.from(0)?);
+        loop {
+            let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+            let count = part.by_ref().take(BLOCK).read_to_end(&mut ours)?;
+            whole.by_ref().take(count as u64).read_to_end(&mut theirs)?;
+            if count == 0 || ours != theirs {
+                return Ok(count == 0);
+            }
+        }
+    };
+    compare().unwrap_or(false)
+}
