@@ -158,3 +158,27 @@ fn traffic_between_machines_is_encrypted_unless_an_old_peer_is_allowed_not_to() 
     let known = std::fs::read_to_string(dir.path("data/tls-nodes")).unwrap();
     assert_eq!(known, "10.9.0.1:4747\n10.9.0.1:4748\n");
 }
+
+#[test]
+fn a_machine_that_vanishes_is_noticed_at_both_ends_within_the_peer_timeout() {
+    if is_missing("tcpdump") {
+        return;
+    }
+    let dir = TestDir::new();
+    std::fs::write(dir.path("token"), "secret-token").unwrap();
+    // Without its address, the other machine drops all packets in silence. The default timeout would be too late for `timeout`.
+    let script = r"
+        serve node 10.9.0.1:4747 '--peer-timeout 6s'
+        echo first | $NC send x --data-dir node
+        far $NC recv 10.9.0.1:4747/x --from earliest --token-file token --peer-timeout 6s --wait 0s >out 2>recv.log &
+        wait_for first out
+        $NC top --once --json --interval 200ms --data-dir node | grep 10.9.0.2
+        far ip address flush dev far
+        export receiver=$!
+        timeout 25 sh -c 'while kill -0 $receiver || $NC top --once --json --interval 200ms --data-dir node | grep -q 10.9.0.2; do sleep 0.5; done'
+        cat recv.log
+    ";
+    let Some(output) = on_two_machines(&dir, script) else { return };
+    let said = output.success().lines().concat();
+    assert!(said.contains("10.9.0.1:4747"), "{said}");
+}
