@@ -135,3 +135,25 @@ fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
     let said = shell(&begun(), "echo 0 >d/a.7; $NC send x d --resume").success().stderr;
     assert!(said.contains("a.7 is not sent separately"), "{said}");
 }
+
+#[test]
+fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
+    for scripts in [
+        // The log is empty at each run.
+        &[
+            ": >a.log",
+            "echo 1 >a.log; mv a.log a.1.log; : >a.log",
+            "mv a.1.log a.2.log; seq 2 3 >a.log; mv a.log a.1.log; : >a.log",
+        ][..],
+        &["echo 1 >a-2.log; touch -d @9 a-2.log; echo 2 >a-1.log; echo 3 >a.log"],
+        &["echo 1 >a-2026-01-01-9.json; echo 2 >a-2026-01-01-10.json; echo 3 >a.json"],
+        &["touch $(seq -f a-2026-01-01-%g.json 300); echo 1 >a-2026-01-02.json; seq 2 3 >a.json"],
+        &["echo 1 >a-20260101.json; seq 2 3 >a.json", "gzip -k a-*; echo BZh9 >a-20260101.json.bz2"],
+        &["echo 1 >o.csv", "echo 2 >o-20260101.csv; mv o.csv o-20260102.csv; echo 3 >o.csv"],
+        &["echo 1 >w-1.log", "echo 2 >>w-1.log; mv w-1.log w-1-20260101.log", "echo 3 >w-1.log"],
+        &["echo 1 >a.log.1", "mv a.log.1 a.log.2; echo 2 >a.log.1", "echo 3 >a.log"],
+        &["echo 1 >w.log.1; echo 2 >w.log", "rm w.log; echo 3 >w-1.log"],
+    ] {
+        assert_eq!(after_each(scripts), "123", "{scripts:?}");
+    }
+}

@@ -22,7 +22,10 @@ const MAX_TAILS: usize = 256;
 /// Fails if `count` files are too many to send over several runs.
 pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
     let flag = if args.follow { "--follow" } else { "--resume" };
-    ensure!(count <= MAX_TAILS, "{flag} takes at most {MAX_TAILS} files, and these are {count}");
+    ensure!(
+        count <= MAX_TAILS,
+        "{flag} takes at most {MAX_TAILS} files, and these are {count}: give fewer, or move those that were sent elsewhere"
+    );
     Ok(())
 }
 

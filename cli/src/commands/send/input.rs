@@ -33,8 +33,8 @@ pub(super) type Steps = mpsc::Receiver<Result<(usize, Step)>>;
 pub(super) enum Input {
     /// Read from beginning to end.
     Once(Vec<Source>),
-    /// Files that are sent over several runs. `given` has their paths, and those of their rotated files.
-    Tails { tails: Vec<TailInput>, given: Vec<PathBuf> },
+    /// Files that are sent over several runs.
+    Tails(Vec<TailInput>),
 }
 
 /// A file that is sent over several runs.
@@ -114,8 +114,7 @@ impl Input {
             }
             paths.push(path);
         }
-        let given = paths;
-        let logs = Log::group(given.clone(), &named);
+        let logs = Log::group(paths, &named);
         let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
         check_count(paths.len(), args)?;
         if args.source.is_some() {
@@ -142,7 +141,7 @@ impl Input {
         if args.follow {
             History::watch(tails.iter().map(|tail| (tail.log.path.clone(), tail.beginning.history.clone())))?;
         }
-        Ok(Input::Tails { tails, given })
+        Ok(Input::Tails(tails))
     }
 
     /// Opens the channel: once, or once for each file that is sent over several runs.
@@ -155,7 +154,7 @@ impl Input {
         args: &args::Send,
         target: &Target,
     ) -> Result<Vec<ChannelSender>> {
-        let Input::Tails { tails, .. } = self else {
+        let Input::Tails(tails) = self else {
             return Ok(vec![ChannelSender::open(node, args, target, None).await?]);
         };
         let mut senders = Vec::new();
@@ -169,7 +168,7 @@ impl Input {
     pub(super) fn tails(&self) -> &[TailInput] {
         match self {
             Input::Once(_) => &[],
-            Input::Tails { tails, .. } => tails,
+            Input::Tails(tails) => tails,
         }
     }
 
@@ -178,7 +177,7 @@ impl Input {
         let total: Option<u64> = match self {
             _ if !status.is_watched() || args.follow => None,
             Input::Once(sources) => sources.iter().map(Source::len).sum(),
-            Input::Tails { tails, .. } => {
+            Input::Tails(tails) => {
                 let len = |TailInput { log, beginning, .. }: &TailInput| {
                     log.path.metadata().ok().map(|metadata| metadata.len() + beginning.rotated_len)
                 };
@@ -204,7 +203,7 @@ impl Input {
     ) -> Result<(Vec<Begin>, Steps)> {
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
         let skips = args.skip_invalid.is_some();
-        let (inputs, given) = match self {
+        let inputs = match self {
             Input::Once(sources) => {
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
@@ -216,7 +215,7 @@ impl Input {
                 })?;
                 return Ok((vec![Begin::default()], steps));
             }
-            Input::Tails { tails, given } => (tails, given),
+            Input::Tails(inputs) => inputs,
         };
         let (follows, seals) = (args.follow, args.seal);
         let pauses = Pauses::default();
@@ -235,7 +234,7 @@ impl Input {
         };
         let mut continuing =
             Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
-        let inputs = continuing.regroup(inputs, &given, senders).await?;
+        let inputs = continuing.regroup(inputs, senders).await?;
         continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new) = (Vec::new(), Vec::new());

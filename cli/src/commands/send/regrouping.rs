@@ -11,7 +11,7 @@ use super::sender::ChannelSender;
 use crate::input::follow::{Known, Log, Role};
 
 impl Continuing<'_> {
-    /// Returns the files to send in the order in which they were `given`, each with the index of its sender. Adds to `senders`, which has
+    /// Returns the files to send in order, each with the index of its sender. Adds to `senders`, which has
     /// one for each of `inputs`.
     ///
     /// # Errors
@@ -19,7 +19,6 @@ impl Continuing<'_> {
     pub(super) async fn regroup(
         &self,
         inputs: Vec<TailInput>,
-        given: &[PathBuf],
         senders: &mut Vec<ChannelSender>,
     ) -> Result<Vec<(usize, TailInput)>> {
         let mut inputs: Vec<_> = inputs.into_iter().enumerate().collect();
@@ -29,7 +28,9 @@ impl Continuing<'_> {
         let mut added = Vec::new();
         for (at, input) in inputs.iter_mut().filter(|(_, input)| !input.log.rotated.is_empty()) {
             let known = self.known_unless_from_start(&mut senders[*at], &input.log.path).await?;
-            added.extend(self.take_separate(&mut input.log, &known).await?.into_iter().map(Log::alone));
+            let mut separate = self.take_separate(&mut input.log, &known).await?;
+            input.log.sort_by_age(&mut separate);
+            added.extend(separate.into_iter().map(|file| (*at, Log::alone(file))));
         }
         // Between a rotation and the next line there may be no log.
         let orphans = inputs.iter().filter(|(_, input)| input.link.is_none() && input.log.rotated.is_empty());
@@ -37,27 +38,23 @@ impl Continuing<'_> {
             let known =
                 self.known_unless_from_start(&mut self.sender(&log.path, 0).await?, &log.path).await?;
             self.take_separate(&mut log, &known).await?;
-            inputs.retain(|(_, input)| !log.rotated.contains(&input.log.path));
-            if log.has_rest(&known) {
-                added.push(log);
+            let parts = inputs.extract_if(.., |(_, input)| log.rotated.contains(&input.log.path));
+            if let Some(at) = parts.map(|(at, _)| at).min().filter(|_| log.has_rest(&known)) {
+                added.push((at, log));
             }
         }
-        let logs = inputs.iter().map(|(_, input)| &input.log).chain(&added);
+        let logs = inputs.iter().map(|(_, input)| &input.log).chain(added.iter().map(|(_, log)| log));
         let paths: Vec<PathBuf> = logs.map(|log| log.path.clone()).collect();
         check_count(paths.len(), self.args)?;
-        for log in added {
-            let sender = self.sender(&log.path, 0).await?;
-            inputs.push((
-                senders.len(),
-                TailInput::new(log, &paths, self.args, self.target, self.options.status)?,
-            ));
-            senders.push(sender);
+        let mut all = Vec::new();
+        for (before, log) in added {
+            senders.push(self.sender(&log.path, 0).await?);
+            let input = TailInput::new(log, &paths, self.args, self.target, self.options.status)?;
+            all.push((before, (senders.len() - 1, input)));
         }
-        let position = |path: &PathBuf| given.iter().position(|given| given == path);
-        inputs.sort_by_cached_key(|(_, TailInput { log, .. })| {
-            position(&log.path).or_else(|| position(log.rotated.first()?))
-        });
-        Ok(inputs)
+        all.extend(inputs.into_iter().map(|(at, input)| (at, (at, input))));
+        all.sort_by_key(|(order, _)| *order);
+        Ok(all.into_iter().map(|(_, input)| input).collect())
     }
 
     async fn known_unless_from_start(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {

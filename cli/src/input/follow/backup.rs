@@ -13,9 +13,7 @@ use crate::input::content::Content;
 
 /// Bytes that are compared at a time.
 const BLOCK: u64 = 64 << 10;
-/// The [`kind`] of logrotate's names by default.
-const NUMBERED: &[u8] = b".N";
-/// The same with `dateext`.
+/// The [`kind`] of logrotate's names with `dateext`.
 const DATED: &[u8] = b"-D";
 
 impl Tail {
@@ -26,7 +24,7 @@ impl Tail {
         // Of two equal files, one must stay.
         let rank = |file: &Neighbour| {
             let kind = kind(&file.path, &log).unwrap_or_default();
-            (kind != NUMBERED, kind != DATED, file.created, kind)
+            (!is_numbered(&kind), kind != DATED, file.created, kind)
         };
         let is_original = |other: &&Neighbour| {
             kind(&other.path, &log).is_some_and(|kind| kind != own)
@@ -34,13 +32,25 @@ impl Tail {
                     if rank(other) < rank(file) {
                         is_start_of(content, &original)
                     } else {
-                        own != NUMBERED && has_grown_to(content, &original)
+                        !is_numbered(&own) && has_grown_to(content, &original)
                     }
                 })
         };
         let Some(original) = series.files.iter().find(is_original) else { return false };
         self.options.status.warn(not_sent(&file.path, &original.path));
         true
+    }
+
+    /// Returns whether the current file is a backup of the `next` rotated one: the log was rotated while its backup was read.
+    pub(super) fn is_at_backup_of(&self, next: &Content, path: &Path) -> bool {
+        let log = rotation::real(&self.path);
+        self.current.as_ref().filter(|current| !current.is_original && !current.is_log_truncated).is_some_and(
+            |current| {
+                let kinds = kind(&current.path, &log).zip(kind(path, &log));
+                kinds.is_some_and(|(own, other)| own != other && !is_numbered(&own))
+                    && is_start_of(&current.content, next)
+            },
+        )
     }
 
     /// Returns whether the current file is a backup of the log: that begins with all of it, and no rotation gives such names.
@@ -55,7 +65,7 @@ impl Tail {
             Content::open(&log, self.unpacks())
                 .is_ok_and(|log| current.may_be_copy_of(&log) && has_grown_to(&current.content, &log))
         };
-        if own == NUMBERED || self.history.is_new(&self.path) || !is_in_log() {
+        if is_numbered(&own) || self.history.is_new(&self.path) || !is_in_log() {
             return Ok(false);
         }
         let files = rotation::rotated(&self.path, &self.options.files)?;
@@ -68,7 +78,7 @@ impl Tail {
         Ok(if own == DATED {
             !is_used(DATED) && !used.is_empty()
         } else {
-            !is_used(&own) || is_used(NUMBERED)
+            !is_used(&own) || used.iter().any(|kind| is_numbered(kind))
         })
     }
 }
@@ -82,6 +92,7 @@ pub(super) fn not_sent(backup: &Path, original: &Path) -> String {
 }
 
 /// What a rotation has added to the name of `log`, with `N` for each short number and `D` for each long one: `.N`, `-N-N-N`, `.old`.
+/// A dot follows if that stands before the extension.
 fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
     let counter = rotation::counter(rotation::without_packing(rotation::name(path)), rotation::name(log))?;
     let parts = counter.chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
@@ -90,7 +101,13 @@ fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
         _ if part.len() < rotation::DATE => b'N',
         _ => b'D',
     };
-    Some(parts.map(letter).collect())
+    let is_at_end = rotation::name(path).starts_with(rotation::name(log));
+    Some(parts.map(letter).chain((!is_at_end).then_some(b'.')).collect())
+}
+
+/// Returns whether a [`kind`] is that of `app.log.1` or `app.1.log`.
+fn is_numbered(kind: &[u8]) -> bool {
+    matches!(kind, b".N" | b".N.")
 }
 
 /// Returns whether `whole` has all of `part`, and then more.

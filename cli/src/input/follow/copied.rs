@@ -44,14 +44,16 @@ impl Tail {
         }))
     }
 
-    /// The state of the log, now that the current file is read to its end.
-    pub(super) fn truncation_of(&self, log: &Content) -> io::Result<Truncation> {
-        let Some(current) = self.current.as_ref().filter(|_| !self.history.is_new(&self.path)) else {
-            return Ok(Truncation::Truncated);
+    /// Compares the current file, which is read to its end, with the `next` one.
+    pub(super) fn truncation_of(&self, next: &Content, path: &Path) -> io::Result<Truncation> {
+        let Some(current) = &self.current else { return Ok(Truncation::Truncated) };
+        let truncation = if path == self.path && !self.history.is_new(path) {
+            current.compare_with(next, &self.options)?
+        } else {
+            Truncation::Truncated
         };
-        let truncation = current.compare_with(log, &self.options)?;
-        if truncation == Truncation::Unclear && self.is_at_backup()? {
-            self.options.status.warn(backup::not_sent(&current.path, &self.path));
+        if truncation == Truncation::Unclear && self.is_at_backup()? || self.is_at_backup_of(next, path) {
+            self.options.status.warn(backup::not_sent(&current.path, path));
             return Ok(Truncation::Copied);
         }
         Ok(truncation)

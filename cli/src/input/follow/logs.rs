@@ -21,7 +21,7 @@ impl Log {
     pub(crate) fn missing<'a>(paths: impl Iterator<Item = &'a Path>) -> Vec<Log> {
         let mut logs = BTreeMap::<_, Vec<_>>::new();
         for path in paths {
-            if let Some(log) = log_of(path).filter(|log| !log.exists()) {
+            if let Some(log) = log_of(path).filter(|log| !log.exists() && !may_be_another(path, log)) {
                 logs.entry(log).or_default().push(path.to_owned());
             }
         }

@@ -319,14 +319,14 @@ impl Tail {
                 Next::None => return Ok(Reached::End),
             };
             let is_log = path == self.path;
-            let truncation = if is_log { self.truncation_of(&content)? } else { Truncation::Truncated };
+            let truncation = self.truncation_of(&content, &path)?;
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             match truncation {
                 Truncation::Truncated => {}
                 Truncation::Copied => {
-                    self.history.read(&content, &self.path, true);
+                    self.history.read(&content, &self.path, is_log);
                     (current.content, current.path) = (content, path);
-                    (current.is_original, current.seen, current.is_named) = (true, None, false);
+                    (current.is_original, current.seen, current.is_named) = (is_log, None, false);
                     continue;
                 }
                 Truncation::Soon => return Ok(Reached::Rotation),

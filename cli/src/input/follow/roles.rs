@@ -7,9 +7,12 @@ use std::path::{Path, PathBuf};
 
 use super::past::Mark;
 use super::place::{Note, Place};
-use super::rotation::{self, date};
+use super::rotation::{self, Name, date};
 use super::{Known, Log, backup};
 use crate::input::content::{Content, Version};
+
+/// A first run takes more files than this beside one log for its rotations: a command has only so many connections.
+const MAX_SEPARATE: usize = 128;
 
 /// What a file is that is named like a rotation of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +34,8 @@ impl Log {
             _ if known.note.is_empty() => return files.map(|file| self.first_role(file)).collect(),
             _ => return vec![Role::Doubtful; files.len()],
         };
-        let log = open(&self.path);
-        let is_rotated = self.is_rotated_since(&place, log.as_ref());
+        let holder = files.clone().filter(|file| known.is_in(file)).min_by_key(|file| date(file, &self.path));
+        let is_rotated = self.is_rotated_since(&place, holder.is_some());
         let last_date = place.beside.as_ref().and_then(|beside| {
             let is_it = |file: &&PathBuf| {
                 open(file).is_some_and(|content| Mark::beside(beside).is_of(&content).unwrap_or(false))
@@ -45,15 +48,25 @@ impl Log {
             (Some(_), None) => is_modified_since(file, &place),
             (None, _) => false,
         };
+        // No rotation lies between the last one that was sent and the file that has the place now.
+        let is_between_rotations = |file: &Path| {
+            let dates = date(file, &self.path).zip(holder.and_then(|holder| date(holder, &self.path)));
+            (place.beside.is_none() || last_date.is_some()) && dates.is_some_and(|(own, next)| own < next)
+        };
         let is_copy =
-            |file| open(file).zip(log.as_ref()).is_some_and(|(file, log)| backup::is_start_of(&file, log));
+            |file| is_copy_of(file, &self.path) || holder.is_some_and(|holder| is_copy_of(file, holder));
         let role = |file| match is_after_rotations(file) {
-            _ if self.has_counter_at_end(file) => Role::Rotation,
-            true if !is_rotated && !is_copy(file) => Role::Separate,
+            _ if self.has_counter_at_end(file) || is_archive(file) => Role::Rotation,
+            true if (!is_rotated || is_between_rotations(file)) && !is_copy(file) => Role::Separate,
             false if self.has_usual_name(file) => Role::Rotation,
             _ => Role::Doubtful,
         };
         files.map(|file| role(file)).collect()
+    }
+
+    /// Sorts files that are named like its rotations, the oldest first.
+    pub(crate) fn sort_by_age(&self, files: &mut [PathBuf]) {
+        files.sort_by_cached_key(|file| (date(file, &self.path), modified(file), Name::of(file, &self.path)));
     }
 
     /// Returns whether the rotated files may have lines that were not sent. Blocks.
@@ -64,19 +77,32 @@ impl Log {
 
     /// The role of a file if nothing of the log was sent. All lines are sent once in either role.
     fn first_role(&self, file: &Path) -> Role {
-        if self.path.exists() && self.has_usual_name(file) { Role::Doubtful } else { Role::Separate }
+        let is_likely = || {
+            self.rotated.len() > MAX_SEPARATE
+                || self.has_usual_name(file)
+                || is_archive(file)
+                || is_copy_of(file, &self.path)
+        };
+        // `app.log.1` will be renamed, but it may also be given alone, from an archive.
+        let will_be_renamed = || {
+            matches!(Name::of(file, &self.path), Some(Name::Number(_)))
+                && rotation::name(&self.path).ends_with(b".log")
+                && rotation::rotated(&self.path, &self.rotated).is_ok_and(|not_given| not_given.is_empty())
+        };
+        let may_be_rotation = if self.path.exists() { is_likely() } else { will_be_renamed() };
+        if may_be_rotation { Role::Doubtful } else { Role::Separate }
     }
 
     /// Returns whether the log may have been rotated since `place` was saved.
-    fn is_rotated_since(&self, place: &Place, log: Option<&Content>) -> bool {
-        let has_place = |content: &Content| place.is_in(content).unwrap_or(false);
-        let is_in_rotated = || self.rotated.iter().filter_map(|file| open(file)).any(|file| has_place(&file));
-        let Some(log) = log else { return is_in_rotated() };
-        let is_untouched = place.file.is_of(log) && !is_modified_since(&self.path, place);
+    fn is_rotated_since(&self, place: &Place, is_in_rotated: bool) -> bool {
+        let Some(log) = open(&self.path) else { return is_in_rotated || place.is_blank() };
+        let is_same_file = place.file.is_of(&log);
+        let is_touched = !is_same_file || is_modified_since(&self.path, place);
         if place.is_blank() {
-            return !is_untouched && place.beside.is_some();
+            let rotates = place.beside.is_some() || self.rotated.iter().any(|file| self.has_usual_name(file));
+            return !is_same_file || is_touched && rotates;
         }
-        !has_place(log) || !is_untouched && is_in_rotated()
+        !place.is_in(&log).unwrap_or(false) || is_touched && is_in_rotated
     }
 
     /// `app.log.1` and `app.log-20261219`, but not `app-20261219.log`.
@@ -84,15 +110,26 @@ impl Log {
         rotation::name(file).starts_with(rotation::name(&self.path))
     }
 
-    /// Returns whether files of such names are nearly always rotations: also `app-20261219.log` and `app.1.log`, but not `worker-1.log`
+    /// Returns whether files of such names are nearly always rotations: also `app-20261219.log` and `app.1.json`, but not `worker-1.log`
     /// or `orders-20261219.csv`.
     fn has_usual_name(&self, file: &Path) -> bool {
-        let stem = rotation::name(&self.path).strip_suffix(b"log").filter(|stem| stem.ends_with(b"."));
+        let log = rotation::name(&self.path);
+        let counter = rotation::counter(rotation::without_packing(rotation::name(file)), log);
         self.has_counter_at_end(file)
-            || stem.is_some_and(|stem| {
-                rotation::name(file).starts_with(stem) || !rotation::may_be_another(file, &self.path)
-            })
+            || match Name::of(file, &self.path) {
+                Some(Name::Number(_)) => counter.is_some_and(|counter| counter.starts_with(b".")),
+                _ => log.ends_with(b".log"),
+            }
     }
+}
+
+/// Returns whether a file is compressed in a format that is not read, or stands beside the file that it was compressed from.
+fn is_archive(file: &Path) -> bool {
+    rotation::unpacked(file).is_some() && rotation::name_before_gzip(file).is_none()
+}
+
+fn is_copy_of(file: &Path, original: &Path) -> bool {
+    open(file).zip(open(original)).is_some_and(|(file, original)| backup::is_start_of(&file, &original))
 }
 
 /// An unreadable file proves nothing here. It is reported when it is to be sent.
@@ -101,5 +138,9 @@ fn open(file: &Path) -> Option<Content> {
 }
 
 fn is_modified_since(file: &Path, place: &Place) -> bool {
-    file.metadata().is_ok_and(|metadata| Version::of(&metadata).modified > place.modified)
+    modified(file) > Some(place.modified)
+}
+
+fn modified(file: &Path) -> Option<i64> {
+    Some(Version::of(&file.metadata().ok()?).modified)
 }

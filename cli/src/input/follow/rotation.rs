@@ -228,11 +228,13 @@ pub(super) fn counter<'a>(name: &'a [u8], log: &[u8]) -> Option<&'a [u8]> {
 pub(super) fn log_of(path: &Path) -> Option<PathBuf> {
     let name = without_packing(name(path));
     let dot = name.iter().rposition(|&byte| byte == b'.');
-    let log = [name.len()].into_iter().chain(dot).find_map(|end| {
-        let start = (1..end).find(|&start| is_counter(&name[start..end]))?;
-        Some([&name[..start], &name[end..]].concat())
-    })?;
-    Some(path.with_file_name(OsStr::from_bytes(&log)))
+    let ends = [name.len()].into_iter().chain(dot);
+    let mut logs = ends
+        .flat_map(|end| (1..end).map(move |start| (start, end)))
+        .filter(|&(start, end)| is_counter(&name[start..end]))
+        .map(|(start, end)| path.with_file_name(OsStr::from_bytes(&[&name[..start], &name[end..]].concat())));
+    // `web-1-20261219.log` belongs to `web-1.log`.
+    logs.clone().find(|log| date(path, log).is_some()).or_else(|| logs.next())
 }
 
 /// `.1`, `-20261219`, `.2026-12-19T08:15`, `.old`.

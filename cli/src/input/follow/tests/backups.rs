@@ -51,3 +51,19 @@ fn the_lines_of_a_backup_are_not_sent_again() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
+
+#[test]
+fn a_log_can_be_rotated_while_its_backup_is_read() {
+    let (mut writer, mut channel) = (Writer::new(), Channel::default());
+    let (log, backup) = (writer.path(0), writer.path(0).with_file_name("app-20261225.log"));
+    writer.append("one\n");
+    Run::start(&log, options(true), &channel).unwrap().poll(&mut channel, usize::MAX);
+    fs::copy(&log, &backup).unwrap();
+    writer.touch(&File::open(backup).unwrap());
+    writer.append("two\n");
+    let mut run = Run::start(&log, options(true), &channel).unwrap();
+    writer.rename();
+    writer.append("three\n");
+    run.poll(&mut channel, usize::MAX);
+    assert_eq!(channel.records, ["one", "two", "three"]);
+}
