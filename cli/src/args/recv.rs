@@ -227,9 +227,7 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = SEVERAL, value_name = "WINDOW", num_args = 0..=1, default_missing_value = "100ms", require_equals = true, value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) merge: Option<Duration>,
     /// With --last: start with the last N records of each channel, not of all together
-    ///
-    /// It cannot be used with --from, --since, --until or --filter.
-    #[arg(long, help_heading = SEVERAL, requires = "last", conflicts_with_all = ["from", "since", "until", "filter"], hide_short_help = true)]
+    #[arg(long, help_heading = SEVERAL, requires = "last", hide_short_help = true)]
     pub(crate) each: bool,
     /// Receive only these partitions of the channel (0,3) [default: all]
     #[arg(long = "partition", help_heading = SEVERAL, value_name = "NUMBERS", value_delimiter = ',', hide_short_help = true)]
@@ -325,10 +323,8 @@ pub(crate) struct Start {
     pub(crate) since: Option<When>,
     /// Start with the last N records
     ///
-    /// Only records that --from, --since, --until and --filter select are counted. For several channels, these are the N that were
-    /// added last to any of them.
-    ///
-    /// --each takes the last N of each channel, but cannot be used with those four options: run one recv per channel instead.
+    /// Only records that --from, --since, --until and --filter select are counted. Several channels give N records in
+    /// total, the newest ones. With --each, every channel gives N.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

@@ -295,3 +295,23 @@ fn the_last_records_of_each_channel_come_before_the_new_ones() {
     assert_eq!(last("--each"), ["site/a/temp 2 3", "site/b/temp 2 6"]);
     assert_eq!(last(""), ["site/b/temp 2 6"]);
 }
+
+#[test]
+fn the_last_records_of_each_channel_are_counted_among_the_selected_ones() {
+    let dir = TestDir::new();
+    send(&dir, "a", &["1", "2"]);
+    // The search has to go back more than once, although it finds one match at once.
+    send(&dir, "a", &vec!["9"; 3000]);
+    send(&dir, "a", &["3"]);
+    send(&dir, "b", &["4", "5", "6"]);
+    let time = jiff::Timestamp::now();
+    send(&dir, "b", &["8"]);
+    send(&dir, "c", &["7", "8", "9"]);
+    let last = |words: &str| received(&dir, "*", &format!("--no-follow --last 2 --each {words}"));
+    assert_eq!(last("--filter payload<7"), ["a 1 2", "a 3002 3", "b 1 5", "b 2 6"]);
+    for by in ["time", "event-time"] {
+        assert_eq!(last(&format!("--by {by} --until {time}")), ["a 3001 9", "a 3002 3", "b 1 5", "b 2 6"]);
+        assert_eq!(last(&format!("--by {by} --since {time}")), ["b 3 8", "c 1 8", "c 2 9"]);
+    }
+    assert_eq!(last("--from 2"), ["a 3001 9", "a 3002 3", "b 2 6", "b 3 8", "c 2 9"]);
+}

@@ -24,7 +24,7 @@ use crate::args::time::{self, When};
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::terminal::status::Status;
 
-/// The most records that can be found in this way: each takes 24 bytes of memory.
+/// The most records that can be found in this way, per channel with `--each`: each takes 24 bytes of memory.
 const MAX_COUNT: u64 = 1_000_000;
 /// How many records of each channel are looked at first. Then it is [`GROWTH`] times as many, and so on.
 const FIRST_REACH: u64 = 1 << 10;
@@ -50,7 +50,7 @@ pub(super) async fn find(
 ) -> Result<Option<ChannelPositions>> {
     let Some(count) = args.start.last else { return Ok(None) };
     let is_ranked = args.filter.is_some() || args.until.is_some() || args.start.lower_bound().is_some();
-    if count == 0 || !(is_ranked || Pattern::is_meant(&args.target)) {
+    if count == 0 || !(is_ranked || (Pattern::is_meant(&args.target) && !args.each)) {
         return Ok(None);
     }
     if count > MAX_COUNT {
@@ -122,7 +122,7 @@ impl Search<'_> {
     ) -> Result<(Newest, ChannelPositions)> {
         let mut source = self.open(Start::Last(reach), self.args.until).await?;
         let starts = source.positions();
-        let mut newest = Newest::new(count);
+        let mut newest = Newest::new(count, self.args.each);
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset))
                 && first
@@ -184,11 +184,15 @@ impl Search<'_> {
     }
 }
 
+/// The time of each record, its channel's number, its offset and epoch. The oldest is on top.
+type Ranking = BinaryHeap<Reverse<(Timestamp, usize, Offset, Epoch)>>;
+
 /// The newest records of several channels.
 struct Newest {
     count: usize,
-    /// The time of each, its channel's number in `channels`, its offset and epoch. The oldest is on top.
-    records: BinaryHeap<Reverse<(Timestamp, usize, Offset, Epoch)>>,
+    is_per_channel: bool,
+    /// One for all channels, or one per channel. Each has at most `count` records.
+    rankings: Vec<Ranking>,
     channels: Vec<Seen>,
     numbers: BTreeMap<ChannelName, usize>,
     /// Where receiving ended.
@@ -203,10 +207,11 @@ struct Seen {
 }
 
 impl Newest {
-    fn new(count: u64) -> Newest {
+    fn new(count: u64, is_per_channel: bool) -> Newest {
         Newest {
             count: usize::try_from(count).unwrap_or(usize::MAX),
-            records: BinaryHeap::new(),
+            is_per_channel,
+            rankings: Vec::new(),
             channels: Vec::new(),
             numbers: BTreeMap::new(),
             ends: ChannelPositions::default(),
@@ -217,15 +222,19 @@ impl Newest {
         let number = match self.numbers.get(channel) {
             Some(number) => *number,
             None => {
+                if self.is_per_channel || self.rankings.is_empty() {
+                    self.rankings.push(Ranking::new());
+                }
                 self.channels.push(Seen { log, records: 0, oldest: time });
                 self.numbers.insert(channel.clone(), self.channels.len() - 1);
                 self.channels.len() - 1
             }
         };
         self.channels[number].records += 1;
-        self.records.push(Reverse((time, number, offset, epoch)));
-        if self.records.len() > self.count {
-            self.records.pop();
+        let ranking = &mut self.rankings[if self.is_per_channel { number } else { 0 }];
+        ranking.push(Reverse((time, number, offset, epoch)));
+        if ranking.len() > self.count {
+            ranking.pop();
         }
     }
 
@@ -234,14 +243,16 @@ impl Newest {
         let Some(seen) = self.numbers.get(channel).map(|number| &self.channels[*number]) else {
             return false;
         };
-        let oldest = self.records.peek().filter(|_| self.records.len() == self.count);
+        let shared =
+            self.rankings.first().filter(|ranking| !self.is_per_channel && ranking.len() == self.count);
+        let oldest = shared.and_then(Ranking::peek);
         seen.records >= self.count || oldest.is_some_and(|Reverse((time, ..))| seen.oldest <= *time)
     }
 
     /// The first of these records in each channel; of a channel without any, the end.
     fn first_positions(&self) -> ChannelPositions {
         let mut firsts = vec![None; self.channels.len()];
-        for Reverse((_, number, offset, epoch)) in &self.records {
+        for Reverse((_, number, offset, epoch)) in self.rankings.iter().flatten() {
             let first = firsts[*number].get_or_insert((*offset, *epoch));
             *first = (*first).min((*offset, *epoch));
         }

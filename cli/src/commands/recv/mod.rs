@@ -290,7 +290,7 @@ async fn open(
         start = Start::Earliest;
     }
     let start_at = match saved {
-        None if start != Start::Earliest && !args.each => last::find(node, args, timeout, status).await?,
+        None if start != Start::Earliest => last::find(node, args, timeout, status).await?,
         saved => saved,
     };
     tokio::select! {
