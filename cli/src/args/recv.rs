@@ -212,7 +212,7 @@ pub(crate) struct Recv {
     /// As with --position, records in a pipe are lost if its reader is killed; --exec and --output lose none.
     ///
     /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created later is received from its
-    /// first record.
+    /// first record, even if the first run found no channel.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
     pub(crate) cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end

@@ -271,12 +271,15 @@ fn cursor_table<'a>(
     ];
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let row = |cursor: &CursorInfo| {
+        let is_placeholder = cursor.position.is_empty() && channel(cursor).is_none();
+        // After the last column, so that scripts find the others where they expect them.
+        let note = if is_placeholder { "  (placeholder, not a channel)" } else { "" };
         [
             cursor.key.channel.to_string(),
             cursor.key.cursor.to_string(),
             number(cursor.position.only().map(|at| at.offset.0)),
             number(lag(cursor, channel(cursor))),
-            time::rfc3339(cursor.moved),
+            time::rfc3339(cursor.moved) + note,
         ]
     };
     table(columns, &cursors.iter().map(row).collect::<Vec<_>>())

@@ -128,6 +128,11 @@ impl ConnectTimeout {
         }
     }
 
+    /// Returns true if the node has answered that it has no such channel.
+    pub(crate) fn is_channel_missing(&self) -> bool {
+        self.missing.as_ref().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel)
+    }
+
     /// Whether it waits for a channel that is missing.
     fn waits(&self) -> bool {
         self.first.is_none_or(|first| !first.is_zero())

@@ -91,3 +91,29 @@ fn the_next_run_of_a_pattern_reports_a_channel_that_was_created_again() {
         dir.run("rm s/a --yes").success();
     }
 }
+
+#[test]
+fn a_first_run_that_finds_no_channel_keeps_the_start_of_its_cursor() {
+    for (target, channel) in [
+        ("y", "y"),
+        ("y/*", "y/a"),
+        ("y/** --wait 500ms", "y/a"),
+        ("y/* --last 1", "y/a"),
+        ("y", "y --partitions 1"),
+        ("y --partition 0", "y --partitions 1"),
+    ] {
+        for is_remote in [false, true] {
+            let dir = TestDir::new();
+            let node = is_remote.then(|| serve(&dir, "127.0.0.1:0"));
+            let place = node.as_ref().map(|(_, address)| format!("{address}/")).unwrap_or_default();
+            let recv = format!("recv {place}{target} --cursor c --no-follow");
+            let said = dir.run(&recv).code(1).stderr;
+            assert!(said.contains("no channel") && !said.contains("cursor"), "{recv}: {said}");
+            let listed = || dir.run("cursor ls").success().lines().pop().expect(&recv);
+            assert!(listed().ends_with("(placeholder, not a channel)"), "{recv}");
+            send(&dir, channel, "open\nshut\n");
+            assert_eq!(dir.run(&recv).success().lines(), ["open", "shut"], "{recv}");
+            assert!(!listed().contains("placeholder"), "{recv}");
+        }
+    }
+}

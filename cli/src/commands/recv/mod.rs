@@ -89,10 +89,11 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
     }
 }
 
-/// Whether the command does not wait for a channel, and this machine has no data directory, and so no channels. With `--position` it has
-/// to save that there was none.
+/// Whether the command does not wait for a channel, and this machine has no data directory, and so no channels. With `--position` or
+/// `--cursor` it has to save that there was none.
 fn is_missing_here(args: &args::Recv) -> Result<bool> {
-    let is_needed_now = args.no_follow && args.wait.is_none() && args.position.is_none();
+    let saves_here = args.position.is_some() || (args.cursor.is_some() && !args.cluster.is_given());
+    let is_needed_now = args.no_follow && args.wait.is_none() && !saves_here;
     Ok(is_named_alone(args)? && is_needed_now && existing::missing_dir(&args.home)?.is_some())
 }
 
@@ -167,10 +168,14 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
-        source = open => source.map_err(|error| with_advice(error, args))?,
+        source = open => source,
         exit = stop.wait() => return Ok(exit),
         () = &mut reader_gone => return Ok(Exit::Done),
     };
+    if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
+        source::keep_start(&node, args, status).await;
+    }
+    let source = source.map_err(|error| with_advice(error, args))?;
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     let (running, end) = oneshot::channel();
@@ -214,6 +219,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ));
     }
     drop(receiving);
+    if ended.as_ref().is_err_and(last::is_absent) {
+        source::keep_start(&node, args, status).await;
+    }
     match (notice, &ended) {
         // `run` asks the cluster after these errors.
         (Some(notice), Err(error)) if last::is_absent(error) || is_partitioned(error) => {

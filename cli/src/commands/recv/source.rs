@@ -20,6 +20,9 @@ use crate::terminal::status::Status;
 /// How long to wait for the number of records, which only a progress bar needs.
 const INFO_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long the node may take to store the cursor of a missing channel.
+const CURSOR_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How much the clock of another machine may be ahead of this one.
 const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
@@ -125,6 +128,25 @@ pub(super) async fn has_cursor(node: &Node, target: &str, name: &str) -> bool {
         cursor.key.cursor.as_str() == name
             && pattern.as_ref().is_none_or(|pattern| pattern.matches(&cursor.key.channel))
     })
+}
+
+/// Stores the cursor of a run that found no channel, so that the next run starts with the first record (NC-CUR-010).
+pub(super) async fn keep_start(node: &Node, args: &args::Recv, status: Status) {
+    let Some(cursor) = &args.cursor else { return };
+    let stored = async {
+        // Any name that matches a pattern stands for it (NC-PAT-028).
+        let target = args.target.replace("@*", "@0").replace('*', "_").parse().ok()?;
+        let args = args::Recv { wait: Some(CURSOR_TIMEOUT), ..args.clone() };
+        let mut receiver = open_channel(node, &args, &target, Start::Earliest, None).await.ok()?;
+        while !matches!(receiver.next_event().await?, Event::Waiting | Event::Opened { .. }) {}
+        Some(())
+    };
+    if !matches!(timeout(CURSOR_TIMEOUT, stored).await, Ok(Some(()))) {
+        status.warn(format_args!(
+            "{}: the cursor {cursor} could not be stored; add --from earliest to the next run",
+            args.target
+        ));
+    }
 }
 
 /// An open receiver.
