@@ -162,7 +162,7 @@ impl ConnectTimeout {
     }
 
     /// Ready at the deadline, with the last reason why there is no connection. Until then it says on stderr that there is none:
-    /// at once, and then once a minute. Cancel safe.
+    /// at once (unless `status` is quiet), and then once a minute. Cancel safe.
     pub(crate) async fn expired(&mut self, status: Status) -> anyhow::Error {
         if self.missing.is_none() {
             self.report_connected(status);
@@ -194,7 +194,11 @@ impl ConnectTimeout {
                 "another program has {} open and does not answer: waiting for it (netchan doctor says which program)",
                 dir.display()
             ));
-        } else if let Some((_, why)) = &self.missing {
+        } else if let Some((since, why)) = &self.missing {
+            if status.is_quiet() && since.elapsed() < REPORT_INTERVAL && why.kind() != ErrorKind::DiskFull {
+                self.report_at = Some(*since + REPORT_INTERVAL);
+                return;
+            }
             self.was_reported = true;
             // Status lines report each attempt, but not what to do.
             let has_advice = why.kind() == ErrorKind::NoChannel && !self.advice.is_empty();
@@ -267,6 +271,16 @@ mod tests {
             timeout.see(event, start + Duration::from_secs(second));
         }
         timeout.deadline().map(|deadline| (deadline - start).as_secs())
+    }
+
+    #[test]
+    fn quiet_reports_only_a_long_outage() {
+        for (outage, is_reported) in [(NODE_STARTS, false), (REPORT_INTERVAL, true)] {
+            let mut timeout = new(None, false, true);
+            timeout.see(&lost(), Instant::now() - outage);
+            timeout.report(Status::new(false, true));
+            assert_eq!(timeout.was_reported, is_reported);
+        }
     }
 
     #[test]

@@ -47,6 +47,11 @@ impl Status {
         self.is_verbose
     }
 
+    /// Returns true if the user wants only errors and lost records.
+    pub(crate) fn is_quiet(self) -> bool {
+        self.is_quiet
+    }
+
     /// Prints what happens, for a person who watches.
     pub(crate) fn say(self, text: impl Display) {
         if self.is_verbose {

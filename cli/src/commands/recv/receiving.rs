@@ -349,7 +349,7 @@ impl Receiving {
         // Events cannot be taken during a commit, which lasts as long as the node is down.
         let (status, target, mut was_reported) = (self.status, self.target.clone(), false);
         let report = async {
-            sleep(SLOW_COMMIT).await;
+            sleep(if status.is_quiet() { REPORT_INTERVAL } else { SLOW_COMMIT }).await;
             was_reported = true;
             loop {
                 status.warn(format_args!("{target}: the node does not answer; retrying"));
