@@ -284,10 +284,7 @@ fn a_missing_node_or_channel_is_an_error_after_the_given_wait() {
         fs::write(dir.path("input"), "one\n").unwrap();
         let done = dir.run(&format!("send {address}/x input {words}")).code(1);
         assert!(done.stderr.contains("refused"), "{words}: {}", done.stderr);
-        assert!(
-            done.stderr.contains("not all are known to be durable")
-                || done.stderr.contains("Nothing was sent")
-        );
+        assert!(done.stderr.to_lowercase().contains("nothing was sent"), "{words}: {}", done.stderr);
     }
     // The node exists, the channel does not.
     let done = dir.run("recv x --no-follow").code(1);

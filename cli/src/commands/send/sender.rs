@@ -1,7 +1,9 @@
 //! A sender into one log, or into the partitions of a channel.
 
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use anyhow::Result;
 use netchan::{
@@ -109,6 +111,14 @@ impl ChannelSender {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the node has never opened the channel for this sender, so that no record has left this process.
+    pub(super) fn is_unreached(&self) -> bool {
+        let mut cx = Context::from_waker(Waker::noop());
+        self.logs().iter().all(|log| {
+            log.publisher().is_some_and(|publisher| pin!(publisher.producer()).poll(&mut cx).is_pending())
+        })
     }
 
     /// Seals the channel, and returns how many records it has had in all.

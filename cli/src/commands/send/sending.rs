@@ -154,6 +154,9 @@ impl Sending {
 
     /// For messages when sending ended before all records were known to be durable.
     pub(super) fn unconfirmed(&self) -> String {
+        if self.sources.iter().all(|source| source.sender.is_unreached()) {
+            return format!("{} read, but nothing was sent", self.sent());
+        }
         let logs = self.sources.iter().flat_map(|source| source.sender.logs());
         let durable: Option<u64> = logs.map(|log| Some(log.publisher()?.durable_sequence())).sum();
         let before = self.sources.iter().map(|source| source.sequence).sum::<u64>() - self.sent;
