@@ -29,8 +29,18 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         Some((left, why)) if text.len() - left == error.at => {
             marked(text, &error, &format!("line {}, column {}: {why}", error.line, error.column))
         }
+        _ if error.at == 0 && is_plain_text(text) => marked(
+            text,
+            &error,
+            &format!("{error}; to search for this text, write \"payload contains '{text}'\""),
+        ),
         _ => marked(text, &error, &error.to_string()),
     })
+}
+
+/// Returns true for words without operators or quotes, as one gives them to grep.
+fn is_plain_text(text: &str) -> bool {
+    !text.trim().is_empty() && text.chars().all(|c| c.is_alphanumeric() || " _-.:/".contains(c))
 }
 
 /// Reads the longest time at the beginning of the value.

@@ -213,6 +213,27 @@ fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
         .ok_or_else(|| "the year must be between 1677 and 2262".into())
 }
 
+/// Checks that `--since` is not later than `--until`.
+///
+/// # Errors
+/// Names both in local time, and suggests yesterday for a range over midnight.
+pub(crate) fn check_range(since: When, until: When, now: Timestamp) -> Result<(), String> {
+    if since.at(now) <= until.at(now) {
+        return Ok(());
+    }
+    let local = |when: When, form| strftime(when.at(now), form).unwrap_or_default();
+    let shown = |when| local(when, if matches!(when, When::At(_)) { "%F %T%.f %Z" } else { "%F %T %Z" });
+    let is_today = |when| local(when, "%F") == local(When::At(now), "%F");
+    let text =
+        format!("--since {} is later than --until {}: no record can match", shown(since), shown(until));
+    if matches!(since, When::At(_)) && is_today(since) && is_today(until) {
+        let time = local(since, "%T");
+        let time = time.strip_suffix(":00").unwrap_or(&time);
+        return Err(format!("{text}; for a range over midnight, use --since 'yesterday {time}'"));
+    }
+    Err(text)
+}
+
 /// The longest text that is tried as a time.
 const MAX_TIME: usize = 80;
 

@@ -17,7 +17,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
                 .rsplit_once(':')
                 .and_then(|(host, rest)| rest.split_once('/').map(|(port, _)| format!(" {host}:{port}")));
             let place = place.unwrap_or_default();
-            format!("there is no channel {target}; netchan ls{place} lists the existing ones")
+            let text = format!("there is no channel {target}; netchan ls{place} lists the existing ones");
+            if target.rsplit('/').next() == Some("*") && !target.contains("**") {
+                return format!("{text}. * matches one level of a name; '{target}*' matches all levels");
+            }
+            text
         }
         (ErrorKind::Unreachable, _) if error.is_about_holder() => {
             format!("{text}; stop that program, or use another --data-dir")

@@ -151,3 +151,20 @@ fn a_sealed_channel_without_a_start_says_how_to_receive_its_records() {
     }
     assert_says(&said("empty -o beginning"), &["kcat's -o beginning is --from earliest"]);
 }
+
+#[test]
+fn errors_suggest_what_was_probably_meant() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send logs/a", b"a\n").success();
+    for (words, code, text) in [
+        ("recv logs/a --since 22:00 --until 06:00", 1, "--since 'yesterday 22:00'"),
+        ("recv logs/a --since 22:00 --until 06:00 --by event-time", 2, "--since 'yesterday 22:00'"),
+        ("recv logs/a --since 2020-01-02 --until 2020-01-01", 1, "--since 2020-01-02 00:00:00 "),
+        ("recv logs/a --filter ERROR", 2, "payload contains 'ERROR'"),
+        ("recv * --no-follow", 1, "'**' matches all levels"),
+        ("set logs/a --keep-age 1M", 2, "expected a duration, such as 30s, 10m, 12h or 7d\n"),
+    ] {
+        assert_says(&dir.run(words).code(code).stderr, &[text]);
+    }
+    assert!(!dir.run("recv logs/a --filter level==1").code(2).stderr.contains("payload contains"));
+}

@@ -23,13 +23,11 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
     }
     check(&args)?;
     let now = time::now();
+    if let (Some(since), Some(until)) = (args.start.since, args.until) {
+        time::check_range(since, until, now)?;
+    }
     let since = args.start.since.take().map(|since| since.at(now));
     let until = args.until.map(|until| until.at(now));
-    if let (Some(since), Some(until)) = (since, until)
-        && since > until
-    {
-        return Err(format!("--since {since} is later than --until {until}: no record can match"));
-    }
     if since.is_some() {
         args.start.from.get_or_insert(From::Earliest);
     }

@@ -38,16 +38,11 @@ pub(super) fn check(args: &args::Recv) -> Result<(Scope, bool)> {
 
 fn check_times(args: &args::Recv) -> Result<()> {
     let now = time::now();
-    let Some(since) = args.start.since.map(|since| since.at(now)) else { return Ok(()) };
-    if let Some(until) = args.until.map(|until| until.at(now))
-        && since > until
-    {
-        bail!(
-            "--since {} is later than --until {}: no record can match",
-            time::rfc3339(since),
-            time::rfc3339(until)
-        );
+    let Some(since) = args.start.since else { return Ok(()) };
+    if let Some(until) = args.until {
+        time::check_range(since, until, now).map_err(anyhow::Error::msg)?;
     }
+    let since = since.at(now);
     if is_future(since, now) {
         bail!("--since {} is in the future: there are no such records yet", time::rfc3339(since));
     }
