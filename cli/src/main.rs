@@ -20,7 +20,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-use crate::args::Command;
+use crate::args::{Command, Limits};
 use crate::exit::Exit;
 use crate::settings::{Settled, address};
 use crate::terminal::hints;
@@ -64,6 +64,9 @@ fn main() -> ExitCode {
         let status = Status::new(cli.verbose > 0, cli.quiet);
         if is_token_visible {
             status.warn("other users can see the token in the list of processes: use --token-file");
+        }
+        if let Some(warning) = cli.command.limits().and_then(Limits::missing_unit) {
+            status.warn(warning);
         }
         run(cli.command.clone(), &settled, status)
     });

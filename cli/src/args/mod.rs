@@ -42,7 +42,7 @@ pub(crate) use self::demo::Demo;
 pub(crate) use self::doctor::Doctor;
 pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
-pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Listen, WhenFull};
+pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
 pub(crate) use self::repair::Repair;
@@ -147,6 +147,18 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// The limits that the command gives to channels.
+    pub(crate) fn limits(&self) -> Option<&Limits> {
+        match self {
+            Command::Send(args) => Some(&args.keeping.limits),
+            Command::Copy(args) => Some(&args.keeping.limits),
+            Command::Serve(args) => Some(&args.keeping.limits),
+            Command::Create(args) => Some(&args.keeping.limits),
+            Command::Set(args) => Some(&args.limits),
+            _ => None,
+        }
+    }
+
     /// Returns whether the command works although a variable or the configuration file is invalid.
     pub(crate) fn is_about_the_program(&self) -> bool {
         matches!(self, Command::Doctor(_) | Command::Examples(_) | Command::Completions(_) | Command::Man(_))

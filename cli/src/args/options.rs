@@ -133,6 +133,14 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
+    /// A warning if `--keep-size` is so small that its unit was probably forgotten.
+    pub(crate) fn missing_unit(&self) -> Option<String> {
+        let size = self.keep_size?.0.filter(|size| *size < 10_000 && !size.is_multiple_of(1024))?;
+        Some(format!(
+            "--keep-size {size} is in bytes, so almost no records are kept; for more, add a unit: {size}M or {size}G"
+        ))
+    }
+
     /// The settings that have a value here.
     pub(crate) fn settings(&self) -> Settings {
         let mut all = Settings::default();

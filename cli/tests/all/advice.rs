@@ -168,3 +168,14 @@ fn errors_suggest_what_was_probably_meant() {
     }
     assert!(!dir.run("recv logs/a --filter level==1").code(2).stderr.contains("payload contains"));
 }
+
+#[test]
+fn a_tiny_keep_size_is_accepted_with_a_warning() {
+    let dir = TestDir::new();
+    for command in ["create a", "set a", "send b"] {
+        assert_says(&dir.run(&format!("{command} --keep-size 500")).success().stderr, &["add a unit: 500M"]);
+    }
+    for size in ["1K", "500M", "1000000", "none"] {
+        assert_eq!(dir.run(&format!("set a --keep-size {size}")).success().stderr, "");
+    }
+}
