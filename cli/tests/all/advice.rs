@@ -179,3 +179,14 @@ fn a_tiny_keep_size_is_accepted_with_a_warning() {
         assert_eq!(dir.run(&format!("set a --keep-size {size}")).success().stderr, "");
     }
 }
+
+#[test]
+fn a_gap_names_its_first_and_last_offset() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"0\n1\n2\n3\n4\n5\n").success();
+    dir.run("truncate x --before 5 --yes").success();
+    assert_says(
+        &dir.run("recv x --from 3 --no-follow").code(3).stderr,
+        &["from offset 3 to 4 are gone", "continues at 5"],
+    );
+}

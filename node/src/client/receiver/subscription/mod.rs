@@ -416,8 +416,9 @@ impl ChannelSubscription {
             _ => "they are damaged",
         };
         let text = format!(
-            "{}: the records from offset {from} up to {to} are gone: {reason}; receiving continues at {to}",
-            self.name()
+            "{}: the records from offset {from} to {} are gone: {reason}; receiving continues at {to}",
+            self.name(),
+            to.0.saturating_sub(1)
         );
         Next::Error(Error::new(ErrorKind::Gap { from, to, why }, text))
     }
