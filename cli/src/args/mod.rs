@@ -80,6 +80,9 @@ Exit codes:
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0";
 
 /// Durable channels between programs, without a broker
+///
+/// Coming from kcat: a topic is a channel, -P is `send`, -C is `recv` and -L is `ls`. For `-b HOST:PORT -t app`, write HOST:PORT/app.
+/// For -G, use `recv --cursor` (one receiver) or `work --group` (several). `netchan recv --help` lists the other options.
 #[derive(Debug, Parser)]
 #[command(name = "netchan", version, after_long_help = PROGRAM_HELP, max_term_width = help::MAX_WIDTH)]
 pub(crate) struct Cli {

@@ -17,6 +17,29 @@ const OUTPUT: &str = "Output";
 const POSITION: &str = "Continue where the last run ended";
 const SEVERAL: &str = "Patterns and partitions";
 
+const RECV_ABOUT: &str = "\
+Receive a channel's records
+
+Each record is printed as a line. By default recv prints only new records. For stored ones, add --from, --since, --last or --until, or \
+continue from a saved position.
+
+Coming from kcat (a topic is a channel, and a node takes the broker's place):
+  kcat -C -b HOST:PORT -t app   netchan recv HOST:PORT/app --from earliest
+  kcat -o beginning, -o 42      --from earliest, --from 42
+  kcat -o end, -o -10           the default, --last 10
+  kcat -e, -c 5                 --no-follow, --count 5
+  kcat -p 0, -J                 --partition 0, --json
+  kcat -G NAME                  --cursor NAME saves one receiver's offset;
+                                `netchan work --group NAME` shares the records
+  kcat -f '%t %T %s\\n'          -f '%c %t{ms} %s' (recv adds the newline)
+  Two letters differ: here -t prints times, and -o names an output file.
+
+recv waits for a channel that does not exist yet, and reconnects after a lost connection. It ends when the channel is sealed (closed to \
+new records). With a PATTERN it keeps running, since new channels may match.
+
+If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. recv adds that newline if you \
+give `--format %s`, or use --cursor and print to stdout.";
+
 const RECV_HELP: &str = "\
 Patterns:
   * in the name of a channel matches any text within one level, ** any number of levels.
@@ -48,17 +71,13 @@ Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
-the commands run again that came after the last saved position (of --cursor or --position).
+the command runs again for each record after the position that --cursor or --position last saved.
   To put each record into a database once, store NETCHAN_POSITION in the same transaction, and start the next run with --from POSITION.
-
-Coming from kcat:
-  A topic is a channel. kcat's -o is --from or --last (here -o names an output file), its -e is --no-follow, its -c is --count. In a format, \
-kcat's %t is %c here, and its %T is %t{ms}. Leave out the \\n at the end: netchan adds it.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node lost records that recv already had. \
-`netchan --help` has all.
-  SIGTERM ends it with 143, after the position was saved. In a systemd unit, SuccessExitStatus=143 says that this is no failure.
+`netchan --help` lists all codes.
+  On SIGTERM, recv saves its position and exits with 143. In a systemd unit, set SuccessExitStatus=143.
 
 Examples:
   netchan recv app --from earliest --no-follow
@@ -95,17 +114,9 @@ Examples:
   netchan recv app --last 5 --via 'ssh build7 netchan serve --stdio'";
 
 /// Receive a channel's records
-///
-/// Each record is printed as a line. Without --from, --since, --last, --until or a saved position, only new records come.
-///
-/// If the input of `send` had no newline at its end, the output has none either, so that files stay the same. `--format %s` adds
-/// that newline, and so does --cursor on stdout.
-///
-/// The command waits for a channel that does not exist yet, reconnects after a lost connection, and ends when the channel is sealed. With a
-/// PATTERN it continues, since new channels may match.
 #[derive(Clone, Debug, Args)]
 // With --by event-time, --since selects records, and --from says where to start.
-#[command(after_long_help = RECV_HELP, mut_group("Start", |start| start.multiple(true)), mut_arg("join", looks_here_first))]
+#[command(long_about = RECV_ABOUT, after_long_help = RECV_HELP, mut_group("Start", |start| start.multiple(true)), mut_arg("join", looks_here_first))]
 pub(crate) struct Recv {
     /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'logs/*' for several
     #[arg(value_name = "CHANNEL")]
@@ -118,7 +129,7 @@ pub(crate) struct Recv {
     /// receiving starts with the first record, unless another start is given.
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
-    /// Time by which --since and --until select
+    /// Timestamp that --since and --until refer to
     ///
     /// With event-time: records are not in the order of their event times, so the node reads them all, or all after --from. With a future
     /// --until, recv runs until then; with a past one, it reads to the current end of the channel. --last counts the selected records in
@@ -143,7 +154,7 @@ pub(crate) struct Recv {
     pub(crate) filter: Option<Filter>,
     /// Print records in this format, such as '%o %k: %s'
     ///
-    /// The fields are listed below. A newline follows each record, or what --delimiter says.
+    /// The fields are listed below. A newline follows each record; --delimiter changes that.
     #[arg(short, long, help_heading = OUTPUT, value_name = "FORMAT", conflicts_with = "json", allow_hyphen_values = true)]
     pub(crate) format: Option<Format>,
     /// Print each record as a JSON object, one a line
@@ -206,7 +217,8 @@ pub(crate) struct Recv {
     pub(crate) position: Option<PathBuf>,
     /// Save the position on the channel's node under this name, and continue there
     ///
-    /// So receiving can continue on another machine. A new cursor starts where --from, --since or --last say. After a crash, records since
+    /// A cursor is like a committed offset: the node stores it, so the next run can be on another machine.
+    /// A new cursor starts where --from, --since or --last say. After a crash, records since
     /// the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
     ///
     /// As with --position, records in a pipe are lost if its reader is killed; --exec and --output lose none.

@@ -218,3 +218,13 @@ fn the_short_help_fits_on_a_screen() {
         assert!(lines.len() <= 60, "netchan {} -h has {} lines", help.command, lines.len());
     }
 }
+
+#[test]
+fn kcat_users_find_their_options_on_the_first_screen() {
+    for words in ["--help", "recv --help"] {
+        let screen = TestDir::new().run(words).success().lines()[..24].join(" ");
+        for text in ["Coming from kcat", "-b ", "-t ", "-G"] {
+            assert!(screen.contains(text), "{text} in: {screen}");
+        }
+    }
+}
