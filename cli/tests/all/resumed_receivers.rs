@@ -117,3 +117,15 @@ fn a_first_run_that_finds_no_channel_keeps_the_start_of_its_cursor() {
         }
     }
 }
+
+#[test]
+fn a_position_is_saved_when_the_wait_for_a_match_times_out() {
+    for output in ["", "--output out"] {
+        let dir = TestDir::new();
+        let recv = || dir.run(&format!("recv y/* --position at --no-follow --wait 1s {output}"));
+        recv().code(1);
+        send(&dir, "y/a", "open\n");
+        let printed = recv().success().stdout;
+        assert_eq!(fs::read(dir.path("out")).unwrap_or(printed), b"open\n");
+    }
+}

@@ -153,7 +153,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let stdout = stdout()?;
     let mut stop = Stop::listen()?;
     let hangup = Hangup::listen(args.output.is_some())?;
-    let writer = Writer::open(args, scope, &stdout, status)?;
+    let mut writer = Writer::open(args, scope, &stdout, status)?;
     let watched = args.output.is_none().then(|| stdout.try_clone()).transpose()?;
     let mut reader_gone = pin!(reader_gone(watched)?);
 
@@ -173,6 +173,10 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         () = &mut reader_gone => return Ok(Exit::Done),
     };
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
+        if Pattern::is_meant(&args.target) && writer.saved_positions().is_none() {
+            writer.save(ChannelPositions::default)?;
+            writer.close()?;
+        }
         source::keep_start(&node, args, status).await;
     }
     let source = source.map_err(|error| with_advice(error, args))?;
