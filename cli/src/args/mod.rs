@@ -67,15 +67,16 @@ Channel names:
   app               on this machine
   build7:4747/app   on another machine, where `netchan serve` runs (see its --help)
   @prod/app         on the node that the configuration file calls `prod` (netchan config --example)
-  app --join ADDR   on this machine, or else in ADDR's cluster (recv, work, call, info)
+  app --join ADDR   this machine's channel if it exists, otherwise the one in the cluster of ADDR
 
 Exit codes:
   0  success; for recv: the channel is sealed, or all requested records have arrived
   1  an error, described on stderr
   2  the command line, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, work: done, but some records had been deleted before they were received (a gap)
-     send --resume: done, but a rotated input file was gone before all of it was sent
-  4  recv, copy: done, but a node lost records that recv or copy already had (a roll-back)
+     send --resume: done, but a file that it had begun to send is gone, or cannot be read
+  4  recv, copy: done, but the node no longer has some records that you received earlier,
+     for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0";
 

@@ -32,13 +32,13 @@ Coming from kcat (a topic is a channel, and a node takes the broker's place):
   kcat -G NAME                  --cursor NAME saves one receiver's offset;
                                 `netchan work --group NAME` shares the records
   kcat -f '%t %T %s\\n'          -f '%c %t{ms} %s' (recv adds the newline)
-  Two letters differ: here -t prints times, and -o names an output file.
+  Unlike in kcat, -t prints the time of each record, and -o names an output file.
 
 recv waits for a channel that does not exist yet, and reconnects after a lost connection. It ends when the channel is sealed (closed to \
 new records). With a PATTERN it keeps running, since new channels may match.
 
-If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. recv adds that newline if you \
-give `--format %s`, or use --cursor and print to stdout.";
+If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. To always end with a newline, use `--format %s`. \
+With --cursor, stdout always gets one.";
 
 const RECV_HELP: &str = "\
 Patterns:
@@ -72,10 +72,11 @@ Commands (--exec):
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the command runs again for each record after the position that --cursor or --position last saved.
-  To put each record into a database once, store NETCHAN_POSITION in the same transaction, and start the next run with --from POSITION.
+  To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts: a command \
+can outlive a killed recv. Start the next run with --from and the last stored position.
 
 Exit codes:
-  3 if some records had been deleted before they were received (a gap), 4 if the node lost records that recv already had. \
+  3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received earlier. \
 `netchan --help` lists all codes.
   On SIGTERM, recv saves its position and exits with 143. In a systemd unit, set SuccessExitStatus=143.
 
@@ -132,7 +133,8 @@ pub(crate) struct Recv {
     /// Timestamp that --since and --until refer to
     ///
     /// With event-time: records are not in the order of their event times, so the node reads them all, or all after --from. With a future
-    /// --until, recv runs until then; with a past one, it reads to the current end of the channel. --last counts the selected records in
+    /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
+    /// --last counts the selected records in
     /// the order in which they were sent.
     #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
     pub(crate) by: By,
@@ -209,8 +211,8 @@ pub(crate) struct Recv {
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.
     ///
-    /// Records count as received once they are in a pipe, and are lost if its reader is killed. --exec, --output and `netchan copy`
-    /// lose none.
+    /// A record counts as received once it is in a pipe. If sqlite3 dies in `recv | sqlite3`, the next run skips what was in the pipe.
+    /// --exec, --output and `netchan copy` skip nothing.
     ///
     /// For a pattern, the file holds a position for each channel.
     #[arg(long, help_heading = POSITION, value_name = "FILE")]
@@ -218,10 +220,10 @@ pub(crate) struct Recv {
     /// Save the position on the channel's node under this name, and continue there
     ///
     /// A cursor is like a committed offset: the node stores it, so the next run can be on another machine.
-    /// A new cursor starts where --from, --since or --last say. After a crash, records since
+    /// A new cursor starts where --from, --since or --last say; an existing one ignores them. After a crash, records since
     /// the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
     ///
-    /// As with --position, records in a pipe are lost if its reader is killed; --exec and --output lose none.
+    /// As with --position, the next run skips records that were in a pipe whose reader died; --exec and --output skip nothing.
     ///
     /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created later is received from its
     /// first record, even if the first run found no channel.
@@ -320,11 +322,11 @@ impl Ending {
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub(crate) struct Start {
-    /// Start at `earliest`, `latest` (default), an offset or a position
+    /// Start at `earliest`, `latest` (default) or an offset, or after a position
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
     /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. Such a value
-    /// works for one channel, not for patterns or all partitions. To continue from a file instead, use --position.
+    /// works for one channel, not for patterns or all partitions. It is not a file: for that, use --position.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15
