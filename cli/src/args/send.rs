@@ -86,7 +86,8 @@ pub(crate) struct Send {
     /// Send each line once as the FILEs grow, over restarts and log rotations
     ///
     /// The first run begins with the first line of FILE. Each later one continues where the last one ended, even if that was killed.
-    /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then. A line is sent
+    /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
+    /// number or a date. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here.
@@ -108,11 +109,11 @@ pub(crate) struct Send {
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
-    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. Once a log has been
-    /// rotated, files with earlier dates count as sent; the command names the files that it reads as rotations.
+    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. The command says when it
+    /// reads given files as rotations. Of those, a later run sends only lines that the log got since the last run.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
-    /// With --follow or --resume: send FILE from its first line again
+    /// With --follow or --resume: send every FILE from its first line again
     ///
     /// The lines that earlier runs sent are in the channel twice then.
     #[arg(long, requires = "continued", hide_short_help = true)]

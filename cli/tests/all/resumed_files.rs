@@ -152,8 +152,26 @@ fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
         &["echo 1 >o.csv", "echo 2 >o-20260101.csv; mv o.csv o-20260102.csv; echo 3 >o.csv"],
         &["echo 1 >w-1.log", "echo 2 >>w-1.log; mv w-1.log w-1-20260101.log", "echo 3 >w-1.log"],
         &["echo 1 >a.log.1", "mv a.log.1 a.log.2; echo 2 >a.log.1", "echo 3 >a.log"],
+        &["echo 1 >o.csv", "mv o.csv o-20260102.csv; echo 2 >o.csv", "echo 3 >o-20260101.csv"],
+        &["seq 2 >a.csv", "gzip -k a.csv; echo 3 >>a.csv"],
+        &["echo 1 >a", "mv a a.2.bak; echo 2 >a.1.bak; gzip a.*; echo 3 >a"],
+        &["echo 1 >a", "mv a a-2026-W51; echo 2 >a-2026-W52; echo 3 >a"],
+        &["echo 1 >a", "mv a a-2026-Nov-09; echo 2 >a-2026-Dec-01; echo 3 >a"],
         &["echo 1 >w.log.1; echo 2 >w.log", "rm w.log; echo 3 >w-1.log"],
     ] {
         assert_eq!(after_each(scripts), "123", "{scripts:?}");
     }
+}
+
+#[test]
+fn a_file_with_the_header_row_of_the_log_is_no_copy_of_it() {
+    assert_eq!(after_each(&["echo 0 >o.csv", "seq 0 1 >o-20260101.csv", "echo 2 >>o.csv"]), "0012");
+}
+
+#[test]
+fn a_rotation_to_a_name_without_an_order_gives_a_warning() {
+    let dir = begun();
+    let said = shell(&dir, "mv d/a d/a.monday; echo 3 >d/a; $NC send x d/a --resume").success().stderr;
+    assert!(said.contains("a.monday: if it was rotated to more such names"), "{said}");
+    assert_eq!(received(&dir), "123");
 }

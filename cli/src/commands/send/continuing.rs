@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use netchan::{Node, Sender, Target};
 use tokio::task::spawn_blocking;
 
@@ -195,8 +195,7 @@ impl Continuing<'_> {
     }
 
     async fn ask(&self, sender: &ChannelSender) -> Result<Known> {
-        let producer =
-            sender.producer().await.with_context(|| format!("{} cannot be continued", self.target.name))?;
+        let producer = sender.producer().await?;
         let note = String::from_utf8_lossy(producer.note.bytes()).into_owned();
         Ok(Known { sequence: producer.next_sequence, note, is_local: false })
     }

@@ -114,6 +114,8 @@ impl Input {
             }
             paths.push(path);
         }
+        let given = paths.clone();
+        paths.retain(|path| args.whole || !follow::is_compressed_twin(path, &given));
         let logs = Log::group(paths, &named);
         let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
         check_count(paths.len(), args)?;
@@ -304,8 +306,10 @@ fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Resu
     let known_as = in_resolved_dir(path)?;
     if is_missing {
         let (file, channel) = (path.display(), &args.target);
+        let is_glob = path.as_os_str().as_encoded_bytes().contains(&b'*');
+        let hint = if is_glob { ". Only a shell expands *: give the files, or their directory" } else { "" };
         status.tell(format_args!(
-            "{file} does not exist yet: waiting for it, to send it to the channel {channel}"
+            "{file} does not exist yet: waiting for it, to send it to the channel {channel}{hint}"
         ));
     }
     Ok(known_as)

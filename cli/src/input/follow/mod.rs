@@ -49,7 +49,7 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::roles::Role;
+pub(crate) use self::roles::{Role, is_compressed_twin};
 pub(crate) use self::rotation::{dated_target, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
@@ -534,7 +534,7 @@ fn cannot_list(path: &Path) -> String {
 fn gone(path: &Path, lines: u64) -> String {
     format!(
         "{} was rotated, emptied or edited after {} of it, and no file beside it has the rest: lines that were written after them are \
-         lost. What it has now is sent, after an edit a second time. Keep rotated files in the same directory until they are sent, \
+         lost. All that it has now is sent, so an edit repeats lines. Keep rotated files in the same directory until they are sent, \
          and only append to a log",
         path.display(),
         counted(lines, "sent line")

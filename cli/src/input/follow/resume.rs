@@ -183,7 +183,7 @@ impl Tail {
                 let beside = place.beside.clone().filter(|beside| next > sequence || !is_joined(beside));
                 self.current = Some(Current { placed, is_original, beside, modified, ..current });
                 self.go_beside()?;
-                self.warn_of_moved_link().with_context(what)?;
+                self.warn_of_unknown_name().with_context(what)?;
                 self.set_past(Some(&place)).with_context(what)?;
                 // No sure loss: a rotation that finds no log, or is under way, leaves a number out too.
                 if let Some(warning) = self.missing_number() {
@@ -253,23 +253,28 @@ impl Tail {
         files.filter_map(advice).min()
     }
 
-    /// Warns if the log is a link that has got another target, and names do not tell which ones it had in between.
-    fn warn_of_moved_link(&self) -> io::Result<()> {
-        let is_left =
-            |current: &&Current| self.path.is_symlink() && current.path != rotation::real(&self.path);
-        if let Some(current) = self.current.as_ref().filter(is_left)
-            && self.path.exists()
-            && rotation::rotated(&self.path, &self.options.files)?
-                .iter()
-                .all(|file| file.id != current.content.id)
+    /// Warns if the place is in a file that is not named like a rotation, since files between that one and the log cannot be found.
+    fn warn_of_unknown_name(&self) -> io::Result<()> {
+        let is_left = |current: &&Current| self.path.exists() && current.path != rotation::real(&self.path);
+        let Some(current) = self.current.as_ref().filter(is_left) else { return Ok(()) };
+        if rotation::rotated(&self.path, &self.options.files)?
+            .iter()
+            .any(|file| file.id == current.content.id)
         {
-            self.options.status.warn(format_args!(
-                "{} no longer points to {}: if it pointed to other files in between, these are not sent. They are found if they have the \
-                 name of the link with a date, as app-20261219.log for app.log",
-                self.path.display(),
-                current.path.display()
-            ));
+            return Ok(());
         }
+        let (log, file) = (self.path.display(), current.path.display());
+        self.options.status.warn(if self.path.is_symlink() {
+            format!(
+                "{log} no longer points to {file}: if it pointed to other files in between, these are not sent. They are found if they \
+                 have the name of the link with a date, as app-20261219.log for app.log"
+            )
+        } else {
+            format!(
+                "{log} was renamed to {file}: if it was rotated to more such names since, those files are not sent. Rotate to names \
+                 with a number or a date, as app.log.1"
+            )
+        });
         Ok(())
     }
 
@@ -343,8 +348,8 @@ impl Tail {
 
     fn changed(&self) -> String {
         format!(
-            "{} has changed since it was sent: neither it nor a file beside it begins with what was sent. Nothing was sent now. To send it \
-             as a new file, from its first line, add --from-start",
+            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now. To send it \
+             as a new file, from its first line, give this file alone and add --from-start",
             self.path.display()
         )
     }

@@ -36,14 +36,25 @@ impl Log {
         };
         let holder = files.clone().filter(|file| known.is_in(file)).min_by_key(|file| date(file, &self.path));
         let is_rotated = self.is_rotated_since(&place, holder.is_some());
-        let last_date = place.beside.as_ref().and_then(|beside| {
+        // Otherwise it only begins like the log, with the same header row.
+        let holder = holder.filter(|_| is_rotated);
+        let last = place.beside.as_ref().and_then(|beside| {
             let is_it = |file: &&PathBuf| {
                 open(file).is_some_and(|content| Mark::beside(beside).is_of(&content).unwrap_or(false))
             };
-            self.rotated.iter().filter(is_it).filter_map(|file| date(file, &self.path)).max()
+            self.rotated.iter().filter(is_it).max_by_key(|file| date(file, &self.path))
         });
+        let last_date = last.and_then(|last| date(last, &self.path));
+        // A restore gives all files new times, and the log a new identity.
+        let has_true_times =
+            open(holder.unwrap_or(&self.path)).is_some_and(|file| place.file.is_surely_of(&file));
+        let is_backfill = |file: &Path| {
+            has_true_times
+                && !self.has_usual_name(file)
+                && last.is_some_and(|last| is_written_after(file, last))
+        };
         let is_after_rotations = |file: &Path| match (date(file, &self.path), &last_date) {
-            _ if place.beside.is_none() => true,
+            _ if place.beside.is_none() || is_backfill(file) => true,
             (Some(date), Some(last)) => date > *last,
             (Some(_), None) => is_modified_since(file, &place),
             (None, _) => false,
@@ -126,6 +137,17 @@ impl Log {
 /// Returns whether a file is compressed in a format that is not read, or stands beside the file that it was compressed from.
 fn is_archive(file: &Path) -> bool {
     rotation::unpacked(file).is_some() && rotation::name_before_gzip(file).is_none()
+}
+
+/// Returns whether `file` was both created and modified later than `other`, and not by compressing it.
+fn is_written_after(file: &Path, other: &Path) -> bool {
+    let is_younger = |(file, other): (Content, Content)| !file.is_gzip && file.created > other.created;
+    modified(file) > modified(other) && open(file).zip(open(other)).is_some_and(is_younger)
+}
+
+/// Returns whether `file` was made by `gzip -k` from one of `files`.
+pub(crate) fn is_compressed_twin(file: &Path, files: &[PathBuf]) -> bool {
+    rotation::unpacked(file).is_some_and(|plain| files.contains(&plain) && is_copy_of(file, &plain))
 }
 
 fn is_copy_of(file: &Path, original: &Path) -> bool {

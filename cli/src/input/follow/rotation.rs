@@ -14,6 +14,11 @@ use crate::input::content::{Content, FileId, Version};
 
 /// Endings of compressed files. Those of gzip are read.
 const PACKED: [&[u8]; 4] = [b".gz", b".xz", b".zst", b".bz2"];
+/// Endings that a rotation may put after its number or date, as logrotate's `addextension` does.
+const ADDED: [&[u8]; 4] = [b".old", b".bak", b".log", b".txt"];
+/// Words in dates.
+const MONTHS: [&[u8]; 12] =
+    [b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec"];
 /// How often a directory is read in which files are renamed all the time.
 const MAX_LISTS: usize = 100;
 /// The digits of a short date.
@@ -99,6 +104,14 @@ pub(super) fn rotated(log: &Path, others: &[PathBuf]) -> io::Result<Vec<Neighbou
     // A log is rotated in one way only.
     if files.iter().any(|file| !may_be_another(&file.path, log)) {
         files.retain(|file| !may_be_another(&file.path, log));
+    }
+    // Beside `app.log.2`, `app.log.1.bak` is somebody's backup.
+    let has_added = |file: &Neighbour| {
+        let rest = without_packing(self::name(&file.path)).strip_prefix(name.as_encoded_bytes());
+        rest.is_some_and(|rest| without_added(rest) != rest)
+    };
+    if !files.iter().all(has_added) {
+        files.retain(|file| !has_added(file));
     }
     // While a file is compressed, both are there.
     files.retain(|file| !unpacked(&file.path).is_some_and(|path| path.exists()));
@@ -217,11 +230,19 @@ fn has_rotated_name(name: &[u8], log: &[u8]) -> bool {
 /// What a rotation has added to the name of a log: `.1`, `-20261219`.
 pub(super) fn counter<'a>(name: &'a [u8], log: &[u8]) -> Option<&'a [u8]> {
     if let Some(rest) = name.strip_prefix(log) {
-        return Some(rest).filter(|rest| is_counter(rest));
+        return Some(without_added(rest)).filter(|rest| is_counter(rest));
     }
     let dot = log.iter().rposition(|&byte| byte == b'.').filter(|&dot| dot > 0)?;
     let (stem, extension) = log.split_at(dot);
     name.strip_prefix(stem)?.strip_suffix(extension).filter(|rest| is_counter(rest))
+}
+
+fn without_added(counter: &[u8]) -> &[u8] {
+    ADDED
+        .iter()
+        .find_map(|ending| counter.strip_suffix(*ending))
+        .filter(|rest| !rest.is_empty())
+        .unwrap_or(counter)
 }
 
 /// The log of which `path` is a rotated file by its name.
@@ -242,8 +263,10 @@ fn is_counter(text: &[u8]) -> bool {
     match text {
         [b'.' | b'-' | b'_', b'o', b'l', b'd'] => true,
         [b'.' | b'-' | b'_', rest @ ..] => {
+            let mut words = rest.split(|byte| byte.is_ascii_digit() || b".-_:TZ".contains(byte));
+            let is_date = rest.iter().filter(|byte| byte.is_ascii_digit()).count() >= DATE;
             rest.iter().any(u8::is_ascii_digit)
-                && rest.iter().all(|byte| byte.is_ascii_digit() || b".-_:TZ".contains(byte))
+                && words.all(|word| word.is_empty() || is_date && (word == b"W" || MONTHS.contains(&word)))
         }
         _ => false,
     }
@@ -265,6 +288,9 @@ impl Name {
     /// `None` if the name does not tell the order, as `-19-12-2026`.
     pub(super) fn of(path: &Path, log: &Path) -> Option<Name> {
         let counter = std::str::from_utf8(counter(without_packing(name(path)), name(log))?).ok()?;
+        if counter.contains(|c: char| c.is_ascii_lowercase()) {
+            return None;
+        }
         let groups: Vec<&str> =
             counter.split(|c: char| !c.is_ascii_digit()).filter(|group| !group.is_empty()).collect();
         let numbers: Vec<u64> = groups.iter().map(|group| group.parse().ok()).collect::<Option<_>>()?;
