@@ -3,6 +3,9 @@
 //! This file decides which changes are allowed: only the receiver with the newest generation moves a cursor, a commit never moves it
 //! back, and its position must be one of its channel's log.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use netchan_proto::limits::{MAX_CHANNEL_CURSORS, MAX_NODE_CURSORS};
 use netchan_proto::wire::{CursorInfo, CursorKey};
 use netchan_proto::{ChannelName, LogId, Offset, Position, Positions, Start, Timestamp};
@@ -58,11 +61,14 @@ pub enum CursorError {
 #[derive(Clone, Debug)]
 pub struct Cursors {
     state: StateLog,
+    /// No deleted cursor had a higher generation. Accessed only within changes of `state`, which run one at a time.
+    deleted_up_to: Arc<AtomicU64>,
 }
 
 impl Cursors {
     pub(crate) fn new(state: &StateLog) -> Cursors {
-        Cursors { state: state.clone() }
+        let last = state.get(LAST_GENERATION).map_or(0, |value| decode_generation(&value));
+        Cursors { state: state.clone(), deleted_up_to: Arc::new(AtomicU64::new(last)) }
     }
 
     /// The cursor with this key.
@@ -136,12 +142,14 @@ impl Cursors {
             cursor.previous = own.unwrap_or(0);
             cursor.info.generation = next_generation(values, now);
             cursor.info.taken = cursor.info.generation;
-            Ok((cursor.info.clone(), changes(&cursor)))
+            Ok((cursor.info.clone(), changes(values, &cursor)))
         })
     }
 
     /// Moves the cursor forward to `position` in `log`, if `generation` is its newest. Durable when this returns, whatever the
     /// channel's durability. Blocks on the disk.
+    ///
+    /// If a restored backup lacks `generation`, or the whole cursor, the commit brings it back.
     ///
     /// # Errors
     /// [`CursorError`].
@@ -154,16 +162,22 @@ impl Cursors {
         now: Timestamp,
     ) -> Result<CursorInfo, CursorError> {
         self.state.change(|values| {
-            let mut cursor = find(values, key).ok_or_else(|| CursorError::NoCursor(key.clone()))?;
+            let found = find(values, key);
+            if self.is_lost(values, found.as_ref(), generation, now) {
+                valid_in_log(log, position)?;
+                let mut info = found.map_or_else(|| new_cursor(values, key, position, now), Ok)?.info;
+                (info.generation, info.taken) = (generation, generation);
+                (info.position, info.moved) = (position.clone(), now);
+                let cursor = StoredCursor { info, previous: 0, group: Vec::new() };
+                return Ok((cursor.info.clone(), changes(values, &cursor)));
+            }
+            let mut cursor = found.ok_or_else(|| CursorError::NoCursor(key.clone()))?;
             let info = &mut cursor.info;
             if generation != info.generation {
                 let is_mine = generation == info.taken || generation > last_generation(values);
                 return Err(if is_mine { CursorError::Moved } else { CursorError::Taken }(key.clone()));
             }
-            let to = in_log(log, position)?;
-            if let Some(rolled_back) = log.resolve(&Start::Resume(to))?.rolled_back {
-                return Err(LogError::BeyondEnd { asked: to.offset, end: rolled_back.end }.into());
-            }
+            let to = valid_in_log(log, position)?;
             if !info.position.is_empty() {
                 let current = in_log(log, &info.position)?;
                 // Records that were rolled back do not count.
@@ -181,6 +195,20 @@ impl Cursors {
             let change = (key_of(key), Some(encode(&cursor)));
             Ok((cursor.info, vec![change]))
         })
+    }
+
+    /// Returns whether `generation` was given after a backup that is now restored, and nobody has taken or set the cursor since.
+    fn is_lost(
+        &self,
+        values: &Values<'_>,
+        cursor: Option<&StoredCursor>,
+        generation: u64,
+        now: Timestamp,
+    ) -> bool {
+        let known = cursor
+            .map_or_else(|| self.deleted_up_to.load(Ordering::Relaxed), |cursor| cursor.info.generation);
+        // The upper limit keeps a peer from using up the generations.
+        known < generation && generation < next_generation(values, now)
     }
 
     /// Moves the cursor to `position`, forward or back, whichever receiver has taken it. Creates a missing cursor if `create` is true.
@@ -204,7 +232,7 @@ impl Cursors {
             cursor.info.generation = next_generation(values, now);
             (cursor.info.position, cursor.info.moved) = (position.clone(), now);
             cursor.group.clear();
-            Ok((cursor.info.clone(), changes(&cursor)))
+            Ok((cursor.info.clone(), changes(values, &cursor)))
         })
     }
 
@@ -214,7 +242,10 @@ impl Cursors {
     /// [`CursorError::NoCursor`], [`CursorError::Store`].
     pub fn delete(&self, key: &CursorKey) -> Result<(), CursorError> {
         self.state.change(|values| match find(values, key) {
-            Some(_) => Ok(((), vec![(key_of(key), None)])),
+            Some(cursor) => {
+                self.deleted_up_to.fetch_max(cursor.info.generation, Ordering::Relaxed);
+                Ok(((), vec![(key_of(key), None)]))
+            }
             None => Err(CursorError::NoCursor(key.clone())),
         })
     }
@@ -229,6 +260,15 @@ fn in_log(log: &Log, position: &Positions) -> Result<Position, LogError> {
             Err(LogError::OtherLog { theirs: theirs.unwrap_or(LogId::NONE), ours: log.id() })
         }
     }
+}
+
+/// As [`in_log`], if the log has reached the position and was not rolled back below it.
+fn valid_in_log(log: &Log, position: &Positions) -> Result<Position, LogError> {
+    let to = in_log(log, position)?;
+    if let Some(rolled_back) = log.resolve(&Start::Resume(to))?.rolled_back {
+        return Err(LogError::BeyondEnd { asked: to.offset, end: rolled_back.end });
+    }
+    Ok(to)
 }
 
 fn find(values: &Values<'_>, key: &CursorKey) -> Option<StoredCursor> {
@@ -257,10 +297,13 @@ fn new_cursor(
 }
 
 /// The highest generation given, also to deleted cursors. A receiver can have a higher one only if an older copy of the data was
-/// restored since: it takes its cursor again, unless another receiver has taken it since then.
+/// restored since.
 fn last_generation(values: &Values<'_>) -> u64 {
-    let last = values.get(LAST_GENERATION).and_then(|value| Some(u64::from_le_bytes(*value.first_chunk()?)));
-    last.unwrap_or(0)
+    values.get(LAST_GENERATION).map_or(0, |value| decode_generation(value))
+}
+
+fn decode_generation(value: &[u8]) -> u64 {
+    value.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 
 /// Greater than every generation given before. At least the time in milliseconds, so that it is also greater than those given after
@@ -270,9 +313,10 @@ fn next_generation(values: &Values<'_>, now: Timestamp) -> u64 {
 }
 
 /// The generation comes first, so that no power cut lets it be given twice.
-fn changes(cursor: &StoredCursor) -> Vec<Change> {
+fn changes(values: &Values<'_>, cursor: &StoredCursor) -> Vec<Change> {
+    let last = last_generation(values).max(cursor.info.generation);
     vec![
-        (LAST_GENERATION.to_vec(), Some(cursor.info.generation.to_le_bytes().to_vec())),
+        (LAST_GENERATION.to_vec(), Some(last.to_le_bytes().to_vec())),
         (key_of(&cursor.info.key), Some(encode(cursor))),
     ]
 }

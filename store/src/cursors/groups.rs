@@ -79,7 +79,7 @@ impl Cursors {
             cursor.info.taken = cursor.info.generation;
             cursor.previous = 0;
             let group = StoredGroup { generation: cursor.info.generation, position, state, end };
-            Ok((group, changes(&cursor)))
+            Ok((group, changes(values, &cursor)))
         })
     }
 

@@ -67,6 +67,7 @@ struct Inner {
     env: Arc<Env>,
     node: NodeId,
     state: StateLog,
+    cursors: Cursors,
     channels: Mutex<Channels>,
     identities: Mutex<Identities>,
     is_closed: AtomicBool,
@@ -134,6 +135,7 @@ impl Store {
         Ok(Store(Arc::new(Inner {
             env,
             node,
+            cursors: Cursors::new(&state),
             state,
             channels: Mutex::new(Channels { by_name, created, ..Channels::default() }),
             identities: Mutex::new(identities),
@@ -150,7 +152,7 @@ impl Store {
     /// The positions of receivers that the store keeps.
     #[must_use]
     pub fn cursors(&self) -> Cursors {
-        Cursors::new(&self.0.state)
+        self.0.cursors.clone()
     }
 
     /// Keys and values that the store keeps beside the channels.

@@ -156,6 +156,41 @@ fn after_an_older_copy_was_restored_a_receiver_takes_its_cursor_again_unless_ano
     }
 }
 
+/// NC-CUR-023
+#[test]
+fn a_commit_brings_back_a_cursor_that_a_backup_lacks_but_not_a_deleted_one() {
+    let second = |count: i64| Timestamp(count * 1_000_000_000);
+    let disk = SimDisk::new(4);
+    let store = open(&disk);
+    let start = at(&log_of(&store, 10), 2);
+    let take = |store: &Store, key: &CursorKey, now| {
+        store.cursors().take(key, None, Some(&start), second(now)).unwrap().generation
+    };
+    let (old, new, other) = (key("a", "old"), key("a", "new"), key("a", "other"));
+    take(&store, &old, 1);
+    let backup = disk.fork(1);
+    backup.kill();
+    let lost = [(&old, take(&store, &old, 2)), (&new, take(&store, &new, 2))];
+    let commit = |store: &Store, key, generation, offset| {
+        let log = log_of(store, 0);
+        store.cursors().commit(&log, key, generation, &at(&log, offset), second(4))
+    };
+
+    let disk = backup.fork(2);
+    let store = open(&disk);
+    let highest = take(&store, &other, 3);
+    for (key, generation) in lost {
+        assert!(commit(&store, key, u64::MAX, 9).is_err() && commit(&store, key, generation, 11).is_err());
+        assert_eq!(commit(&store, key, generation, 9).unwrap().taken, generation);
+        assert_eq!(stands(&store, key), Some(9));
+        store.cursors().delete(key).unwrap();
+        assert!(matches!(commit(&store, key, generation, 9), Err(CursorError::NoCursor(_))));
+    }
+    assert!(take(&store, &other, 0) > highest);
+    store.close();
+    assert!(matches!(commit(&open(&disk), &new, lost[1].1, 9), Err(CursorError::NoCursor(_))));
+}
+
 /// NC-CUR-016: in a mode that syncs later, a power cut may take from the log what a cursor has passed.
 #[test]
 fn a_cursor_that_its_log_was_rolled_back_behind_counts_as_the_end_of_its_epoch() {

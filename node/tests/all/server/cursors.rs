@@ -110,7 +110,7 @@ fn a_cursor_is_created_once_at_the_requested_start() {
     let mut link = Link::new(&node);
     let key = key("a", "c");
     assert_eq!(take(&mut link, &key, Start::Latest, false, 0), refused(ErrorCode::NO_CURSOR));
-    assert_eq!(commit(&mut link, &key, 1, at(&log, 1)), refused(ErrorCode::NO_CURSOR));
+    assert_eq!(commit(&mut link, &key, u64::MAX, at(&log, 1)), refused(ErrorCode::NO_CURSOR));
     assert_eq!(set(&mut link, &key, Start::Latest, false), refused(ErrorCode::NO_CURSOR));
     assert_eq!(delete(&mut link, &key), Err(ErrorCode::NO_CURSOR));
     // A cursor that does not exist cannot have a previous owner, and is not created without the flag.
