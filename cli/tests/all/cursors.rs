@@ -407,3 +407,18 @@ fn records_that_were_deleted_before_a_cursor_had_passed_them_are_counted() {
         assert!(page.contains(&format!("netchan_cursor_{metric}")), "{page}");
     }
 }
+
+#[test]
+fn a_channel_that_is_created_again_under_a_pattern_is_reported_once() {
+    let dir = TestDir::new();
+    let mut node = dir.spawn("serve --listen 127.0.0.1:0");
+    node.wait_for_line("serving");
+    dir.run_with_stdin("send rooms/a", b"1\n").success();
+    let mut receiver = dir.spawn("recv rooms/* --cursor c --from earliest");
+    receiver.wait_for_stdout(2);
+    dir.run("rm rooms/a --yes").success();
+    dir.run_with_stdin("send rooms/a", b"2\n").success();
+    receiver.wait_for_stdout(4);
+    receiver.wait_for_line("was deleted");
+    assert_eq!(receiver.stderr().matches("its first record").count(), 1, "{}", receiver.stderr());
+}

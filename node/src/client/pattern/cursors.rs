@@ -3,7 +3,7 @@
 //! Each channel's subscription takes its own cursor and sends its own commits. A channel without a slot keeps its subscription for
 //! that.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::SLOT_TIME;
@@ -28,6 +28,8 @@ pub(super) struct CursorCommits {
     pub(super) search: Option<CursorSearch>,
     /// The user sought another start, which applies in place of the cursors' positions.
     pub(super) has_sought: bool,
+    /// Channels that were reported as deleted, so that their cursors can move to a new log without a warning.
+    pub(super) deleted: BTreeSet<ChannelName>,
     /// To be committed.
     queue: VecDeque<(ChannelName, Position)>,
     /// Channels whose commit has no outcome yet.
@@ -78,7 +80,9 @@ impl CursorCommits {
         let Err(error) = outcome else { return };
         // The position in a deleted channel is of no more use.
         let is_deleted = matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::OtherLog);
-        if !is_deleted && (self.error.is_none() || error.kind() == ErrorKind::CursorTaken) {
+        // Receiving reports a roll-back too, so it must not hide another channel's error.
+        let is_first = self.error.as_ref().is_none_or(|first| first.kind() == ErrorKind::BeyondEnd);
+        if !is_deleted && (is_first || error.kind() == ErrorKind::CursorTaken) {
             self.error = Some(error);
         }
     }

@@ -1,7 +1,7 @@
 //! The active channels: which channels have a slot and a stream, when slots change hands, and which slot may receive a batch
 //! larger than its window.
 
-use netchan_proto::limits::{MAX_DATA, MAX_SLOTS, SLOT_TIME, SMALL_WINDOW};
+use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, MAX_SLOTS, SLOT_TIME, SMALL_WINDOW};
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, Start};
 
@@ -77,7 +77,7 @@ impl PatternCore {
             false => SMALL_WINDOW.max(MAX_DATA as u64),
         };
         let mut subscription = subscribe(&self.options, name, *start, window);
-        subscription.expect_log(channel.log);
+        subscription.expect_log(channel.log, self.commits.deleted.remove(name));
         subscription.pause(&mut self.reconnect);
         if self.commits.has_sought && subscription.has_cursor() {
             subscription.seek(*start, &mut self.reconnect);
@@ -111,6 +111,9 @@ impl PatternCore {
         self.is_end_time_over |= subscription.is_end_time_over();
         self.partitions = subscription.partitions.filter(|_| self.options.partitioned_channel().is_some());
         self.events.push(Event::Left { channel: name.clone(), is_deleted });
+        if is_deleted && subscription.has_cursor() && self.commits.deleted.len() < MAX_MATCHES {
+            self.commits.deleted.insert(name.clone());
+        }
         let later_start = self.later_start();
         if let Some(channel) = self.channels.get_mut(&name) {
             match channel.recreated.take() {

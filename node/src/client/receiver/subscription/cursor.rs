@@ -40,10 +40,10 @@ impl ChannelSubscription {
     }
 
     /// Has a cursor that is not in `log` moved to the first record of the channel, which was created again. By default that is an
-    /// error.
-    pub(crate) fn expect_log(&mut self, log: LogId) {
+    /// error. The move is logged as a warning, unless the deletion of the old channel `is_reported`.
+    pub(crate) fn expect_log(&mut self, log: LogId, is_reported: bool) {
         if let Some(cursor) = &mut self.cursor {
-            cursor.log = Some(log);
+            (cursor.log, cursor.is_deletion_reported) = (Some(log), is_reported);
         }
     }
 
@@ -184,7 +184,9 @@ impl ChannelSubscription {
         if let (Some(log), Some(position)) = (cursor.log, info.position.only())
             && position.log != log
         {
-            warn_of_new_log(self.name());
+            if !cursor.is_deletion_reported {
+                warn_of_new_log(self.name());
+            }
             self.send_set(reconnect);
             return self.expect_request();
         }

@@ -26,6 +26,8 @@ pub(super) struct CursorState {
     pub(super) log: Option<LogId>,
     /// The request that moves it there.
     pub(super) set_request: Option<StreamId>,
+    /// The user knows that the other log is gone.
+    pub(super) is_deletion_reported: bool,
     /// Where it is, as far as this receiver knows.
     pub(super) position: Option<Position>,
     /// The position of the commit that has no outcome yet, and its request on the current connection.
@@ -47,6 +49,7 @@ impl CursorState {
             take_request: None,
             log: None,
             set_request: None,
+            is_deletion_reported: false,
             position: None,
             commit: None,
             commit_request: None,
