@@ -108,3 +108,59 @@ fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
     dir.run(&resume).success();
     assert_eq!(received(), lines(0..4));
 }
+
+#[test]
+fn running_receivers_with_cursors_are_told_of_a_restored_backup_and_skip_nothing() {
+    // Before and beyond the offset that the receivers had reached.
+    for end in [11, 15] {
+        let dir = TestDir::new();
+        let send = |to: &str, numbers| dir.run_with_stdin(&format!("send {to}"), &lines(numbers)).success();
+        let serve = |address: &str| {
+            let mut node = dir.spawn(&format!("serve --data-dir node --listen {address}"));
+            let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+            (node, address)
+        };
+        let (node, at) = serve("127.0.0.1:0");
+        let channel = format!("{at}/r/a");
+        send(&channel, 0..3);
+        let start = |cursor: &str| {
+            [("r/a", "one"), ("r/*", "all"), ("r/a --exec sort", "exec")].map(|(what, name)| {
+                let command = format!("recv {at}/{what} --cursor {cursor}-{name} --from earliest");
+                (dir.spawn(&format!("{command} --commit-every 100ms")), command)
+            })
+        };
+        let (kept, stopped) = (start("kept"), start("again"));
+        for (receiver, _) in kept.iter().chain(&stopped) {
+            receiver.wait_for_stdout(6);
+        }
+        drop(stopped);
+        node.kill();
+        copy(&dir, "node", "backup");
+        let (node, _) = serve(&at);
+        let mut receivers: Vec<_> = [kept, start("again"), start("new")].into_iter().flatten().collect();
+        send(&channel, 3..6);
+        for (receiver, command) in &receivers {
+            wait_until(command, || receiver.stdout().ends_with(b"5\n").then_some(()));
+        }
+        node.kill();
+        for (receiver, _) in &mut receivers {
+            receiver.wait_for_line("does not answer"); // a commit of lost records is under way
+        }
+        copy(&dir, "backup", "node");
+        send("r/a --data-dir node --listen none", 10..end);
+        let _node = serve(&at);
+        let expected = [lines(3..6), lines(10..end)].concat();
+        for (mut receiver, command) in receivers {
+            receiver.wait_for_line("the channel was rolled back to offset 3");
+            wait_until(&command, || receiver.stdout().ends_with(&expected).then_some(()));
+            receiver.signal("TERM");
+            receiver.wait().code(143);
+            let again = dir.run(&format!("{command} --no-follow")).success().stdout;
+            // The signal may have ended the last command.
+            assert!(
+                again.is_empty() || command.contains("exec") && again == lines(end - 1..end),
+                "{command}"
+            );
+        }
+    }
+}

@@ -230,7 +230,8 @@ impl<Rt: Runtime> Receiver<Rt> {
     /// # Errors
     /// Nothing was committed, and receiving continues:
     /// [`ErrorKind::CursorBack`](crate::ErrorKind::CursorBack) if the position is before the last commit,
-    /// [`ErrorKind::BeyondEnd`](crate::ErrorKind::BeyondEnd),
+    /// [`ErrorKind::BeyondEnd`](crate::ErrorKind::BeyondEnd) if the channel was rolled back below it, which
+    /// receiving reports as [`ErrorKind::Truncated`](crate::ErrorKind::Truncated),
     /// [`ErrorKind::OtherLog`](crate::ErrorKind::OtherLog) if the channel was deleted and created again,
     /// [`ErrorKind::NoCursor`](crate::ErrorKind::NoCursor) if the cursor was deleted.
     ///

@@ -378,6 +378,10 @@ impl Receiving {
                 cursor.schedule.reset();
                 self.status.warn_often("moved", format_args!("{error}; continuing from there"));
             }
+            // The channel was rolled back, and perhaps the cursor. The source reports that after the records that it still holds.
+            Err(error) if error.kind() == ErrorKind::BeyondEnd => {
+                cursor.schedule.set_committed(ChannelPositions::default())
+            }
             Err(error) => {
                 self.cursor = None;
                 return Err(error.into());
@@ -400,6 +404,14 @@ impl Receiving {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) if error.kind() == ErrorKind::CursorMoved => {
                 self.status.warn_often("moved", error);
+                Ok(())
+            }
+            Ok(Err(error)) if error.kind() == ErrorKind::BeyondEnd => {
+                self.status.warn(format_args!(
+                    "{error}: the channel was rolled back; discard the records from that end on; the next run continues at the \
+                     cursor, or at --from if a restored backup lacks the cursor"
+                ));
+                self.exit = self.exit.max(Exit::Truncated);
                 Ok(())
             }
             Ok(Err(error)) => Err(error.into()),
