@@ -25,6 +25,9 @@ After a crash of the command or of either node:
 Two other machines:
   Both nodes must accept the same token. If one of them is a @PLACE, its token is used for both; write the other as HOST:PORT/NAME.
 
+Rights of the token:
+  FROM needs read. TO needs publish, create if it is new or has partitions, and read to check that it has no other records. --append skips that check.
+
 Exit codes:
   3 if some records had been deleted before they were copied (a gap), 4 if FROM's node lost records that had been copied.
 

@@ -194,7 +194,7 @@ async fn transfer(
         source.receiver.seek(Start::Resume(saved.position(log, earlier.next_sequence)));
         records = source.next().await?;
         checkpoint = Some(saved);
-    } else if !args.append && sender.info().await?.next > Offset(0) {
+    } else if !args.append && has_records(sender).await? {
         bail!(
             "{0} has other records already: copy to a new channel, or add --append to copy after them",
             sender.name()
@@ -225,6 +225,18 @@ async fn transfer(
     let copied = counted(next - earlier.next_sequence, "record");
     source.status.say(format_args!("{copied} copied from {} to {}: durable", source.name, sender.name()));
     Ok(exit)
+}
+
+/// Returns whether anything was ever sent to TO.
+async fn has_records(sender: &Sender) -> Result<bool> {
+    match sender.info().await {
+        Err(error) if error.kind() == ErrorKind::Permission => bail!(
+            "{error}; besides publish (and create for a new channel), copy needs read to check that {} has no other records: \
+             grant it, or add --append to skip the check",
+            sender.name()
+        ),
+        info => Ok(info?.next > Offset(0)),
+    }
 }
 
 /// Ready with an error when there was no connection to the channel `target` for too long.

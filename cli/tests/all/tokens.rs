@@ -173,3 +173,14 @@ fn rights_hold_at_a_node_beside_a_sender() {
     node.signal("HUP");
     assert!(receiver.wait().code(1).stderr.contains("wrong token"));
 }
+
+#[test]
+fn copy_says_why_it_needs_the_right_to_read_its_target() {
+    let dir = with_channels();
+    fs::write(dir.path("writer"), "the token of a writer").unwrap();
+    let (_node, at) = serve(&dir, "--data-dir hub --token owner --grant publish,create=rooms/*=writer");
+    let copy = format!("copy logs/web {at}/rooms/shed --token-file writer");
+    let said = dir.run(&copy).code(1).stderr;
+    assert!(said.contains("needs read to check") && said.contains("--append"), "{said}");
+    dir.run(&format!("{copy} --append")).success();
+}
