@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     let settled = match settings::settle(&words, |name| std::env::var_os(name)) {
         Ok(settled) => settled,
         // Prints help that was asked for, or what is wrong with the command line.
-        Err(error) => error.exit(),
+        Err(error) => hints::with_kcat_tip(error, &words).exit(),
     };
     let cli = &settled.cli;
     status::color(cli.color);

@@ -2,6 +2,9 @@
 //!
 //! The library's messages say what happened. Only the program knows which flag or command helps.
 
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue};
 use netchan::{Error, ErrorKind, host_without_port, missing_port};
 
 /// The error in one line, with a hint if there is one. `target` is the channel or node that the user named.
@@ -41,6 +44,26 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
         }
         _ => text,
     }
+}
+
+/// Replaces clap's tip if the command line `words` gives `recv` an option of kcat.
+pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
+    let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
+    if error.kind() != clap::error::ErrorKind::UnknownArgument || !words.iter().any(|word| word == "recv") {
+        return error;
+    }
+    let offset = words.windows(2).find(|pair| pair[0] == "-o").and_then(|pair| pair[1].to_str());
+    // Of `-10`, clap names only `-1`.
+    let last = offset
+        .filter(|offset| offset.starts_with(unknown))
+        .and_then(|offset| offset.strip_prefix('-')?.parse::<u64>().ok());
+    let tip = match last {
+        Some(count) => format!("kcat's -o -{count} is --last {count} here"),
+        None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
+        None => return error,
+    };
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    error
 }
 
 /// The error and its causes, except those that the text already has: the library's errors include theirs.

@@ -190,3 +190,12 @@ fn a_gap_names_its_first_and_last_offset() {
         &["from offset 3 to 4 are gone", "continues at 5"],
     );
 }
+
+#[test]
+fn options_of_kcat_get_their_counterpart_as_the_only_tip() {
+    for (option, ours) in [("-e", "--no-follow"), ("-o -10", "--last 10")] {
+        let said = TestDir::new().run(&format!("recv x {option}")).code(2).stderr;
+        assert_says(&said, &[&format!("kcat's {option} is {ours} here")]);
+        assert_eq!(said.matches("tip:").count(), 1, "{said}");
+    }
+}
