@@ -74,7 +74,7 @@ Exit codes:
   1  an error, described on stderr
   2  the command line, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, work: done, but some records had been deleted before they were received (a gap)
-     send --resume: done, but a file that it had begun to send is gone, or cannot be read
+     send --resume: done, but a rotated file with unsent lines is missing or cannot be read
   4  recv, copy: done, but the node no longer has some records that you received earlier,
      for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed

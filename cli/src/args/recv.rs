@@ -38,7 +38,7 @@ recv waits for a channel that does not exist yet, and reconnects after a lost co
 new records). With a PATTERN it keeps running, since new channels may match.
 
 If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. To always end with a newline, use `--format %s`. \
-With --cursor, stdout always gets one.";
+With --cursor, output to stdout always ends with a newline.";
 
 const RECV_HELP: &str = "\
 Patterns:
@@ -225,8 +225,8 @@ pub(crate) struct Recv {
     ///
     /// As with --position, the next run skips records that were in a pipe whose reader died; --exec and --output skip nothing.
     ///
-    /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created later is received from its
-    /// first record, even if the first run found no channel.
+    /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created after the cursor's first run is
+    /// received from its first record, even if nothing matched in that run.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
     pub(crate) cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end
@@ -326,7 +326,7 @@ pub(crate) struct Start {
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
     /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. Such a value
-    /// works for one channel, not for patterns or all partitions. It is not a file: for that, use --position.
+    /// belongs to one channel, or to one partition (--partition N). It is not a file: for that, use --position.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15

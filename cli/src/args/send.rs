@@ -90,6 +90,8 @@ pub(crate) struct Send {
     /// number or a date. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
     ///
+    /// A rotated file in xz, bzip2 or zstd is left out with a warning.
+    ///
     /// It waits while the channel is full, unless you give `--when-full fail` here.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.

@@ -33,6 +33,8 @@ pub(crate) enum Step {
     Place { place: Place, when: PlaceWhen },
     /// Send these records.
     Chunk(Chunk),
+    /// Where the next chunk begins, if one of its lines may end the run.
+    ChunkStart(follow::ChunkStart),
     /// The next bytes of a record that is too long. `TooLong` follows the last ones.
     Excess(Bytes),
     /// Here was a record that is too long.

@@ -107,6 +107,11 @@ pub(crate) struct Chunk {
 }
 
 impl Chunk {
+    /// Its bytes before one of its pieces.
+    pub(crate) fn before(&self, piece: Piece<'_>) -> Option<&[u8]> {
+        self.bytes().get(..piece.payload.as_ptr().addr().checked_sub(self.bytes().as_ptr().addr())?)
+    }
+
     /// Its records.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
         let mut from = 0;

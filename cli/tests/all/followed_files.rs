@@ -51,7 +51,10 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     let sender = follow(&dir, "app.log -q");
     append(&dir, "app.log", b"5\n");
     sender.wait_for_stdout(2);
-    assert_eq!(stop(sender).stderr, "", "quiet");
+    assert!(
+        stop(sender).stderr.contains("are not sent"),
+        "a copy may have been moved away, so --quiet says it too"
+    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use crate::cursors::serve;
 use crate::disks::shell;
 use crate::program::TestDir;
 
@@ -42,10 +43,10 @@ fn resume_stays_before_a_rotated_file_until_it_is_unpacked() {
 }
 
 #[test]
-fn a_missing_number_among_rotated_files_gives_a_warning() {
+fn a_missing_number_among_rotated_files_is_a_gap() {
     let dir = begun();
     let said =
-        shell(&dir, "mv d/a d/a.3; echo 4 >d/a.1; echo 5 >d/a; $NC send x d/a --resume").success().stderr;
+        shell(&dir, "mv d/a d/a.3; echo 4 >d/a.1; echo 5 >d/a; $NC send x d/a --resume").code(3).stderr;
     assert!(said.contains("is missing between"), "{said}");
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "1245");
@@ -174,4 +175,34 @@ fn a_rotation_to_a_name_without_an_order_gives_a_warning() {
     let said = shell(&dir, "mv d/a d/a.monday; echo 3 >d/a; $NC send x d/a --resume").success().stderr;
     assert!(said.contains("a.monday: if it was rotated to more such names"), "{said}");
     assert_eq!(received(&dir), "123");
+}
+
+#[test]
+fn an_export_that_is_copied_to_a_fixed_name_is_sent_once() {
+    for (input, copy) in
+        [("d", "cp $f d/o.csv"), ("d/o.csv", "cp $f d/o.csv"), ("d/o.csv", "cp $f t; mv t d/o.csv")]
+    {
+        let (dir, send) = (TestDir::new(), format!("$NC send x {input} --resume"));
+        let day = format!("f=d/o-2026010$i.csv; echo $i >$f; sleep 0.02; {copy}; {send}; {send}");
+        shell(&dir, &format!("set -e; mkdir d; for i in 1 2 3; do {day}; done")).success();
+        assert_eq!(received(&dir), "123", "{input}: {copy}");
+    }
+}
+
+#[test]
+fn an_invalid_line_that_ended_a_run_can_be_corrected() {
+    let dir = TestDir::new();
+    let (_node, address) = serve(&dir, "127.0.0.1:0");
+    for channel in ["x --data-dir own".to_owned(), format!("{address}/x")] {
+        let send = format!("$NC send {channel} a --resume --key-field id");
+        shell(&dir, r#"seq -f '{"id":%g}' 900 >good; sed '1s/}//; 2s/}//; 50s/}//; 800s/}//' good >a"#)
+            .success();
+        for line in [1, 2, 50, 800] {
+            let said = shell(&dir, &send).code(1).stderr;
+            assert!(said.contains(&format!("line {line}:")), "{said}");
+            shell(&dir, &format!("sed -i '{line}s/$/}}/' a")).success();
+        }
+        shell(&dir, &format!("{send} && $NC recv {channel} --from earliest --no-follow | cmp - good"))
+            .success();
+    }
 }

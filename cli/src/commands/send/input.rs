@@ -385,7 +385,8 @@ fn read_all(
 fn without_rotated(log: Log, status: Status) -> Log {
     if let Some(files) = log.rotated_in_words() {
         status.warn(format_args!(
-            "{files} not followed: such names count as rotations of {}. For older files or files of their own, run another `netchan send`",
+            "{files} not followed: such names count as rotations of {}. Send older files without --follow and --resume, and follow files \
+             of their own with another command",
             log.path.display()
         ));
     }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use netchan::{ErrorKind, Node, Target};
 use tokio::spawn;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use self::input::{Input, Steps, record_builder, split};
 use self::lag::Lag;
@@ -297,6 +297,8 @@ async fn deliver(
         (Ok(None), Err(error)) => Err(anyhow!("{error:#}. {}", sending.unconfirmed())),
         (Ok(Some(exit)), durable) => durable.map(|()| End::Stopped(exit)),
         (Err(error), Ok(())) => {
+            // This stores the place of an invalid line. Without it the next run begins at an earlier place, and loses nothing.
+            let _ = timeout(CONFIRMATION, sending.close()).await;
             Err(anyhow!("{error:#}. Before that: {}, durable{}", sending.sent(), sending.advice()))
         }
         (Err(error), Err(full)) => {

@@ -79,7 +79,7 @@ impl Continuing<'_> {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
                 "{files} not sent separately, but read as rotated or copied from {}: only lines that this log got since the last run \
-                 are sent",
+                 are sent. To send older files, give them alone",
                 log.path.display()
             ));
         }

@@ -16,7 +16,7 @@ use super::lag::Lag;
 use super::named_fields::NamedFields;
 use super::sender::ChannelSender;
 use crate::args;
-use crate::input::follow::{Place, SavedPlace};
+use crate::input::follow::{ChunkStart, Place, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece};
@@ -183,6 +183,7 @@ impl Sending {
     /// # Cancel safety
     /// If it is dropped, the records counted so far were sent, and no others.
     pub(super) async fn send_all(&mut self, mut steps: Steps) -> Result<()> {
+        let mut start = None;
         while let Some(step) = steps.recv().await {
             let (at, step) = step?;
             match step {
@@ -193,7 +194,8 @@ impl Sending {
                     }
                 }
                 Step::Place { place, when } => self.save_place(at, &place, when).await?,
-                Step::Chunk(chunk) => self.send_chunk(at, chunk).await?,
+                Step::ChunkStart(next) => start = Some(next),
+                Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
                 Step::Excess(bytes) => {
                     if let Some(invalid) = self.invalid.as_mut().filter(|_| self.sources[at].skip == 0) {
                         invalid.keep(&bytes)?;
@@ -292,7 +294,7 @@ impl Sending {
         Ok(())
     }
 
-    async fn send_chunk(&mut self, at: usize, mut chunk: Chunk) -> Result<()> {
+    async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
         let len = chunk.bytes().len();
         self.turn_to(at).await?;
         let is_plain = self.sources[at].builder.is_plain();
@@ -322,8 +324,12 @@ impl Sending {
                     Ok(Some(sent)) => sent,
                     Ok(None) => continue,
                     Err(why) => {
-                        self.refuse_line(at, &why, piece.payload)?;
-                        continue;
+                        let Err(error) = self.refuse_line(at, &why, piece.payload) else { continue };
+                        if let Some(place) = start.and_then(|start| start.after(chunk.before(piece)?, index))
+                        {
+                            self.save_place(at, &place, PlaceWhen::Due).await?;
+                        }
+                        return Err(error);
                     }
                 }
             };
@@ -398,7 +404,7 @@ impl Sending {
         if self.sent == 0 {
             "To send the others, add --skip-invalid".into()
         } else if self.has_tails {
-            "To go on from there, run the same command again with --skip-invalid".into()
+            "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
         } else {
             format!(
                 "The same command would send that again: to send the others, give it the input from {name}, {} {lines} on, with \

@@ -37,7 +37,9 @@ impl Tail {
                 })
         };
         let Some(original) = series.files.iter().find(is_original) else { return false };
-        self.options.status.warn(not_sent(&file.path, &original.path));
+        if self.backup.replace(Some(file.id)) != Some(file.id) {
+            self.options.status.warn(not_sent(&file.path, &original.path));
+        }
         true
     }
 
@@ -51,6 +53,21 @@ impl Tail {
                     && is_start_of(&current.content, next)
             },
         )
+    }
+
+    /// Returns whether `log` was overwritten with the current file, as by `cp orders-20260101.csv orders.csv`. That is not done with a
+    /// `.log`, which may have the same lines by itself.
+    pub(super) fn is_copied_to(&self, log: &Content) -> bool {
+        let name = rotation::name(&self.path);
+        self.current.as_ref().is_some_and(|current| {
+            let is_export = !name.ends_with(b".log")
+                && !rotation::name(&current.path).starts_with(name)
+                && rotation::date(&current.path, &self.path).is_some();
+            is_export
+                && !current.is_original
+                && log.len().ok() == Some(current.offset)
+                && is_start_of(log, &current.content)
+        })
     }
 
     /// Returns whether the current file is a backup of the log: that begins with all of it, and no rotation gives such names.

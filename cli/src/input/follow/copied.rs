@@ -22,6 +22,8 @@ pub(super) enum Truncation {
     Truncated,
     /// It still has all that was copied.
     Copied,
+    /// The other file was copied over it.
+    Overwritten,
     /// The copy was made a moment ago: the log may be truncated next.
     Soon,
     /// It begins with all that the copy has, and may have been truncated or not.
@@ -47,6 +49,10 @@ impl Tail {
     /// Compares the current file, which is read to its end, with the `next` one.
     pub(super) fn truncation_of(&self, next: &Content, path: &Path) -> io::Result<Truncation> {
         let Some(current) = &self.current else { return Ok(Truncation::Truncated) };
+        if path == self.path && self.is_copied_to(next) {
+            self.options.status.warn(backup::not_sent(path, &current.path));
+            return Ok(Truncation::Overwritten);
+        }
         let truncation = if path == self.path && !self.history.is_new(path) {
             current.compare_with(next, &self.options)?
         } else {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 
+use super::chunk_start::ChunkStart;
 use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
@@ -253,6 +254,9 @@ impl Current {
             if is_due || self.is_place_due || len.is_some() {
                 self.check_text(options)?;
                 self.hand_over_place_of(len, self.next_place(), options, out)?;
+            }
+            if options.needs_utf8 && !options.skips {
+                out(Step::ChunkStart(ChunkStart { place: self.place(options), before: self.tail.clone() }))?;
             }
             self.advance(chunk.bytes(), chunk.bytes().len() as u64, chunk.count())?;
             out(Step::Chunk(chunk))?;

@@ -11,6 +11,7 @@
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`].
 
 mod backup;
+mod chunk_start;
 mod copied;
 mod current;
 mod history;
@@ -30,6 +31,7 @@ mod series;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,6 +40,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
+pub(crate) use self::chunk_start::ChunkStart;
 use self::copied::Truncation;
 use self::current::{Current, End};
 pub(crate) use self::history::History;
@@ -196,6 +199,8 @@ pub(crate) struct Tail {
     next_since: Option<Instant>,
     /// The newest rotated file that cannot be read here: when it was modified.
     unreadable: Option<i64>,
+    /// The backup that was named last.
+    backup: Cell<Option<FileId>>,
 }
 
 /// The file after the current one.
@@ -274,6 +279,7 @@ impl Tail {
             lost: None,
             next_since: None,
             unreadable: None,
+            backup: Cell::new(None),
         }
     }
 
@@ -323,10 +329,15 @@ impl Tail {
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             match truncation {
                 Truncation::Truncated => {}
-                Truncation::Copied => {
+                Truncation::Copied | Truncation::Overwritten => {
                     self.history.read(&content, &self.path, is_log);
                     (current.content, current.path) = (content, path);
                     (current.is_original, current.seen, current.is_named) = (is_log, None, false);
+                    if truncation == Truncation::Overwritten && !self.options.seals {
+                        // The next run would take the other file for a rotation, if the last place stayed there.
+                        current.modified = current.content.version()?.modified;
+                        current.hand_over_place(current.next_place(), &self.options, out)?;
+                    }
                     continue;
                 }
                 Truncation::Soon => return Ok(Reached::Rotation),

@@ -185,9 +185,10 @@ impl Tail {
                 self.go_beside()?;
                 self.warn_of_unknown_name().with_context(what)?;
                 self.set_past(Some(&place)).with_context(what)?;
-                // No sure loss: a rotation that finds no log, or is under way, leaves a number out too.
-                if let Some(warning) = self.missing_number() {
-                    self.options.status.warn(warning);
+                match self.missing_number() {
+                    // No sure loss: a rotation that is under way leaves a number out too.
+                    Some(warning) if self.options.follows => self.options.status.warn(warning),
+                    missing => self.lost = missing,
                 }
                 Ok(Start { skip: next.saturating_sub(sequence + sent), offset })
             }
@@ -337,7 +338,10 @@ impl Tail {
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
             if lines > 0 && is_same_file && !is_rotated {
-                self.options.status.tell(emptied(&self.path, lines));
+                self.options.status.warn(format_args!(
+                    "{}. If it got more lines after the last run and before that, they are not sent: keep rotated files in the same directory",
+                    emptied(&self.path, lines)
+                ));
             } else {
                 self.lost = Some(gone(&self.path, lines));
             }

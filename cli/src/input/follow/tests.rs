@@ -116,7 +116,7 @@ impl Run {
                     }
                 }
                 Step::Lost(text) => lost.push(text),
-                Step::File { .. } => {}
+                Step::File { .. } | Step::ChunkStart(_) => {}
                 Step::Excess(_) | Step::TooLong(_) => panic!("{step:?}"),
             }
             Ok(())
