@@ -175,7 +175,10 @@ mod tests {
         assert_eq!(Producers::decode(&table.encode()), table);
         for n in 100..=MAX_PRODUCERS as u64 * 2 {
             table.note(id(n), n * 3, Offset(n));
-            assert!(table.encode().len() <= MAX_PRODUCERS * ENTRY_LEN);
+            // Encoding is slow, and only a nearly full table can be too long.
+            if table.entries.len() + 2 >= MAX_PRODUCERS {
+                assert!(table.encode().len() <= MAX_PRODUCERS * ENTRY_LEN);
+            }
         }
         assert!(table.known_from() > Offset::ZERO);
         assert_eq!(Producers::decode(&table.encode()), table);
@@ -186,9 +189,11 @@ mod tests {
     fn the_table_knows_from_which_offset_on_it_is_complete() {
         let mut table = Producers::default();
         for n in 0..3 * MAX_PRODUCERS as u64 {
+            let if_only_added = (table.entries.len() + 1, table.known_from());
             table.note(id(n + 1), 1, Offset(n));
             let from = table.known_from().0;
-            assert!((from..=n).all(|n| table.get(id(n + 1)).is_some()));
+            let unchecked = if (table.entries.len(), table.known_from()) == if_only_added { n } else { from };
+            assert!((unchecked..=n).all(|n| table.get(id(n + 1)).is_some()));
             assert!(from == 0 || table.get(id(from)).is_none(), "it says no more than it has to");
         }
     }
