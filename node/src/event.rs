@@ -110,6 +110,12 @@ pub enum Event {
         /// How many.
         count: u64,
     },
+    /// For a receiver by pattern: its position or cursor is in a channel that was deleted and created again. The new channel is received
+    /// from its first record, and any unread records of the old one are gone.
+    Recreated {
+        /// Its name.
+        channel: ChannelName,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -231,6 +237,9 @@ impl Events {
             }
             Event::Left { channel: left, is_deleted } => {
                 tracing::info!(%channel, ?source, %left, is_deleted, "a channel is not received any more");
+            }
+            Event::Recreated { channel: recreated } => {
+                tracing::info!(%channel, ?source, %recreated, "a channel was created again");
             }
             Event::Unavailable { channel: unavailable, why } => {
                 tracing::info!(%channel, ?source, %unavailable, %why, "a channel cannot be read; trying again");

@@ -45,6 +45,7 @@ Patterns:
   * in the name of a channel matches any text within one level, ** any number of levels.
   logs/* matches logs/web; logs/** also logs, logs/a/b.
   Channels that are created later are received too, from their first record.
+  If a channel is deleted and created again, recv warns, but does not exit with 3: it cannot tell whether the old one had unread records.
 
 Format (--format):
   %s  payload                       %S  size of the payload in bytes

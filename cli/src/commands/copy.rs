@@ -196,8 +196,8 @@ async fn transfer(
         checkpoint = Some(saved);
     } else if !args.append && has_records(sender).await? {
         bail!(
-            "{0} has other records already: copy to a new channel, or add --append to copy after them",
-            sender.name()
+            "{} has other records already: copy to a new channel, or add --append to copy after them",
+            args.to
         );
     }
     let mut next = earlier.next_sequence;

@@ -58,6 +58,9 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
                 ),
             );
         }
+        Event::Recreated { channel } => status.warn_often("deleted", format_args!(
+            "{channel} was deleted and created again: receiving it from its first record; any unread records of the old one are gone"
+        )),
         Event::Left { channel, .. } => {
             status.say_often("left", format_args!("receiving from {channel} ended"));
         }

@@ -99,8 +99,9 @@ fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
     log.write_all(b"1\n").unwrap();
     dir.run(&resume).success();
     log.write_all(b"2\n").unwrap();
-    let sender = dir.spawn(&resume.replace("--resume", "--follow"));
-    wait_until("all lines", || (received() == lines(0..3)).then_some(()));
+    let sender = dir.spawn(&resume.replace("--resume", "--acks --follow"));
+    // A line without its acknowledgement would just be sent again.
+    sender.wait_for_stdout(2);
     let _node = restart(node, "backup", "node");
     log.write_all(b"3\n").unwrap();
     let said = sender.wait().code(1).stderr;

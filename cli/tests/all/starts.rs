@@ -89,3 +89,17 @@ fn a_place_in_a_channel_that_was_created_again_is_refused_with_one_advice() {
     assert_eq!(done.stderr.matches("the channel was created again").count(), 1, "{}", done.stderr);
     assert_eq!(done.stderr.matches("delete at").count(), 1, "{}", done.stderr);
 }
+
+#[test]
+fn a_quiet_run_of_a_pattern_reports_a_channel_that_was_created_again() {
+    let dir = letters();
+    let run = |place| dir.run(&format!("recv * --from earliest --no-follow --quiet {place}")).success();
+    let places = ["--position at", "--cursor c"];
+    assert_eq!(places.map(|place| run(place).stderr), ["", ""]);
+    dir.run("rm x --yes").success();
+    dir.run_with_stdin("send x --listen none", b"new\n").success();
+    for done in places.map(run) {
+        assert_eq!(done.lines(), ["new"]);
+        assert_eq!(done.stderr.matches("x was deleted").count(), 1, "{}", done.stderr);
+    }
+}

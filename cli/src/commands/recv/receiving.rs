@@ -182,6 +182,12 @@ impl Receiving {
                 self.commit().await?;
             }
         }
+        // Events are only taken while no record is available, and these tell of records that may be missing.
+        while let Poll::Ready(Some(event)) = poll_fn(|cx| Poll::Ready(self.source.poll_event(cx))).await {
+            if matches!(event, Event::Recreated { .. } | Event::Left { is_deleted: true, .. }) {
+                events::print(&event, &self.target, self.status);
+            }
+        }
         self.write()
     }
 

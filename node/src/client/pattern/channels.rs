@@ -8,8 +8,8 @@ use super::PatternCore;
 use super::options::{ChannelPositions, Received};
 use super::state::{ChannelState, MatchingChannel};
 use crate::client::receiver::options::Next;
-use crate::client::warn_of_new_log;
 use crate::error::{Error, ErrorKind};
+use crate::event::Event;
 
 impl PatternCore {
     /// Has the node list the channels that match, and report new ones. With as many streams open as allowed it is tried again at
@@ -73,7 +73,7 @@ impl PatternCore {
             Some(channel) => {
                 channel.log = log;
                 if matches!(channel.state, ChannelState::Queued(Start::Resume(_))) {
-                    warn_of_new_log(&name);
+                    self.events.push(Event::Recreated { channel: name.clone() });
                 }
                 if !matches!(channel.state, ChannelState::Queued(_)) {
                     self.queue.push_back(name);
@@ -128,7 +128,7 @@ impl PatternCore {
             Some(positions) => match positions.get(name) {
                 Some(position) if position.log == log => Start::Resume(position),
                 Some(_) => {
-                    warn_of_new_log(name);
+                    self.events.push(Event::Recreated { channel: name.clone() });
                     Start::Earliest
                 }
                 None => Start::Earliest,

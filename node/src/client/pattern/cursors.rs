@@ -28,7 +28,7 @@ pub(super) struct CursorCommits {
     pub(super) search: Option<CursorSearch>,
     /// The user sought another start, which applies in place of the cursors' positions.
     pub(super) has_sought: bool,
-    /// Channels that were reported as deleted, so that their cursors can move to a new log without a warning.
+    /// Channels that were reported as deleted, so that their cursors can move to a new log without another report.
     pub(super) deleted: BTreeSet<ChannelName>,
     /// To be committed.
     queue: VecDeque<(ChannelName, Position)>,

@@ -77,7 +77,8 @@ impl PatternCore {
             false => SMALL_WINDOW.max(MAX_DATA as u64),
         };
         let mut subscription = subscribe(&self.options, name, *start, window);
-        subscription.expect_log(channel.log, self.commits.deleted.remove(name));
+        let is_reported = self.commits.deleted.remove(name);
+        subscription.expect_log(channel.log, (!is_reported).then(|| self.events.clone()));
         subscription.pause(&mut self.reconnect);
         if self.commits.has_sought && subscription.has_cursor() {
             subscription.seek(*start, &mut self.reconnect);

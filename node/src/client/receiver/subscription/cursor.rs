@@ -12,8 +12,8 @@ use super::cursor_state::{CursorState, Ownership};
 use super::late_start::start_before_wait;
 use super::{ChannelSubscription, Phase, StreamFailure};
 use crate::client::reconnect::Reconnect;
-use crate::client::warn_of_new_log;
 use crate::error::{Error, ErrorKind};
+use crate::event::{Event, Events};
 
 impl ChannelSubscription {
     pub(crate) fn has_cursor(&self) -> bool {
@@ -40,10 +40,10 @@ impl ChannelSubscription {
     }
 
     /// Has a cursor that is not in `log` moved to the first record of the channel, which was created again. By default that is an
-    /// error. The move is logged as a warning, unless the deletion of the old channel `is_reported`.
-    pub(crate) fn expect_log(&mut self, log: LogId, is_reported: bool) {
+    /// error. The deletion of the old channel is then reported to `events`.
+    pub(crate) fn expect_log(&mut self, log: LogId, events: Option<Events>) {
         if let Some(cursor) = &mut self.cursor {
-            (cursor.log, cursor.is_deletion_reported) = (Some(log), is_reported);
+            (cursor.log, cursor.report_deletion) = (Some(log), events);
         }
     }
 
@@ -184,8 +184,8 @@ impl ChannelSubscription {
         if let (Some(log), Some(position)) = (cursor.log, info.position.only())
             && position.log != log
         {
-            if !cursor.is_deletion_reported {
-                warn_of_new_log(self.name());
+            if let Some(events) = cursor.report_deletion.take() {
+                events.push(Event::Recreated { channel: self.name().clone() });
             }
             self.send_set(reconnect);
             return self.expect_request();

@@ -4,6 +4,7 @@ use netchan_proto::wire::StreamId;
 use netchan_proto::{CursorName, LogId, Position, Positions, Start};
 
 use crate::error::Error;
+use crate::event::Events;
 
 /// Whether this receiver has the cursor. The node counts a cursor's takes by generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,8 +27,8 @@ pub(super) struct CursorState {
     pub(super) log: Option<LogId>,
     /// The request that moves it there.
     pub(super) set_request: Option<StreamId>,
-    /// The user knows that the other log is gone.
-    pub(super) is_deletion_reported: bool,
+    /// Where to report that the other log is gone, unless the user knows it.
+    pub(super) report_deletion: Option<Events>,
     /// Where it is, as far as this receiver knows.
     pub(super) position: Option<Position>,
     /// The position of the commit that has no outcome yet, and its request on the current connection.
@@ -49,7 +50,7 @@ impl CursorState {
             take_request: None,
             log: None,
             set_request: None,
-            is_deletion_reported: false,
+            report_deletion: None,
             position: None,
             commit: None,
             commit_request: None,

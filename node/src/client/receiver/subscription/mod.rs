@@ -412,14 +412,14 @@ impl ChannelSubscription {
     fn report_gap(&mut self, from: Offset, to: Offset, why: GapReason) -> Next {
         self.events.push(Event::Gap { from, to, why });
         let reason = match why {
-            GapReason::Retention => "they were deleted, by retention or on request",
-            _ => "they are damaged",
+            GapReason::Retention => "deleted by retention or on request",
+            _ => "damaged",
         };
-        let text = format!(
-            "{}: the records from offset {from} to {} are gone: {reason}; receiving continues at {to}",
-            self.name(),
-            to.0.saturating_sub(1)
-        );
+        let records = match to.0.saturating_sub(1) {
+            last if last == from.0 => format!("record at offset {from} is"),
+            last => format!("records from offset {from} to {last} are"),
+        };
+        let text = format!("{}: the {records} gone: {reason}; receiving continues at {to}", self.name());
         Next::Error(Error::new(ErrorKind::Gap { from, to, why }, text))
     }
 
