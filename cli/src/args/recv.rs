@@ -74,7 +74,8 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the command runs again for each record after the position that --cursor or --position last saved.
   To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts: a command \
-can outlive a killed recv. Start the next run with --from and the last stored position.
+can outlive a killed recv. Start the next run with --from and the last stored position; for a pattern or partitions, \
+use --cursor instead.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received earlier. \
@@ -226,8 +227,8 @@ pub(crate) struct Recv {
     ///
     /// As with --position, the next run skips records that were in a pipe whose reader died; --exec and --output skip nothing.
     ///
-    /// For a pattern or partitions, each channel has its own cursor of this name. A channel that is created after the cursor's first run is
-    /// received from its first record, even if nothing matched in that run.
+    /// For a pattern or partitions, each channel has its own cursor of this name. Channels created after you first used the cursor are
+    /// read from their first record, even if the pattern matched no channel back then.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
     pub(crate) cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end

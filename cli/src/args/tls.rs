@@ -33,7 +33,7 @@ pub(crate) struct Tls {
 pub(crate) enum When {
     /// Use TLS to other machines. If the node is too old for TLS, warn and connect unencrypted
     Auto,
-    /// Use TLS also to this machine, for instance through a tunnel; a node without TLS is an error
+    /// Use TLS even when connecting to localhost, as for an SSH tunnel; fail if the node has no TLS
     Always,
     /// Never use TLS, even to other machines
     Never,

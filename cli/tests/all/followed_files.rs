@@ -421,3 +421,15 @@ fn a_link_whose_targets_cannot_be_found_by_name_gets_a_warning() {
     link(&dir, "friday", b"2\n");
     follow(&dir, "app.log").wait_for_line("if it pointed to other files in between");
 }
+
+#[test]
+fn a_rotation_into_another_directory_gives_a_warning() {
+    let dir = TestDir::new();
+    append(&dir, "app.log", b"1\n");
+    let mut sender = follow(&dir, "app.log");
+    sender.wait_for_stdout(2);
+    fs::create_dir(dir.path("old")).unwrap();
+    fs::rename(dir.path("app.log"), dir.path("old/app.log.1")).unwrap();
+    append(&dir, "app.log", b"2\n");
+    sender.wait_for_line("was moved to another directory");
+}

@@ -154,6 +154,7 @@ fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
         &["echo 1 >w-1.log", "echo 2 >>w-1.log; mv w-1.log w-1-20260101.log", "echo 3 >w-1.log"],
         &["echo 1 >a.log.1", "mv a.log.1 a.log.2; echo 2 >a.log.1", "echo 3 >a.log"],
         &["echo 1 >o.csv", "mv o.csv o-20260102.csv; echo 2 >o.csv", "echo 3 >o-20260101.csv"],
+        &["seq 2 >a.csv; ln -s a.csv latest", "echo 3 >b.csv; ln -sf b.csv latest"],
         &["seq 2 >a.csv", "gzip -k a.csv; echo 3 >>a.csv"],
         &["echo 1 >a", "mv a a.2.bak; echo 2 >a.1.bak; gzip a.*; echo 3 >a"],
         &["echo 1 >a", "mv a a-2026-W51; echo 2 >a-2026-W52; echo 3 >a"],

@@ -358,7 +358,7 @@ impl Receiving {
             sleep(if status.is_quiet() { REPORT_INTERVAL } else { SLOW_COMMIT }).await;
             was_reported = true;
             loop {
-                status.warn(format_args!("{target}: the node does not answer; retrying"));
+                status.warn(format_args!("{target}: the node is down or does not answer; retrying"));
                 sleep(REPORT_INTERVAL).await;
             }
         };

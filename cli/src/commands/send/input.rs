@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use netchan::{Node, Target};
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
@@ -105,7 +105,10 @@ impl Input {
                 bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
             }
             let path = tail_path(&given, args, flag, status)?;
-            ensure!(!paths.contains(&path), "{} is given twice", path.display());
+            // A directory may have a link to one of its files.
+            if paths.contains(&path) {
+                continue;
+            }
             if args.files.contains(&given) {
                 named.push(path.clone());
             }

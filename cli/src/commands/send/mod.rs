@@ -90,7 +90,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         reading = input.read(&mut senders, &node, &args, &builder, &target, status) => reading?,
         error = &mut lost => bail!("{error:#}. Nothing was sent"),
         exit = stop.wait() => {
-            status.tell("stopped before anything was sent");
+            status.warn("stopped before anything was sent");
             return Ok(exit);
         }
     };

@@ -78,8 +78,8 @@ impl Continuing<'_> {
         if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
-                "{files} not sent separately, but read as rotated or copied from {}: only lines that this log got since the last run \
-                 are sent. To send older files, give them alone",
+                "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, \
+                 whichever file it is in",
                 log.path.display()
             ));
         }

@@ -407,8 +407,8 @@ impl Sending {
             "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
         } else {
             format!(
-                "The same command would send that again: to send the others, give it the input from {name}, {} {lines} on, with \
-                 --skip-invalid. A FILE that is sent with --resume from the first run on continues where that ended",
+                "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {lines} on. \
+                 With a FILE, --resume from the first run on does that for you",
                 self.word
             )
         }

@@ -12,7 +12,7 @@ use anyhow::Result;
 use super::current::Current;
 use super::place::Place;
 use super::series::Series;
-use super::{Options, Tail, backup, emptied, gone, rotation};
+use super::{KEEP_ROTATED, Options, Tail, backup, emptied, gone, rotation};
 use crate::input::content::{Content, Version};
 
 /// The state of a log after a copy of it was read to its end.
@@ -108,7 +108,7 @@ impl Tail {
         } else if current.has_lines_in(&current.content, &self.options)? {
             self.options.status.warn(edited(&self.path));
         } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
-            self.options.status.say(emptied(&self.path, current.line));
+            self.options.status.warn(emptied(&self.path, current.line));
         } else {
             self.lost = Some(gone(&self.path, current.line));
         }
@@ -116,15 +116,24 @@ impl Tail {
         Ok(())
     }
 
-    /// Warns if the log is another file than the current one, has lines of that, and no rotation has kept the current one.
-    pub(super) fn warn_of_edit(&self, log: &Content) -> Result<()> {
+    /// Warns if the log is another file than the current one, and no rotation has kept that: it was edited, or moved out of sight.
+    pub(super) fn warn_unless_kept(&self, log: &Content) -> Result<()> {
         let Some(current) = self.current.as_ref().filter(|current| current.packed.is_none()) else {
             return Ok(());
         };
         let rotated = rotation::rotated(&self.path, &self.options.files)?;
         let is_kept = rotated.iter().any(|file| file.id == current.content.id);
-        if !is_kept && current.has_lines_in(log, &self.options)? {
+        if is_kept {
+            return Ok(());
+        }
+        if current.has_lines_in(log, &self.options)? {
             self.options.status.warn(edited(&self.path));
+        } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
+            self.options.status.warn(format_args!(
+                "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
+                 files can be missed without a message. {KEEP_ROTATED}",
+                self.path.display()
+            ));
         }
         Ok(())
     }

@@ -78,6 +78,9 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 /// How long the last record of a file waits for more lines, if it may have several.
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
+const KEEP_ROTATED: &str =
+    "Keep rotated files in the log's directory until they are sent (in logrotate, no olddir)";
+
 /// How files are read.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
@@ -359,7 +362,7 @@ impl Tail {
             }
             self.report_gone(&new.content, is_log, out)?;
             if is_log {
-                self.warn_of_edit(&new.content)?;
+                self.warn_unless_kept(&new.content)?;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             // An empty file tells nothing.
@@ -385,8 +388,8 @@ impl Tail {
             _ => (format!("{gone} rotated files were"), "they", "their"),
         };
         out(Step::Lost(format!(
-            "{}: {files} deleted before {them} could be sent, and {their} lines are lost. Keep rotated files in the same directory \
-             until they are sent",
+            "{}: {files} moved away, compressed other than by gzip, or deleted before {them} could be sent, and {their} lines are \
+             lost to the channel. {KEEP_ROTATED}",
             self.path.display()
         )))
     }
@@ -554,7 +557,8 @@ fn gone(path: &Path, lines: u64) -> String {
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited after {} of it: all that it has now is sent",
+        "{} was emptied or edited after {} of it: all that it has now is sent. If it got more lines before that, they are not sent. \
+         {KEEP_ROTATED}",
         path.display(),
         counted(lines, "sent line")
     )

@@ -338,10 +338,7 @@ impl Tail {
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
             if lines > 0 && is_same_file && !is_rotated {
-                self.options.status.warn(format_args!(
-                    "{}. If it got more lines after the last run and before that, they are not sent: keep rotated files in the same directory",
-                    emptied(&self.path, lines)
-                ));
+                self.options.status.warn(emptied(&self.path, lines));
             } else {
                 self.lost = Some(gone(&self.path, lines));
             }
