@@ -2,6 +2,7 @@
 //!
 //! `HOST/NAME` and `PLACE/NAME` name a channel of this machine only if it has channels below `HOST/` or `PLACE/`.
 
+use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -36,15 +37,23 @@ pub(crate) async fn check(command: &Command, config: &Config) -> Result<()> {
 }
 
 async fn check_target(target: &str, home: &Home, config: &Config) -> Result<()> {
-    let Some((first, _)) = target.split_once('/') else { return Ok(()) };
+    let Some((first, name)) = target.split_once('/') else { return Ok(()) };
     let is_place = config.places.contains_key(first);
-    if (!is_place && host_without_port(target).is_none()) || has_channels_below(home, first).await? {
+    let with_colon =
+        first.rsplit_once('.').and_then(|(host, port)| format!("{host}:{port}").parse::<SocketAddrV4>().ok());
+    let may_be_address = is_place || with_colon.is_some() || host_without_port(target).is_some();
+    if !may_be_address || has_channels_below(home, first).await? {
         return Ok(());
     }
     if is_place {
         bail!(
             "{target:?} has no @, and this machine has no channels below {first}/: write @{target} for the place {first} of the \
              configuration file, or ./{target} for a channel of this machine"
+        );
+    }
+    if let Some(address) = with_colon {
+        bail!(
+            "{target:?} has a dot before the port: write {address}/{name}, or ./{target} for a channel of this machine"
         );
     }
     Err(missing_port(target).into())

@@ -83,3 +83,9 @@ fn listing_a_missing_channel_fails_unless_it_may_match_nothing() {
         assert!(dir.run(&format!("{empty} --json")).success().stdout.is_empty());
     }
 }
+
+#[test]
+fn an_address_with_a_dot_before_its_port_makes_no_local_channel() {
+    let said = TestDir::new().run_with_stdin("send 127.0.0.1.21050/x", b"").code(1).stderr;
+    assert!(said.contains("write 127.0.0.1:21050/x"), "{said}");
+}
