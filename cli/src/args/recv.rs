@@ -74,8 +74,8 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the command runs again for each record after the position that --cursor or --position last saved.
   To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts: a command \
-can outlive a killed recv. Start the next run with --from and the last stored position; for a pattern or partitions, \
-use --cursor instead.
+can outlive a killed recv. Start the next run with --from and the position of the row that was inserted last (positions do \
+not sort as text). For a pattern or partitions, keep the UNIQUE column and resume with --cursor.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received earlier. \
@@ -327,8 +327,8 @@ pub(crate) struct Start {
     /// Start at `earliest`, `latest` (default) or an offset, or after a position
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
-    /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. Such a value
-    /// belongs to one channel, or to one partition (--partition N). It is not a file: for that, use --position.
+    /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. A position
+    /// works only with the channel that it came from; if that has partitions, also give --partition N. To resume from a file, use --position.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,
     /// Start at this time, such as 10m (ago) or 2026-11-21T08:15

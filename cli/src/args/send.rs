@@ -143,7 +143,7 @@ pub(crate) struct Send {
     /// Number of partitions, 1 to 1024
     ///
     /// The key of a record selects its partition; records without a key are distributed round-robin. Each later run needs
-    /// the same number, or the command fails.
+    /// the same number, or the command fails. It cannot be combined with --follow or --resume.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=1024), conflicts_with_all = ["resume", "follow"], hide_short_help = true)]
     pub(crate) partitions: Option<u16>,
     #[command(flatten)]

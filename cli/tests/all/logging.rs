@@ -186,7 +186,7 @@ fn many_gaps_print_ten_lines_and_a_count() {
     }
     assert_eq!(damaged, 23, "the last ones stay intact: they show that all before them were durable");
     let done = dir.run("recv orders --from earliest --no-follow").code(3);
-    let gaps: Vec<_> = done.stderr.lines().filter(|line| line.contains("the records from offset")).collect();
+    let gaps: Vec<_> = done.stderr.lines().filter(|line| line.contains("the record at offset")).collect();
     assert_eq!(gaps.len(), 11, "{}", done.stderr);
     assert!(gaps[10].contains("and 13 more like this"), "{}", done.stderr);
     assert_eq!(done.lines().len(), 27);

@@ -207,3 +207,12 @@ fn an_invalid_line_that_ended_a_run_can_be_corrected() {
             .success();
     }
 }
+
+#[test]
+fn a_first_run_that_does_not_reach_the_node_keeps_its_place_over_a_rotation() {
+    let dir = TestDir::new();
+    let send = r#"$NC send x a --resume --via "test -e up && $NC serve --stdio""#;
+    shell(&dir, &format!("echo 1 >a; {send}")).code(1);
+    shell(&dir, &format!("mv a a.1; gzip a.1; echo 2 >a; touch up; {send}")).success();
+    assert_eq!(received(&dir), "12");
+}

@@ -103,3 +103,10 @@ fn a_quiet_run_of_a_pattern_reports_a_channel_that_was_created_again() {
         assert_eq!(done.stderr.matches("x was deleted").count(), 1, "{}", done.stderr);
     }
 }
+
+#[test]
+fn a_position_in_place_of_its_file_is_refused() {
+    let said =
+        letters().run(&format!("recv x --no-follow --position {}:1:2", "ab".repeat(16))).code(1).stderr;
+    assert!(said.contains("use --from abab"), "{said}");
+}

@@ -372,7 +372,7 @@ impl Receiving {
             }
             () = expired => {
                 self.cursor = None;
-                bail!("{}: the cursor could not be committed: the node does not answer", self.target);
+                bail!("{}: the node is down or does not answer, and --wait is over; the next run continues at the last commit", self.target);
             }
         };
         if was_reported {

@@ -33,6 +33,10 @@ const CLOCK_SKEW: Duration = Duration::from_secs(300);
 /// Says which argument is wrong, and what to use instead.
 pub(super) fn check(args: &args::Recv) -> Result<(Scope, bool)> {
     check_times(args)?;
+    let new_file = args.position.as_deref().filter(|file| !file.exists()).and_then(|file| file.to_str());
+    if let Some(position) = new_file.filter(|name| name.parse::<Position>().is_ok()) {
+        bail!("--position takes a file; to start after this position, use --from {position}");
+    }
     if Pattern::is_meant(&args.target) { check_pattern(args) } else { check_channel(args) }
 }
 

@@ -130,8 +130,8 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Superseded => anyhow!(
             "another run has taken over this file. If two commands send the same file, stop one of them: no line is missing. If they \
-             are on cloned machines, give each its own `--source NAME`. If instead the node was restored from a backup, run this \
-             command again"
+             are on machines that are cloned or share a --source, give each its own `--source NAME`, which sends its file from the first \
+             line again. If instead the node was restored from a backup, run this command again"
         ),
         ErrorKind::Deleted => anyhow!(
             "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \

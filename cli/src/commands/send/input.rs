@@ -52,7 +52,7 @@ pub(super) struct TailInput {
 }
 
 impl TailInput {
-    /// Looks at a log as it is now. With `--follow` its place is saved here, before anything is waited for.
+    /// Looks at a log as it is now. Its place is saved here before anything is waited for, since it may be rotated before the channel is reached.
     pub(super) fn new(
         log: Log,
         others: &[PathBuf],
@@ -63,7 +63,10 @@ impl TailInput {
         let what = || format!("the directory of {} cannot be read", log.path.display());
         let beginning = Beginning::look(&log, others).with_context(what)?;
         let mut tail = TailInput { log, link: None, beginning, saved: None, place: None, unreached: None };
-        let Some(data_dir) = args.home.data_dir().ok().filter(|_| args.follow) else { return Ok(tail) };
+        // A run that is given the rotated files finds them without that.
+        let is_remote = target.remote.is_some() || args.via.is_some();
+        let saves = args.follow || is_remote && tail.log.rotated.is_empty();
+        let Some(data_dir) = args.home.data_dir().ok().filter(|_| saves) else { return Ok(tail) };
         let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
         let saved = SavedPlace::new(&data_dir, &channel, producer(args, target, &tail.log.path, 0));
         if let Some(last) = saved.load().filter(|_| !args.from_start) {
@@ -76,6 +79,8 @@ impl TailInput {
                 .and_then(|place| saved.begin(place));
             match begun {
                 Ok(first) => tail.place = Some(first.place),
+                // A job that sends to another node needs no data directory.
+ Err(_) if args.resume => {}
                 Err(error) => status.tell(format_args!(
                     "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
                     tail.log.path.display(),

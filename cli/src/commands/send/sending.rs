@@ -160,8 +160,9 @@ impl Sending {
         let logs = self.sources.iter().flat_map(|source| source.sender.logs());
         let durable: Option<u64> = logs.map(|log| Some(log.publisher()?.durable_sequence())).sum();
         let before = self.sources.iter().map(|source| source.sequence).sum::<u64>() - self.sent;
-        let count =
-            durable.filter(|all| *all > before).map(|all| format!(" (at least {} are)", all - before));
+        let count = durable
+            .filter(|all| *all > before)
+            .map(|all| format!(" (at least {} were acknowledged)", all - before));
         let next = if self.has_tails { "; the next run sends the rest" } else { "" };
         format!(
             "{} read, but not all are known to be durable{}{next}",

@@ -80,6 +80,7 @@ pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
 const KEEP_ROTATED: &str =
     "Keep rotated files in the log's directory until they are sent (in logrotate, no olddir)";
+const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
 #[derive(Clone, Debug)]
@@ -547,9 +548,8 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{} was rotated, emptied or edited after {} of it, and no file beside it has the rest: lines that were written after them are \
-         lost. All that it has now is sent, so an edit repeats lines. Keep rotated files in the same directory until they are sent, \
-         and only append to a log",
+        "{} was rotated, emptied or edited after {} of it, and no file beside it has the rest: if it had more lines, they are lost. \
+         All that it has now is sent, so an edit repeats lines. {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
         counted(lines, "sent line")
     )

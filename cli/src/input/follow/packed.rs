@@ -18,7 +18,6 @@ pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<St
         format!("Run `{unpack} {path}`, then this command again")
     };
     Some(format!(
-        "{path} may have lines that were not sent, but is {format}, which netchan cannot read. {cure}. To avoid this, rotate with gzip \
-         or logrotate's delaycompress"
+        "{path} may have lines that were not sent, but is {format}, which netchan cannot read. {cure}. To avoid this, rotate with gzip"
     ))
 }

@@ -12,7 +12,7 @@ use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{Start, Tail, cannot_list, emptied, gone, packed, rotation};
+use super::{SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packed, rotation};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -350,7 +350,7 @@ impl Tail {
     fn changed(&self) -> String {
         format!(
             "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now. To send it \
-             as a new file, from its first line, give this file alone and add --from-start",
+             as a new file, from its first line, give this file alone and add --from-start; to skip it, leave it out. {SHARED_SOURCE}",
             self.path.display()
         )
     }
