@@ -194,7 +194,7 @@ pub(crate) struct Recv {
     /// - @ + = and comma, are written as in a URL (%4c), so that names differ on every file system. Symbolic links in DIR are not followed.
     #[arg(short, long, help_heading = OUTPUT, value_name = "FILE|DIR/")]
     pub(crate) output: Option<PathBuf>,
-    /// With --output DIR: write a file for each record of the channel, named by its offset
+    /// With --output DIR/: write each record to its own file, named by the record's offset
     #[arg(long, help_heading = OUTPUT, requires = "output", conflicts_with_all = ["exec", "on_failure", "null", "delimiter"], hide_short_help = true)]
     pub(crate) files: bool,
     /// Run this shell command for each record, with the record on its stdin
@@ -207,8 +207,8 @@ pub(crate) struct Recv {
     pub(crate) on_failure: Option<OnFailure>,
     /// Save the position in this file, and continue there
     ///
-    /// A saved position overrides --from, --since and --last. A run that receives nothing saves it too, so that the next one
-    /// misses no record.
+    /// A saved position overrides --from, --since and --last. Even a run that receives nothing saves where it started, so
+    /// the next run gets everything sent since.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.

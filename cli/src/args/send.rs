@@ -103,11 +103,12 @@ pub(crate) struct Send {
     /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
     ///
-    /// FILE is known by its path, also after `gzip FILE`. Under any other name it is a new file, and is sent again: give files in a
+    /// FILE is known by its path, also after `gzip FILE` or gunzip. Under any other name it is a new file, and is sent again: give files in a
     /// directory their final names first. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the
-    /// last run, the rest of its previous file and the files with dates in between are sent first.
+    /// last run, the rest of its previous file and the files with dates in between are sent first. That needs targets that
+    /// have the name of the link with a date. For a link such as latest.csv, give the directory instead.
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///

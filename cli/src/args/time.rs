@@ -175,7 +175,7 @@ pub(super) fn parse_duration(text: &str) -> Result<Option<Duration>, String> {
             return Err("a duration counts back from now, and cannot have a +".into());
         }
         if span.get_years() != 0 || span.get_months() != 0 {
-            return Err("the length of a month or a year varies: use days, or a date".into());
+            return Err("the length of a month or a year varies: use days".into());
         }
         let length =
             span.to_duration(SpanRelativeTo::days_are_24_hours()).map_err(|error| error.to_string())?;

@@ -12,7 +12,7 @@ pub(crate) struct Tls {
     /// This applies to outgoing connections only. For incoming ones, `netchan serve` has --require-tls.
     #[arg(long, value_name = "WHEN", value_enum, env = "NETCHAN_TLS", hide_short_help = true)]
     pub(crate) tls: Option<When>,
-    /// Certificate to show to others, as PEM; needed only where they ask for one (--tls-ca)
+    /// This command's certificate, as PEM; needed only if the other side runs with --tls-ca
     ///
     /// With a shared token you need no certificate: the node generates one.
     #[arg(long, value_name = "FILE", env = "NETCHAN_TLS_CERT", requires = "tls_key", hide_short_help = true)]

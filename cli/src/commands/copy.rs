@@ -257,7 +257,11 @@ pub(super) async fn connection_lost(
                 // The sender has ended, or is one that has no connection.
                 None => match sender.flush().await {
                     Err(error) => return error.into(),
-                    Ok(()) => std::future::pending().await,
+                    // No record was waiting, so only `close` tells why it has ended.
+                    Ok(()) => match sender.close().await {
+                        Err(error) if error.kind() != ErrorKind::Sealed => return error.into(),
+                        _ => std::future::pending().await,
+                    },
                 },
             },
             error = timeout.expired(status) => return error,

@@ -103,8 +103,9 @@ fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
     // A line without its acknowledgement would just be sent again.
     sender.wait_for_stdout(2);
     let _node = restart(node, "backup", "node");
-    log.write_all(b"3\n").unwrap();
+    // It needs no new line to notice.
     let said = sender.wait().code(1).stderr;
+    log.write_all(b"3\n").unwrap();
     assert!(said.contains("a backup was restored") && !said.contains("another program"), "{said}");
     dir.run(&resume).success();
     assert_eq!(received(), lines(0..4));
@@ -164,4 +165,17 @@ fn running_receivers_with_cursors_are_told_of_a_restored_backup_and_skip_nothing
             );
         }
     }
+}
+
+#[test]
+fn an_idle_copy_ends_when_its_destination_takes_no_more_records() {
+    let dir = TestDir::new();
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("serving");
+    dir.run_with_stdin("send x", b"0\n").success();
+    let copying = dir.spawn("copy x y --follow");
+    dir.run("recv y --from earliest --count 1").success();
+    dir.run("rm y --yes").success();
+    let said = copying.wait().code(1).stderr;
+    assert!(said.contains("deleted"), "{said}");
 }

@@ -155,6 +155,7 @@ fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
         &["echo 1 >a.log.1", "mv a.log.1 a.log.2; echo 2 >a.log.1", "echo 3 >a.log"],
         &["echo 1 >o.csv", "mv o.csv o-20260102.csv; echo 2 >o.csv", "echo 3 >o-20260101.csv"],
         &["seq 2 >a.csv; ln -s a.csv latest", "echo 3 >b.csv; ln -sf b.csv latest"],
+        &["seq 2 | gzip >a.csv.gz", "gunzip a.csv.gz; echo 3 >>a.csv"],
         &["seq 2 >a.csv", "gzip -k a.csv; echo 3 >>a.csv"],
         &["echo 1 >a", "mv a a.2.bak; echo 2 >a.1.bak; gzip a.*; echo 3 >a"],
         &["echo 1 >a", "mv a a-2026-W51; echo 2 >a-2026-W52; echo 3 >a"],
@@ -215,4 +216,10 @@ fn a_first_run_that_does_not_reach_the_node_keeps_its_place_over_a_rotation() {
     shell(&dir, &format!("echo 1 >a; {send}")).code(1);
     shell(&dir, &format!("mv a a.1; gzip a.1; echo 2 >a; touch up; {send}")).success();
     assert_eq!(received(&dir), "12");
+}
+
+#[test]
+fn a_link_whose_earlier_targets_cannot_be_found_gives_a_warning() {
+    let said = shell(&begun(), "echo 3 >b; ln -s b latest; $NC send x latest --resume -q").success().stderr;
+    assert!(said.contains("only the present target"), "{said}");
 }

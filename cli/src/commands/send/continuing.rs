@@ -151,13 +151,20 @@ impl Continuing<'_> {
         Ok(opened)
     }
 
-    /// The sender and the place of a file that was sent before gzip gave it this name.
+    /// The sender and the place of a file that was sent before gzip or gunzip gave it this name.
     ///
     /// # Errors
     /// The channel cannot be asked.
     pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
         let is_free = |before: &PathBuf| !self.args.whole && !self.options.files.contains(before);
-        let Some(before) = name_before_gzip(path).filter(is_free) else { return Ok(None) };
+        let before_gunzip = || {
+            let mut packed = path.as_os_str().to_owned();
+            packed.push(".gz");
+            self.args.resume.then(|| PathBuf::from(packed))
+        };
+        let Some(before) = name_before_gzip(path).or_else(before_gunzip).filter(is_free) else {
+            return Ok(None);
+        };
         let mut sender = self.sender(&before, 0).await?;
         let known = self.known(&mut sender, &before).await?;
         Ok(known.is_in(path).then_some((sender, known)))
@@ -176,6 +183,16 @@ impl Continuing<'_> {
                 first.display(),
                 self.target
             ));
+            if let [link] = &self.args.files[..]
+                && self.args.resume
+                && link.is_symlink()
+                && link.is_file()
+            {
+                self.options.status.warn(format_args!(
+                    "only the present target of the link {} is sent: to miss none, give the directory of its targets instead",
+                    link.display()
+                ));
+            }
         }
     }
 

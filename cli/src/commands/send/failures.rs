@@ -18,6 +18,8 @@ use crate::terminal::status::Status;
 /// How long the disk must be full at least: retention may free space at once.
 const FULL_TIME: Duration = Duration::from_millis(500);
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often idle senders are checked.
+const CLOSED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection that lasts so long after a full disk shows that there is space again: else it is lost with the next record.
 const SPACE_IS_BACK: Duration = Duration::from_secs(1);
 
@@ -121,6 +123,20 @@ pub(super) async fn disk_full(
                     sender.name()
                 );
             }
+        }
+    }
+}
+
+/// Ready with the reason when one of `senders` takes no more records. A quiet log would show that only with its next line.
+pub(super) async fn closed(senders: Vec<Sender>) -> anyhow::Error {
+    loop {
+        sleep(CLOSED_CHECK_INTERVAL).await;
+        if let Some(sender) = senders.iter().find(|sender| sender.is_closed()) {
+            let error = sender.close().await.err();
+            return error.map_or_else(
+                || anyhow!("{} is sealed, and takes no more records", sender.name()),
+                with_advice,
+            );
         }
     }
 }

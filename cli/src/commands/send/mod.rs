@@ -101,8 +101,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         status.say(format_args!("the channel already has {known} of the input: continuing from there"));
     }
 
-    let logs = senders.iter().flat_map(ChannelSender::logs).collect();
     let mut sending = Sending::new(senders, &begins, &builder, &args, lag, progress, status)?;
+    let logs = sending.logs();
     let end = tokio::select! {
         biased;
         end = deliver(&mut sending, steps, &args, &node, &target, &mut stop) => end,
@@ -268,9 +268,11 @@ async fn deliver(
     target: &Target,
     stop: &mut Stop,
 ) -> Result<End> {
+    let closed = failures::closed(sending.logs());
     let sent = tokio::select! {
         sent = sending.send_all(steps) => sent.map(|()| None),
         exit = stop.wait() => Ok(Some(exit)),
+        error = closed, if args.follow => return Err(error),
     };
     let data_dir = args.home.data_dir().unwrap_or_default();
     // After an error there was time enough.
@@ -296,6 +298,12 @@ async fn deliver(
         (Ok(None), Ok(())) => Ok(End::Complete),
         (Ok(None), Err(error)) => Err(anyhow!("{error:#}. {}", sending.unconfirmed())),
         (Ok(Some(exit)), durable) => durable.map(|()| End::Stopped(exit)),
+        // The node has lost what was durable.
+        (Err(error), Ok(()))
+            if error.downcast_ref().map(netchan::Error::kind) == Some(ErrorKind::Config) && args.follow =>
+        {
+            Err(error)
+        }
         (Err(error), Ok(())) => {
             // This stores the place of an invalid line. Without it the next run begins at an earlier place, and loses nothing.
             let _ = timeout(CONFIRMATION, sending.close()).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
+use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sender, Sent};
 use tokio::time::{Instant, sleep};
 
 use super::acks::Acks;
@@ -152,13 +152,18 @@ impl Sending {
         counted(self.sent, self.word)
     }
 
+    /// The senders of all files and partitions.
+    pub(super) fn logs(&self) -> Vec<Sender> {
+        self.sources.iter().flat_map(|source| source.sender.logs()).collect()
+    }
+
     /// For messages when sending ended before all records were known to be durable.
     pub(super) fn unconfirmed(&self) -> String {
         if self.sources.iter().all(|source| source.sender.is_unreached()) {
             return format!("{} read, but nothing was sent", self.sent());
         }
-        let logs = self.sources.iter().flat_map(|source| source.sender.logs());
-        let durable: Option<u64> = logs.map(|log| Some(log.publisher()?.durable_sequence())).sum();
+        let durable: Option<u64> =
+            self.logs().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
         let before = self.sources.iter().map(|source| source.sequence).sum::<u64>() - self.sent;
         let count = durable
             .filter(|all| *all > before)
@@ -449,7 +454,7 @@ impl Sending {
     /// # Errors
     /// A place may not be stored.
     pub(super) async fn close(&self) -> Result<(), Error> {
-        for sender in self.sources.iter().flat_map(|source| source.sender.logs()) {
+        for sender in self.logs() {
             match sender.close().await {
                 Err(error) if error.kind() != ErrorKind::Sealed => return Err(error),
                 _ => {}

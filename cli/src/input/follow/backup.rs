@@ -102,7 +102,7 @@ impl Tail {
 
 pub(super) fn not_sent(backup: &Path, original: &Path) -> String {
     format!(
-        "{} counts as a copy of {}, which begins with all its lines: they are sent only once",
+        "{} counts as a copy of {}, which begins with all its lines: these are sent once, not from both files",
         backup.display(),
         original.display()
     )

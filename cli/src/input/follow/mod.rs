@@ -78,8 +78,7 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 /// How long the last record of a file waits for more lines, if it may have several.
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
-const KEEP_ROTATED: &str =
-    "Keep rotated files in the log's directory until they are sent (in logrotate, no olddir)";
+const KEEP_ROTATED: &str = "Keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
 const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
