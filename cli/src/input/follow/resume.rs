@@ -55,7 +55,16 @@ impl Tail {
                 && place.is_none_or(|place| !place.file.is_exactly(file.id.inode, file.created))
                 && matches!(names, (Some(Name::Number(number)), Some(Name::Number(known))) if number > known)
         };
+        // A place names the last file with lines, so empty ones may lie between the two, and say nothing of the order. Only
+        // `app-1.log` needs them for that: the numbers of `app.log.1` nearly always count up with age.
+        let older_time = older.and_then(|(_, path, _)| Some(Version::of(&path.metadata().ok()?).modified));
+        let is_empty_since = |file: &Neighbour| {
+            older_time.is_some_and(|older| {
+                older < file.modified || rotation::name(&file.path).starts_with(rotation::name(&target))
+            }) && file.open(true).and_then(|(content, _)| content.len()).is_ok_and(|len| len == 0)
+        };
         let age = |file: &Neighbour| match &known {
+            _ if is_empty_since(file) => None,
             Some((.., Relation::Older))
                 if current.is_none() && (file.modified < time || is_assumed_older(file)) =>
             {
@@ -350,7 +359,8 @@ impl Tail {
     fn changed(&self) -> String {
         format!(
             "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now. To send it \
-             as a new file, from its first line, give this file alone and add --from-start; to skip it, leave it out. {SHARED_SOURCE}",
+             as a new file, from its first line, give this file alone and add --from-start, which repeats the lines that were sent. To skip it, \
+             leave it out, or move it out of a given directory. {SHARED_SOURCE}",
             self.path.display()
         )
     }

@@ -238,13 +238,18 @@ fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
     }
 }
 
+/// Seeds with which longer campaigns have found faults.
+const FOUND_FAULTS: [u64; 2] = [597, 832];
+
 fn seeds(default: u64) -> u64 {
     std::env::var("NETCHAN_SEEDS").map_or(default, |text| text.parse().unwrap())
 }
 
 #[test]
 fn each_line_is_sent_once_in_order_whatever_happens_to_log_and_sender() {
-    for (seed, split) in (0..seeds(100)).flat_map(|seed| splits().map(|split| (seed, split))) {
+    for (seed, split) in
+        FOUND_FAULTS.into_iter().chain(0..seeds(100)).flat_map(|seed| splits().map(|split| (seed, split)))
+    {
         let options = |follows| Options { split: split.clone(), ..options(follows) };
         let mut next = random(seed);
         let (mut writer, mut channel) = (Writer::new(), Channel::default());
