@@ -265,7 +265,7 @@ pub(crate) struct Recv {
 
 fn looks_here_first(join: Arg) -> Arg {
     join.long_help(format!(
-        "{FIND_THROUGH}\n\nIf this machine has a channel of that name, it is received. A PATTERN without an address matches only this machine's channels. {JOIN_ADDRESS}"
+        "{FIND_THROUGH}\n\nIf this machine has a channel of that name, recv reads it instead of searching the cluster. A PATTERN without an address matches only this machine's channels. {JOIN_ADDRESS}"
     ))
 }
 
@@ -339,8 +339,8 @@ pub(crate) struct Start {
     pub(crate) since: Option<When>,
     /// Start with the last N records
     ///
-    /// Only records that --from, --since, --until and --filter select are counted. Several channels give N records in
-    /// total, the newest ones. With --each, every channel gives N.
+    /// Only records that --from, --since, --until and --filter select are counted. With a pattern or partitions, you get the newest N records
+    /// of all of them together. With --each, every channel gives N.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

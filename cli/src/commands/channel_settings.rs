@@ -202,9 +202,9 @@ pub(crate) fn describe(retention: &Retention) -> String {
         _ => None,
     };
     let parts = [
-        max_age.map(|max| format!("at most {}", age(max))),
+        max_age.map(|max| format!("about {}", age(max))),
         max_bytes.map(|size| format!("about {}", bytes(size))),
-        max_records.map(|count| format!("at most {}", counted(count, "record"))),
+        max_records.map(|count| format!("about {}", counted(count, "record"))),
         min_free.map(|size| format!("leaves {} free", bytes(size))),
         keep_bytes.map(|size| format!("at least {}", bytes(size))),
         keep_records.map(|count| format!("at least {}", counted(count, "record"))),

@@ -119,7 +119,7 @@ fn print_log(log: &VerifyReport, as_json: bool) -> io::Result<()> {
     let name = log_name(log.name.as_ref(), &log.dir);
     let are = if log.records == 1 { "is" } else { "are" };
     line(format_args!(
-        "{}  {name}: {records} in {} {are} valid{unfinished}",
+        "{}  {name}: {records} in {} on disk {are} valid{unfinished}",
         verdict(log.is_intact()),
         bytes(log.bytes)
     ))?;

@@ -35,7 +35,7 @@ fn info_shows_the_settings_of_partitions_and_of_channels_on_another_node() {
     let dir = channel_app("--keep-age 7d --ceiling 60M --when-full block");
     dir.run("create shops --partitions 3 --keep-age 7d --ceiling 60M --when-full block").success();
     let (_node, address) = serving(&dir, "");
-    let limits = "at most 7 days, never more than 60.0 MiB, senders wait when it is full";
+    let limits = "about 7 days, never more than 60.0 MiB, senders wait when it is full";
     for channel in ["app", "shops"] {
         let here = dir.run(&format!("info {channel}")).success().lines();
         assert!(here.iter().any(|line| line.contains(limits)), "{here:?}");
@@ -46,7 +46,7 @@ fn info_shows_the_settings_of_partitions_and_of_channels_on_another_node() {
     assert_eq!(each[2]["retention"], info(&dir)["retention"]);
     dir.run("set shops@1 --keep-age 1d").success();
     let lines = dir.run("info shops").success().lines();
-    assert!(lines.iter().any(|line| line.contains("shops@1 keeps at most 1 day")), "{lines:?}");
+    assert!(lines.iter().any(|line| line.contains("shops@1 keeps about 1 day")), "{lines:?}");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn settings_can_be_changed_locally_and_from_another_machine() {
     for (by, target, count) in [(&dir, "app", 900), (&elsewhere, &*away, 800)] {
         let output = by.run(&format!("-v set {target} --keep-records {count} --hold-cursors 1G")).success();
         assert!(
-            output.stderr.contains(&format!("{target} keeps at most {count} records, holds")),
+            output.stderr.contains(&format!("{target} keeps about {count} records, holds")),
             "{}",
             output.stderr
         );
@@ -117,10 +117,7 @@ fn settings_can_be_changed_locally_and_from_another_machine() {
             (&count.into(), &(1 << 30).into())
         );
         let text = by.run(&format!("info {target}")).success().lines().join("\n");
-        assert!(
-            text.contains(&format!("at most {count} records, holds up to 1.00 GiB for cursors")),
-            "{text}"
-        );
+        assert!(text.contains(&format!("about {count} records, holds up to 1.00 GiB for cursors")), "{text}");
         by.run(&format!("set {target} --hold-cursors none")).success();
         assert_eq!(self::info_of(by, target)["retention"]["hold_cursors"], Value::Null);
     }
@@ -166,7 +163,7 @@ fn create_succeeds_again_only_with_the_same_settings() {
         let line = format!("create {at}{name} --durability os --keep-age 7d --hold-cursors 1G --unsealable");
         let output = by.run(&format!("-v {line}")).success();
         assert!(
-            output.stderr.contains("at most 7 days, holds up to 1.00 GiB for cursors"),
+            output.stderr.contains("about 7 days, holds up to 1.00 GiB for cursors"),
             "{}",
             output.stderr
         );

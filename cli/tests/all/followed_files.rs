@@ -433,3 +433,20 @@ fn a_rotation_into_another_directory_gives_a_warning() {
     append(&dir, "app.log", b"2\n");
     sender.wait_for_line("was moved to another directory");
 }
+
+#[test]
+fn the_lag_includes_lines_that_only_the_sender_still_has() {
+    let dir = TestDir::new();
+    let (node, address) = crate::cursors::serve(&dir, "127.0.0.1:0");
+    append(&dir, "app.log", b"1\n");
+    let mut sender = dir.spawn(&format!("send {address}/x --follow app.log --acks"));
+    sender.wait_for_stdout(2);
+    node.kill();
+    append(&dir, "app.log", b"lines of a file that is rotated away\n");
+    fs::create_dir(dir.path("old")).unwrap();
+    fs::rename(dir.path("app.log"), dir.path("old/app.log")).unwrap();
+    append(&dir, "app.log", b"3\n");
+    sender.wait_for_line("was moved");
+    sender.signal("USR1");
+    sender.wait_for_line("are lost if this command stops");
+}

@@ -97,7 +97,7 @@ fn settings_truncation_and_deletion_apply_to_all_matching_channels() {
             assert!(done.stderr.contains(line), "{words}: {line:?} is missing in {}", done.stderr);
         }
     };
-    run("set logs/* --keep-records 7", &["logs/db keeps at most 7", "logs/web keeps at most 7"]);
+    run("set logs/* --keep-records 7", &["logs/db keeps about 7", "logs/web keeps about 7"]);
     let settings = |pattern: &str| {
         let lines = dir.run(&format!("info {pattern} --json")).success().lines();
         let limit =

@@ -393,7 +393,7 @@ fn read_all(
 fn without_rotated(log: Log, status: Status) -> Log {
     if let Some(files) = log.rotated_in_words() {
         status.warn(format_args!(
-            "{files} not followed: such names count as rotations of {}. Send older files without --follow and --resume, and follow files \
+            "{files} not followed: such names count as rotations of {}. To begin with older files, make the first run with --resume. Follow files \
              of their own with another command",
             log.path.display()
         ));

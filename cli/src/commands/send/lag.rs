@@ -32,8 +32,8 @@ struct File {
     is_reached: bool,
     /// The place after the last record that was sent.
     sent: Option<Place>,
-    /// What is ready once the records before a place are durable.
-    pending: VecDeque<(AckFuture, Place)>,
+    /// What is ready once the records before a place are durable, and their bytes since the place before.
+    pending: VecDeque<(AckFuture, Place, u64)>,
 }
 
 impl Lag {
@@ -81,10 +81,8 @@ impl Lag {
         sent.pass(count as u64);
         let sent = sent.clone();
         file.forget_durable();
-        if file.pending.len() == MAX_PLACES {
-            file.pending.pop_back();
-        }
-        file.pending.push_back((durable, sent));
+        let merged = if file.pending.len() == MAX_PLACES { file.pending.pop_back() } else { None };
+        file.pending.push_back((durable, sent, count as u64 + merged.map_or(0, |(.., count)| count)));
     }
 
     fn report(&self, status: Status) {
@@ -93,7 +91,12 @@ impl Lag {
         for file in &mut *files {
             file.forget_durable();
             let path = file.path.display();
+            let read: u64 = file.pending.iter().map(|(.., count)| count).sum();
             match Place::bytes_after(file.durable.as_ref(), &file.path, &paths) {
+                Ok(left) if left < read => status.warn(format_args!(
+                    "{path}: at least {} are not in the channel yet. Some are from files that are gone, and are lost if this command stops",
+                    bytes(read)
+                )),
                 Ok(0) => status.warn(format_args!("{path}: all of it is in the channel")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
                     "{path}: up to {} are not in the channel, which has not been reached yet",
@@ -113,10 +116,10 @@ impl Lag {
 impl File {
     fn forget_durable(&mut self) {
         let mut context = Context::from_waker(Waker::noop());
-        while let Some((durable, _)) = self.pending.front_mut()
+        while let Some((durable, ..)) = self.pending.front_mut()
             && matches!(Pin::new(durable).poll(&mut context), Poll::Ready(Ok(())))
         {
-            self.durable = self.pending.pop_front().map(|(_, place)| place);
+            self.durable = self.pending.pop_front().map(|(_, place, _)| place);
         }
     }
 }

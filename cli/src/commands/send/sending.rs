@@ -168,7 +168,11 @@ impl Sending {
         let count = durable
             .filter(|all| *all > before)
             .map(|all| format!(" (at least {} were acknowledged)", all - before));
-        let next = if self.has_tails { "; the next run sends the rest" } else { "" };
+        let next = if self.has_tails {
+            "; the next run sends the rest, as far as the files still have it"
+        } else {
+            ""
+        };
         format!(
             "{} read, but not all are known to be durable{}{next}",
             self.sent(),
