@@ -146,10 +146,10 @@ fn peak(process: u32) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-#[test]
-fn memory_does_not_grow_with_the_log() {
+/// The most memory that `verify` uses for so many records of 1 KiB, in KiB.
+fn peak_for(records: usize) -> u64 {
     let dir = TestDir::new();
-    dir.run_with_stdin("send app --listen none", format!("{:01023}\n", 0).repeat(100_000).as_bytes())
+    dir.run_with_stdin("send app --listen none", format!("{:01023}\n", 0).repeat(records).as_bytes())
         .success();
     let mut verify = dir.spawn("verify");
     let mut most = 0;
@@ -158,6 +158,13 @@ fn memory_does_not_grow_with_the_log() {
         (!verify.is_running()).then_some(())
     });
     let done = verify.wait().success();
-    assert!(done.lines()[0].contains("100000 records"), "{:?}", done.lines());
-    assert!(most > 0 && most < 32 << 10, "{most} KiB for a log of 100 MB");
+    assert!(done.lines()[0].contains(&format!("{records} records")), "{:?}", done.lines());
+    most
+}
+
+#[test]
+fn memory_does_not_grow_with_the_log() {
+    // Most of either is the program's code, whose size depends on the build.
+    let (small, large) = (peak_for(30_000), peak_for(130_000));
+    assert!(small > 0 && large < small + (16 << 10), "{small} KiB, and {large} KiB for 100 MB more");
 }
