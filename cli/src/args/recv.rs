@@ -250,8 +250,8 @@ pub(crate) struct Recv {
     pub(crate) partitions: Vec<u16>,
     /// Give up when the node or the channel is missing for this long [default: never]
     ///
-    /// 0s gives up at the first failure. That is the default with --no-follow, and with --via until the first connection
-    /// succeeds.
+    /// 0s gives up at the first failure. With --no-follow the default is 0s. Otherwise, with --via, a failed first connection
+    /// ends the command by default, and later ones are retried forever.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
@@ -324,10 +324,10 @@ impl Ending {
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub(crate) struct Start {
-    /// Start at `earliest`, `latest` (default) or an offset, or after a position
+    /// Start at `earliest`, `latest` (default) or an offset, or after a record's position
     ///
     /// `earliest` is the first record that the channel still has, `latest` the next record that is sent. An offset starts at
-    /// that record. To start after a record, give the value of its field `position`, which `--json --epoch` prints. A position
+    /// that record. A position is a record's unique ID, from `--json --epoch` or NETCHAN_POSITION; recv starts after that record. It
     /// works only with the channel that it came from; if that has partitions, also give --partition N. To resume from a file, use --position.
     #[arg(long, value_name = "START", value_parser = from, allow_negative_numbers = true)]
     pub(crate) from: Option<From>,

@@ -90,7 +90,8 @@ pub(crate) struct Send {
     /// number or a date. With logrotate's olddir, lines can be missed without a message. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
     ///
-    /// A rotated file in xz, bzip2 or zstd is left out with a warning.
+    /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated
+    /// file in xz, bzip2 or zstd is left out with a warning.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here.
     ///
@@ -113,7 +114,8 @@ pub(crate) struct Send {
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
     /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. The command says when it
-    /// reads given files as rotations. Of those, a later run sends only lines that the log got since the last run.
+    /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and
+    /// rotations that are older than the first run are sent only by that run.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
     /// With --follow or --resume: send every FILE from its first line again

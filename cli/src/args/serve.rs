@@ -14,7 +14,7 @@ const SERVE_HELP: &str = "\
 Examples:
   netchan serve
   netchan serve --listen 0.0.0.0:4747 --token-file token --grant read,cursors=readers.token
-  netchan serve --token-file token --grant publish='logs/**'=senders.token
+  netchan serve --token-file token --grant publish,create='logs/**'=senders.token
   netchan serve --listen 0.0.0.0:4747 --token-file token --require-tls   # refuses peers without TLS
   netchan serve --listen 0.0.0.0:4747 --tls-ca ca.pem --tls-cert build7.pem --tls-key build7.key
   netchan serve --metrics 127.0.0.1:9747      # for Prometheus: http://127.0.0.1:9747/metrics

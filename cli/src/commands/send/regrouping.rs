@@ -79,7 +79,7 @@ impl Continuing<'_> {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
                 "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, \
-                 whichever file it is in. If there are older files that the first run was not given, they are skipped",
+                 whichever file it is in. Lines from before that run are not sent now",
                 log.path.display()
             ));
         }

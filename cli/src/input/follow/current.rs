@@ -103,6 +103,16 @@ impl Current {
         })
     }
 
+    /// The start of the file that follows one which was modified at `time`.
+    pub(super) fn after(time: i64, content: Content, path: PathBuf, is_log: bool) -> Result<Current> {
+        let mut next = Current { is_original: is_log, ..Current::new(content, path, 0, 0)? };
+        if !is_log && next.head.is_empty() {
+            // A place in an empty file is found by its time alone, and a new one would hide the files after it.
+            next.modified = next.modified.min(time);
+        }
+        Ok(next)
+    }
+
     /// Whether the file still has what was read of it.
     pub(super) fn is_intact(&self) -> io::Result<bool> {
         if self.content.is_gzip || self.seen == Some(self.content.version()?) {

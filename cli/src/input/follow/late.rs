@@ -13,8 +13,8 @@ use super::past::Mark;
 use super::place::Relation;
 use super::{Out, Tail};
 
-/// How long a rotated file is read on after its last line.
-const LATE_TIME: Duration = Duration::from_secs(60);
+/// How long a rotated file is read on after its last line, unless it is the newest one.
+pub(super) const LATE_TIME: Duration = Duration::from_secs(60);
 /// Rotated files that are read on at a time.
 const MAX_LATE: usize = 4;
 
@@ -43,7 +43,16 @@ impl Tail {
     /// Hands over what was appended to rotated files since.
     pub(super) fn read_late(&mut self, out: Out<'_>) -> Result<()> {
         let Some(delimiter) = self.options.split.delimiter() else { return Ok(()) };
-        self.late.retain(|late| late.since.elapsed() < LATE_TIME);
+        // A quiet writer may have the newest one open for hours. A deleted file is closed, to free its space.
+        let newest = self
+            .late
+            .last()
+            .map(|late| &late.file.content)
+            .filter(|file| !file.is_deleted())
+            .map(|file| file.id);
+        self.late.retain(|late| {
+            Some(late.file.content.id) == newest || late.since.elapsed() < self.options.pauses.late
+        });
         for Late { file, since } in &mut self.late {
             let version = file.content.version()?;
             if file.seen == Some(version) || !file.is_intact()? {

@@ -116,6 +116,8 @@ pub(crate) struct Pauses {
     copy: Duration,
     /// See [`RECORD_TIME`].
     record: Duration,
+    /// See [`late::LATE_TIME`].
+    late: Duration,
 }
 
 impl Default for Pauses {
@@ -126,6 +128,7 @@ impl Default for Pauses {
             line: LINE_TIME,
             copy: COPY_TIME,
             record: RECORD_TIME,
+            late: late::LATE_TIME,
         }
     }
 }
@@ -351,7 +354,7 @@ impl Tail {
                     current.path.display()
                 )),
             }
-            let mut new = Current { is_original: is_log, ..Current::new(content, path, 0, 0)? };
+            let mut new = Current::after(current.modified, content, path, is_log)?;
             match current.rest_in(&new, !is_log || self.options.is_complete, &self.options)? {
                 Rest::Open => return Ok(Reached::OpenRecord),
                 Rest::Lines { record, old, new: more } => {
@@ -436,8 +439,8 @@ impl Tail {
         };
         self.report_gone(&content, path == self.path, out)?;
         let beside = self.past.newest(&self.path, &self.options.files)?;
-        let is_original = path == self.path;
-        self.current = Some(Current { is_original, beside, ..Current::new(content, path, 0, 0)? });
+        let (time, is_log) = (self.rotated_after.unwrap_or(i64::MAX), path == self.path);
+        self.current = Some(Current { beside, ..Current::after(time, content, path, is_log)? });
         Ok(true)
     }
 

@@ -49,6 +49,7 @@ fn options(follows: bool) -> Options {
             line: Duration::ZERO,
             copy: Duration::ZERO,
             record: Duration::ZERO,
+            ..Pauses::default()
         },
     }
 }
@@ -239,7 +240,7 @@ fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
 }
 
 /// Seeds with which longer campaigns have found faults.
-const FOUND_FAULTS: [u64; 2] = [597, 832];
+const FOUND_FAULTS: [u64; 3] = [597, 832, 918];
 
 fn seeds(default: u64) -> u64 {
     std::env::var("NETCHAN_SEEDS").map_or(default, |text| text.parse().unwrap())

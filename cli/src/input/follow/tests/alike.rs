@@ -168,3 +168,18 @@ fn a_log_with_a_new_creation_time_gets_late_lines_after_its_rotation() {
     run.poll(&mut channel, usize::MAX);
     assert_eq!(channel.records, ["one", "two", "late"]);
 }
+
+#[test]
+fn the_newest_rotated_file_gets_late_lines_after_any_pause() {
+    let (mut writer, mut channel, mut options) = (Writer::new(), Channel::default(), options(true));
+    options.pauses.late = Duration::ZERO;
+    writer.append("one\n");
+    let mut run = Run::start(&writer.path(0), options, &channel).unwrap();
+    run.poll(&mut channel, usize::MAX);
+    writer.rename();
+    writer.append("two\n");
+    run.poll(&mut channel, usize::MAX);
+    append_late(&mut writer, "late\n");
+    run.poll(&mut channel, usize::MAX);
+    assert_eq!(channel.records, ["one", "two", "late"]);
+}
