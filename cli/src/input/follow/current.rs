@@ -169,8 +169,8 @@ impl Current {
     fn see_head(&mut self) -> io::Result<()> {
         if self.head.len() < WINDOW {
             let head = head_until(&self.content, self.content.synced())?;
-            // Otherwise it was truncated this moment.
-            if self.offset == 0 || head.starts_with(&self.head) {
+            // Otherwise it was truncated this moment, or is a copy that has not been synced yet.
+            if self.offset == 0 && !head.is_empty() || head.starts_with(&self.head) {
                 self.head = head;
             }
         }

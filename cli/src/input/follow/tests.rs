@@ -240,7 +240,7 @@ fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
 }
 
 /// Seeds with which longer campaigns have found faults.
-const FOUND_FAULTS: [u64; 3] = [597, 832, 918];
+const FOUND_FAULTS: [u64; 4] = [597, 832, 918, 1145];
 
 fn seeds(default: u64) -> u64 {
     std::env::var("NETCHAN_SEEDS").map_or(default, |text| text.parse().unwrap())
@@ -558,7 +558,7 @@ fn files_that_are_deleted_while_the_channel_is_out_of_reach_are_reported() {
     }
     run.poll(&mut channel, usize::MAX);
     assert_eq!(channel.records.concat(), "156");
-    assert!(run.lost.len() == 1 && run.lost[0].contains("3 rotated files were deleted"), "{:?}", run.lost);
+    assert!(run.lost.len() == 1 && run.lost[0].contains("3 rotated files were moved away"), "{:?}", run.lost);
     for _ in 0..3 {
         writer.rename();
         writer.append("7\n");
