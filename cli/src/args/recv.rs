@@ -250,8 +250,8 @@ pub(crate) struct Recv {
     pub(crate) partitions: Vec<u16>,
     /// Give up when the node or the channel is missing for this long [default: never]
     ///
-    /// 0s gives up at the first failure. With --no-follow the default is 0s. Otherwise, with --via, a failed first connection
-    /// ends the command by default, and later ones are retried forever.
+    /// 0s gives up at the first failure. With --no-follow the default is 0s. With --via, and neither --wait nor --no-follow, recv exits
+    /// if the first connection fails; once it has connected, it reconnects forever.
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'

@@ -106,6 +106,10 @@ impl ConnectTimeout {
         ) {
             self.silent_owner = None;
         }
+        if matches!(event, Event::Lost { .. }) && self.is_channel_missing() {
+            // The last report named another reason.
+            self.report_at = None;
+        }
         match event {
             // With a time to wait, a channel must match in that time.
             Event::Connected { .. } if self.is_pattern && !self.was_connected && self.waits() => {
@@ -271,6 +275,15 @@ mod tests {
             timeout.see(event, start + Duration::from_secs(second));
         }
         timeout.deadline().map(|deadline| (deadline - start).as_secs())
+    }
+
+    #[test]
+    fn an_outage_during_the_wait_for_a_channel_is_reported_soon() {
+        let (mut timeout, now) = (new(None, false, true), Instant::now());
+        timeout.see(&Event::Waiting, now);
+        timeout.report(Status::new(false, false));
+        timeout.see(&lost(), now);
+        assert_eq!(timeout.report_at, Some(now));
     }
 
     #[test]

@@ -153,7 +153,11 @@ fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
         &["echo 1 >o.csv", "echo 2 >o-20260101.csv; mv o.csv o-20260102.csv; echo 3 >o.csv"],
         &["echo 1 >w-1.log", "echo 2 >>w-1.log; mv w-1.log w-1-20260101.log", "echo 3 >w-1.log"],
         &["echo 1 >a.log.1", "mv a.log.1 a.log.2; echo 2 >a.log.1", "echo 3 >a.log"],
-        &["echo 1 >o.csv", "mv o.csv o-20260102.csv; echo 2 >o.csv", "echo 3 >o-20260101.csv"],
+        &[
+            "echo 1 >o.csv",
+            "mv o.csv o-20260102.csv; echo 2 >o.csv",
+            "echo 3 >o-20260101.csv; touch -d @9 o-20260101.csv",
+        ],
         &["seq 2 >a.csv; ln -s a.csv latest", "echo 3 >b.csv; ln -sf b.csv latest"],
         &["seq 2 | gzip >a.csv.gz", "gunzip a.csv.gz; echo 3 >>a.csv"],
         &["seq 2 >a.csv", "gzip -k a.csv; echo 3 >>a.csv"],
@@ -222,4 +226,13 @@ fn a_first_run_that_does_not_reach_the_node_keeps_its_place_over_a_rotation() {
 fn a_link_whose_earlier_targets_cannot_be_found_gives_a_warning() {
     let said = shell(&begun(), "echo 3 >b; ln -s b latest; $NC send x latest --resume -q").success().stderr;
     assert!(said.contains("only the present target"), "{said}");
+}
+
+#[test]
+fn a_damaged_rotated_file_is_a_gap_and_does_not_stop_later_ones() {
+    let dir = begun();
+    shell(&dir, "mv d/a d/a.2; seq 900 | gzip | head -c 99 >d/a.1.gz; echo 3 >d/a").success();
+    assert!(shell(&dir, "$NC send x d/a --resume").code(3).stderr.contains("a.1.gz is damaged"));
+    shell(&dir, "$NC send x d/a --resume").success();
+    assert_eq!(received(&dir), "123");
 }

@@ -380,7 +380,7 @@ fn read_all(
         tail.finish(&mut |step| give(out, sender, step))?;
         if let Some(path) = tail.rest() {
             status.warn(format_args!(
-                "the last line of {} has no end yet and was not sent: end it with a newline, and the next run sends it. \
+                "the last line of {} has no end yet and was not sent: end it with a newline, or with --delimiter if given, and the next run sends it. \
                  --seal sends it as it is, but seals the channel for good, which then takes no more records",
                 path.display()
             ));

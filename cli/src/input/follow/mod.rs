@@ -484,7 +484,10 @@ impl Tail {
                 Ok((content, path)) => match packed::advice(&content, &path, self.options.follows) {
                     Some(advice) if self.options.follows => advice,
                     Some(advice) => bail!(advice),
-                    None => return Ok(Some((content, path))),
+                    None => match packed::damage(&content, &path) {
+                        Some(damage) => damage,
+                        None => return Ok(Some((content, path))),
+                    },
                 },
                 // It was deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,

@@ -1,4 +1,4 @@
-//! Rotated files that another program than gzip has compressed, and that cannot be read here.
+//! Rotated files that cannot be unpacked here: another program than gzip has compressed them, or they are damaged.
 
 use std::path::Path;
 
@@ -19,5 +19,14 @@ pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<St
     };
     Some(format!(
         "{path} may have lines that were not sent, but is {format}, which netchan cannot read. {cure}. To avoid this, rotate with gzip"
+    ))
+}
+
+/// If a gzip file cannot be unpacked to its end, says so. An error in the middle of it would stop all later runs too.
+pub(super) fn damage(content: &Content, path: &Path) -> Option<String> {
+    let error = content.is_gzip.then(|| content.from(u64::MAX))?.err()?;
+    let path = path.display();
+    Some(format!(
+        "{path} is damaged ({error}), and was not sent: `gzip -dc {path}` prints the lines that are left"
     ))
 }

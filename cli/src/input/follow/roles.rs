@@ -51,7 +51,7 @@ impl Log {
         let is_backfill = |file: &Path| {
             has_true_times
                 && !self.has_usual_name(file)
-                && last.is_some_and(|last| is_written_after(file, last))
+                && last.is_some_and(|last| is_created_after(file, last))
         };
         let is_after_rotations = |file: &Path| match (date(file, &self.path), &last_date) {
             _ if place.beside.is_none() || is_backfill(file) => true,
@@ -139,10 +139,10 @@ fn is_archive(file: &Path) -> bool {
     rotation::unpacked(file).is_some() && rotation::name_before_gzip(file).is_none()
 }
 
-/// Returns whether `file` was both created and modified later than `other`, and not by compressing it.
-fn is_written_after(file: &Path, other: &Path) -> bool {
+/// Returns whether `file` was created later than `other`, and not by compressing it. Its modification time may be that of its source.
+fn is_created_after(file: &Path, other: &Path) -> bool {
     let is_younger = |(file, other): (Content, Content)| !file.is_gzip && file.created > other.created;
-    modified(file) > modified(other) && open(file).zip(open(other)).is_some_and(is_younger)
+    open(file).zip(open(other)).is_some_and(is_younger)
 }
 
 /// Returns whether `file` was made by `gzip -k` from one of `files`.

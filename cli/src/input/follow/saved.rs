@@ -70,7 +70,7 @@ impl SavedPlace {
     fn replace(&self, note: &str, is_synced: bool) -> io::Result<()> {
         let dir = self.path.parent().unwrap_or(Path::new("/"));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-        let new = self.path.with_extension("new");
+        let new = self.path.with_extension(format!("new{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         writeln!(file, "{note}")?;
         if is_synced {
