@@ -477,6 +477,12 @@ impl Tail {
             }
             let why = match file.open(self.unpacks()) {
                 Ok((content, _)) if self.past.has(&content, &series, current) => continue,
+                // It may be an old one, and going there would make the assumed order look certain.
+                Ok((content, _))
+                    if series.is_assumed && current.is_some() && content.len().is_ok_and(|len| len == 0) =>
+                {
+                    continue;
+                }
                 Ok((content, _)) if self.skips_backup(file, &content, &series) => {
                     self.past.add(Mark::new(&content, content.len()?, None)?);
                     continue;

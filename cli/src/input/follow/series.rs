@@ -23,7 +23,7 @@ pub(super) struct Series {
     /// The names tell the order. Otherwise it is that of the times.
     is_by_name: bool,
     /// That numbers rise is only assumed, for want of a file that is surely older or newer.
-    is_assumed: bool,
+    pub(super) is_assumed: bool,
 }
 
 impl Series {

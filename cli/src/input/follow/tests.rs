@@ -240,7 +240,7 @@ fn random(mut state: u64) -> impl FnMut(u64) -> u64 {
 }
 
 /// Seeds with which longer campaigns have found faults.
-const FOUND_FAULTS: [u64; 4] = [597, 832, 918, 1145];
+const FOUND_FAULTS: [u64; 5] = [597, 832, 918, 1145, 1857];
 
 fn seeds(default: u64) -> u64 {
     std::env::var("NETCHAN_SEEDS").map_or(default, |text| text.parse().unwrap())
