@@ -73,8 +73,8 @@ Commands (--exec):
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the command runs again for each record after the position that --cursor or --position last saved.
-  To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts: a command \
-can outlive a killed recv. Start the next run with --from and the position of the row that was inserted last (positions do \
+  To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts (INSERT OR IGNORE). \
+If recv is killed, its running command may still insert a row that the next run inserts too. Start the next run with --from and the position of the row that was inserted last (positions do \
 not sort as text). For a pattern or partitions, keep the UNIQUE column and resume with --cursor.
 
 Exit codes:
@@ -134,7 +134,7 @@ pub(crate) struct Recv {
     pub(crate) until: Option<When>,
     /// Timestamp that --since and --until refer to
     ///
-    /// With event-time: records are not in the order of their event times, so the node reads them all, or all after --from. With a future
+    /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
     /// --last counts the selected records in
     /// the order in which they were sent.

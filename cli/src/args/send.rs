@@ -113,8 +113,8 @@ pub(crate) struct Send {
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
-    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. Where that is done,
-    /// name a late .gz file with an earlier date alone, and unpack old rotations in another directory. The command says when it
+    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. If you archive exports that way,
+    /// send an older .gz export that arrives late with a command of its own, and unpack archived ones in another directory. The command says when it
     /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and
     /// rotations that are older than the first run are sent only by that run.
     #[arg(long, requires = "files", conflicts_with = "follow")]

@@ -13,7 +13,8 @@ use tokio::task::spawn_blocking;
 use super::sender::ChannelSender;
 use crate::args;
 use crate::input::follow::{
-    Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail, name_before_gzip,
+    Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
+    name_before_gzip,
 };
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
@@ -157,11 +158,7 @@ impl Continuing<'_> {
     /// The channel cannot be asked.
     pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
         let is_free = |before: &PathBuf| !self.args.whole && !self.options.files.contains(before);
-        let before_gunzip = || {
-            let mut packed = path.as_os_str().to_owned();
-            packed.push(".gz");
-            self.args.resume.then(|| PathBuf::from(packed))
-        };
+        let before_gunzip = || self.args.resume.then(|| name_after_gzip(path));
         let Some(before) = name_before_gzip(path).or_else(before_gunzip).filter(is_free) else {
             return Ok(None);
         };

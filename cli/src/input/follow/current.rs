@@ -113,6 +113,11 @@ impl Current {
         Ok(next)
     }
 
+    /// Returns whether the file is deleted, and no file is known that has taken its place.
+    pub(super) fn is_gone(&self) -> bool {
+        self.content.is_deleted() && self.packed.as_ref().is_none_or(Content::is_deleted)
+    }
+
     /// Whether the file still has what was read of it.
     pub(super) fn is_intact(&self) -> io::Result<bool> {
         if self.content.is_gzip || self.seen == Some(self.content.version()?) {

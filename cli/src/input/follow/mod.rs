@@ -53,7 +53,7 @@ use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
 pub(crate) use self::roles::{Role, is_compressed_twin};
-pub(crate) use self::rotation::{dated_target, name_before_gzip};
+pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
 use crate::input::content::{Content, FileId};
@@ -495,6 +495,10 @@ impl Tail {
                         None => return Ok(Some((content, path))),
                     },
                 },
+                // gzip has finished since the directory was read.
+                Err(_) if !file.path.exists() && name_after_gzip(&file.path).exists() => {
+                    return self.first_rotated(time, current, out);
+                }
                 // It was deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => format!("{} was not sent: {error}", file.path.display()),
@@ -523,7 +527,8 @@ impl Tail {
         // Some writers may still have it open, and write to it after the next files were rotated.
         let modified = current.modified.min(current.content.version()?.modified);
         let time = self.rotated_after.map_or(modified, |time| time.max(modified));
-        if current.content.is_deleted() && current.packed.as_ref().is_none_or(Content::is_deleted) {
+        let was_gone = current.is_gone();
+        if was_gone {
             let place = current.place(&self.options);
             if place.is_blank() && current.content.version()?.len > 0 {
                 // Its first lines tell which file that is.
@@ -538,7 +543,9 @@ impl Tail {
         if !self.is_at_backup()?
             && let Some((content, path)) = self.first_rotated(time, id, out)?
         {
-            return Ok(Next::File(content, path));
+            // If gzip has finished since, this may be the current file again.
+            let has_just_gone = !was_gone && self.current.as_ref().is_some_and(Current::is_gone);
+            return Ok(if has_just_gone { Next::Soon } else { Next::File(content, path) });
         }
         if log.is_none_or(|log| log.len() == 0) {
             return Ok(Next::None);

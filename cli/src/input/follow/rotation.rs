@@ -145,6 +145,12 @@ pub(crate) fn name_before_gzip(path: &Path) -> Option<PathBuf> {
     unpacked(path).filter(|before| name(path).ends_with(b".gz") && !before.exists())
 }
 
+pub(crate) fn name_after_gzip(path: &Path) -> PathBuf {
+    let mut packed = path.as_os_str().to_owned();
+    packed.push(".gz");
+    packed.into()
+}
+
 /// The path of a log without links: its rotated files are where it points to.
 pub(super) fn real(log: &Path) -> PathBuf {
     log.canonicalize().unwrap_or_else(|_| log.to_owned())

@@ -183,3 +183,24 @@ fn the_newest_rotated_file_gets_late_lines_after_any_pause() {
     run.poll(&mut channel, usize::MAX);
     assert_eq!(channel.records, ["one", "two", "late"]);
 }
+
+#[test]
+fn a_file_that_is_compressed_during_a_look_is_sent_once() {
+    for _ in 0..seeds(200) {
+        let (mut writer, mut channel) = (Writer::new(), Channel::default());
+        writer.append("one\n");
+        let mut run = Run::start(&writer.path(0), options(true), &channel).unwrap();
+        run.poll(&mut channel, usize::MAX);
+        writer.append("two\n");
+        writer.rename();
+        std::thread::scope(|scope| {
+            let gzip = scope.spawn(|| writer.compress(1, true));
+            while !gzip.is_finished() {
+                run.poll(&mut channel, usize::MAX);
+            }
+        });
+        writer.append("three\n");
+        run.poll(&mut channel, usize::MAX);
+        assert_eq!(channel.records, ["one", "two", "three"]);
+    }
+}
