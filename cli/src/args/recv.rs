@@ -66,6 +66,7 @@ Filter (--filter):
   Also:        FIELD exists; FIELD in (A, B)
   Conditions are joined with `and`, `or`, `not` and parentheses.
   Values:      'text', 5 (also matches the text 5), true, null, a time as for --since (yesterday)
+  Write numbers without quotes: '28' is compared as text, and matches no JSON number.
   A condition on a field that the record does not have is false.
 
 Commands (--exec):

@@ -114,7 +114,7 @@ pub(crate) struct Send {
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
     /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. If you archive exports that way,
-    /// send an older .gz export that arrives late with a command of its own, and unpack archived ones in another directory. The command says when it
+    /// send a late .gz export that has an old modification time with a command of its own, and unpack archived ones in another directory. The command says when it
     /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and
     /// rotations that are older than the first run are sent only by that run.
     #[arg(long, requires = "files", conflicts_with = "follow")]
@@ -128,8 +128,8 @@ pub(crate) struct Send {
     ///
     /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that
     /// was moved is sent again from its first line. Give each machine its own NAME, the same from the first run on:
-    /// adding or changing it sends FILE again too. It is for different
-    /// files of the same path: of two commands for one file, stop one.
+    /// adding or changing it sends FILE again too. Use it when different files share a path.
+    /// Never run two senders for one file.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,
     /// Seal the channel at the end: receivers end, later sends are refused

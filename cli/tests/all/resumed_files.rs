@@ -160,6 +160,7 @@ fn lines_of_files_with_numbers_or_dates_arrive_once_and_the_oldest_first() {
         ],
         &["seq 2 >a.csv; ln -s a.csv latest", "echo 3 >b.csv; ln -sf b.csv latest"],
         &["seq 2 | gzip >a.csv.gz", "gunzip a.csv.gz; echo 3 >>a.csv"],
+        &["echo 1 >o.csv", "mv o.csv o-20260102.csv; echo 2 >o.csv", "echo 3 | gzip >o-20260101.csv.gz"],
         &["seq 2 >a.csv", "gzip -k a.csv; echo 3 >>a.csv"],
         &["echo 1 >a", "mv a a.2.bak; echo 2 >a.1.bak; gzip a.*; echo 3 >a"],
         &["echo 1 >a", "mv a a-2026-W51; echo 2 >a-2026-W52; echo 3 >a"],

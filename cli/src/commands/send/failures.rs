@@ -149,6 +149,10 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
              are on machines that are cloned or share a --source, give each its own `--source NAME`, which sends its file from the first \
              line again. If instead the node was restored from a backup, run this command again"
         ),
+        ErrorKind::OtherLog => anyhow!(
+            "the channel was deleted and created again, or its node was restored from a backup without it. The next run is a first \
+             run: to send the rotated files too, give them to it (`app.log* --resume`)"
+        ),
         ErrorKind::Deleted => anyhow!(
             "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \
              senders go on where they are, use `netchan truncate CHANNEL --before now` instead of `netchan rm`"

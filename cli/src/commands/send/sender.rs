@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 
 use anyhow::Result;
 use netchan::{
@@ -117,7 +117,9 @@ impl ChannelSender {
     pub(super) fn is_unreached(&self) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         self.logs().iter().all(|log| {
-            log.publisher().is_some_and(|publisher| pin!(publisher.producer()).poll(&mut cx).is_pending())
+            log.publisher().is_some_and(|publisher| {
+                !matches!(pin!(publisher.producer()).poll(&mut cx), Poll::Ready(Ok(_)))
+            })
         })
     }
 

@@ -139,9 +139,11 @@ fn is_archive(file: &Path) -> bool {
     rotation::unpacked(file).is_some() && rotation::name_before_gzip(file).is_none()
 }
 
-/// Returns whether `file` was created later than `other`, and not by compressing it. Its modification time may be that of its source.
+/// Returns whether `file` was created later than `other`, and not by compressing an older file, whose time gzip keeps.
 fn is_created_after(file: &Path, other: &Path) -> bool {
-    let is_younger = |(file, other): (Content, Content)| !file.is_gzip && file.created > other.created;
+    let is_newer = modified(file) > modified(other);
+    let is_younger =
+        |(file, other): (Content, Content)| (is_newer || !file.is_gzip) && file.created > other.created;
     open(file).zip(open(other)).is_some_and(is_younger)
 }
 
