@@ -87,7 +87,8 @@ pub(crate) struct Send {
     ///
     /// The first run begins with the first line of FILE. Each later one continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
-    /// number or a date. With logrotate's olddir, lines can be missed without a message. A line is sent
+    /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
+    /// empty the log, lines are repeated if it happens while this command is down. A line is sent
     /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
     ///
     /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated

@@ -80,7 +80,7 @@ impl TailInput {
             match begun {
                 Ok(first) => tail.place = Some(first.place),
                 // A job that sends to another node needs no data directory.
- Err(_) if args.resume => {}
+                Err(_) if args.resume => {}
                 Err(error) => status.tell(format_args!(
                     "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
                     tail.log.path.display(),

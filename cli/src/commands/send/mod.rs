@@ -3,7 +3,7 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when it would be in vain; [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
-//! have been meant.
+//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
 
 mod acks;
 mod continuing;

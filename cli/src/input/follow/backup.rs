@@ -109,7 +109,7 @@ pub(super) fn not_sent(backup: &Path, original: &Path) -> String {
 }
 
 /// What a rotation has added to the name of `log`, with `N` for each short number and `D` for each long one: `.N`, `-N-N-N`, `.old`.
-/// A dot follows if that stands before the extension.
+/// A dot follows if that stands before an extension.
 fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
     let counter = rotation::counter(rotation::without_packing(rotation::name(path)), rotation::name(log))?;
     let parts = counter.chunk_by(|a, b| a.is_ascii_digit() && b.is_ascii_digit());
@@ -118,7 +118,7 @@ fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
         _ if part.len() < rotation::DATE => b'N',
         _ => b'D',
     };
-    let is_at_end = rotation::name(path).starts_with(rotation::name(log));
+    let is_at_end = rotation::without_packing(rotation::name(path)).ends_with(counter);
     Some(parts.map(letter).chain((!is_at_end).then_some(b'.')).collect())
 }
 

@@ -37,7 +37,12 @@ fn is_exact(steps: &str, endings: [&str; 2]) -> bool {
 #[test]
 fn the_lines_of_a_backup_are_not_sent_again() {
     let mut wrong = Vec::new();
-    for endings in [[".old", ".2026-12-25"], [".2026-12-24", ".2026-12-25"], [".20261224", "_old"]] {
+    for endings in [
+        [".old", ".2026-12-25"],
+        [".2026-12-24", ".2026-12-25"],
+        ["-20261224.bak", "-20261225.bak"],
+        [".20261224", "_old"],
+    ] {
         for before in ["ws", "wsk", "wsrwsk", "wskrw"] {
             for backups in ["b", "wb", "bw", "wbw", "wbwbw", "wbwb", "wbwskwbw"] {
                 for rotation in ["", "rw", "cw", "rgw", "rwrw"] {
