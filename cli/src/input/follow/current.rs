@@ -226,6 +226,10 @@ impl Current {
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
         for found in splitter.growing(end != End::Last).after(self.line) {
+            // The log may have been truncated during the sync or the read. Its copy must then be read first.
+            if self.is_log && !self.is_intact()? {
+                return Ok(());
+            }
             let chunk = match found {
                 // It is read again, if it is finished.
                 Ok(Found::Excess(_)) => continue,
@@ -275,6 +279,9 @@ impl Current {
             }
             self.advance(chunk.bytes(), chunk.bytes().len() as u64, chunk.count())?;
             out(Step::Chunk(chunk))?;
+        }
+        if self.is_log && !self.is_intact()? {
+            return Ok(());
         }
         self.see(version);
         self.settle(options, options.pauses.place, out)

@@ -327,6 +327,7 @@ impl Tail {
             let (content, path) = match next {
                 Next::File(content, path) => (content, path),
                 Next::Soon => return Ok(Reached::Rotation),
+                Next::None if !current.is_intact()? => continue,
                 Next::None if current.rest_due.is_some() => return Ok(Reached::OpenRecord),
                 Next::None => return Ok(Reached::End),
             };

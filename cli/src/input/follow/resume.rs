@@ -98,7 +98,18 @@ impl Tail {
         if let Some(current) = current {
             self.history.read(&current.content, &self.path, is_log);
         }
-        self.past = Past::of(series.files.iter().filter(|file| !newer.contains(&file.id)));
+        // The log may be truncated in a moment, and its rest is then in the copy that was just made.
+        let is_fresh_copy = |file: &Neighbour| {
+            let has_place = |(copy, _): (Content, _)| {
+                !copy.is_gzip && place.is_some_and(|place| place.is_in(&copy).unwrap_or(false))
+            };
+            is_log
+                && file.modified >= time
+                && older.is_none_or(|(id, ..)| *id != file.id)
+                && file.open(true).is_ok_and(has_place)
+        };
+        self.past =
+            Past::of(series.files.iter().filter(|file| !newer.contains(&file.id) && !is_fresh_copy(file)));
         self.mark_late()?;
         Ok(newer.len())
     }

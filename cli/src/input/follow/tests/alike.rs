@@ -204,3 +204,35 @@ fn a_file_that_is_compressed_during_a_look_is_sent_once() {
         assert_eq!(channel.records, ["one", "two", "three"]);
     }
 }
+
+#[test]
+fn a_log_that_is_copied_and_truncated_just_before_it_is_read_loses_nothing() {
+    for is_copied_before_start in [false, true] {
+        let (mut writer, mut channel) = (Writer::new(), Channel::default());
+        let log = writer.path(0);
+        writer.append("one\ntwo\n");
+        assert!(Run::start(&log, options(true), &channel).unwrap().poll(&mut channel, 1));
+        if is_copied_before_start {
+            writer.copy();
+        }
+        let mut tail = Run::start(&log, options(true), &channel).unwrap().tail;
+        let (mut sent, mut is_rotated) = (Vec::new(), false);
+        let mut out = |step| {
+            match step {
+                // This step comes between the sync of the file and the first read.
+                Step::File { .. } if !std::mem::replace(&mut is_rotated, true) => {
+                    if !is_copied_before_start {
+                        writer.copy();
+                    }
+                    writer.truncate();
+                    writer.append("three\n");
+                }
+                Step::Chunk(chunk) => sent.extend_from_slice(chunk.bytes()),
+                _ => {}
+            }
+            Ok(())
+        };
+        tail.read(&mut out).unwrap();
+        assert_eq!(String::from_utf8(sent).unwrap(), "one\ntwo\nthree\n", "{is_copied_before_start}");
+    }
+}
