@@ -356,6 +356,11 @@ impl Tail {
                 )),
             }
             let mut new = Current::after(current.modified, content, path, is_log)?;
+            // A rotation since the directory was read has put another file before the log. A later one shows in its first bytes.
+            if is_log && !matches!(self.next(out)?, Next::File(_, path) if path == self.path) {
+                continue;
+            }
+            let Some(current) = &mut self.current else { return Ok(Reached::End) };
             match current.rest_in(&new, !is_log || self.options.is_complete, &self.options)? {
                 Rest::Open => return Ok(Reached::OpenRecord),
                 Rest::Lines { record, old, new: more } => {
@@ -438,10 +443,17 @@ impl Tail {
         let Some((content, path)) = found else {
             return Ok(false);
         };
-        self.report_gone(&content, path == self.path, out)?;
+        let (time, is_log) = (self.rotated_after, path == self.path);
+        let first = Current::after(time.unwrap_or(i64::MAX), content, path, is_log)?;
+        if let Some(time) = time.filter(|_| is_log)
+            && self.first_rotated(time, None, out)?.is_some()
+        {
+            // It was rotated since the directory was read.
+            return self.begin(out);
+        }
+        self.report_gone(&first.content, is_log, out)?;
         let beside = self.past.newest(&self.path, &self.options.files)?;
-        let (time, is_log) = (self.rotated_after.unwrap_or(i64::MAX), path == self.path);
-        self.current = Some(Current { beside, ..Current::after(time, content, path, is_log)? });
+        self.current = Some(Current { beside, ..first });
         Ok(true)
     }
 

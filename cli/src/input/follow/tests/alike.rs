@@ -236,3 +236,28 @@ fn a_log_that_is_copied_and_truncated_just_before_it_is_read_loses_nothing() {
         assert_eq!(String::from_utf8(sent).unwrap(), "one\ntwo\nthree\n", "{is_copied_before_start}");
     }
 }
+
+#[test]
+fn a_log_that_is_rotated_while_the_file_before_it_is_finished_is_not_skipped() {
+    let (mut writer, mut channel) = (Writer::new(), Channel::default());
+    writer.append("one\n");
+    let mut run = Run::start(&writer.path(0), options(true), &channel).unwrap();
+    run.poll(&mut channel, usize::MAX);
+    writer.append("two\n");
+    writer.rename();
+    writer.append("three\n");
+    let mut sent = Vec::new();
+    let mut out = |step| {
+        if let Step::Chunk(chunk) = step {
+            if sent.is_empty() {
+                writer.copy();
+                writer.truncate();
+                writer.append("four\n");
+            }
+            sent.extend_from_slice(chunk.bytes());
+        }
+        Ok(())
+    };
+    run.tail.read(&mut out).unwrap();
+    assert_eq!(String::from_utf8(sent).unwrap(), "two\nthree\nfour\n");
+}
