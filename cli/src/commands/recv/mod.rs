@@ -89,7 +89,7 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
     }
 }
 
-/// Whether the command does not wait for a channel, and this machine has no data directory, and so no channels. With `--position` or
+/// Returns true if the command does not wait for a channel, and this machine has no data directory, and so no channels. With `--position` or
 /// `--cursor` it has to save that there was none.
 fn is_missing_here(args: &args::Recv) -> Result<bool> {
     let saves_here = args.position.is_some() || (args.cursor.is_some() && !args.cluster.is_given());

@@ -32,7 +32,7 @@ struct File {
     is_reached: bool,
     /// The place after the last record that was sent.
     sent: Option<Place>,
-    /// What is ready once the records before a place are durable, and their bytes since the place before.
+    /// The places that are not durable yet, each with its acknowledgement and its bytes since the place before.
     pending: VecDeque<(AckFuture, Place, u64)>,
 }
 

@@ -108,7 +108,7 @@ pub(super) fn not_sent(backup: &Path, original: &Path) -> String {
     )
 }
 
-/// What a rotation has added to the name of `log`, with `N` for each short number and `D` for each long one: `.N`, `-N-N-N`, `.old`.
+/// Returns the part that a rotation has added to the name of `log`, with `N` for each short number and `D` for each long one: `.N`, `-N-N-N`, `.old`.
 /// A dot follows if that stands before an extension.
 fn kind(path: &Path, log: &Path) -> Option<Vec<u8>> {
     let counter = rotation::counter(rotation::without_packing(rotation::name(path)), rotation::name(log))?;

@@ -14,7 +14,7 @@ use crate::input::content::{Content, Version};
 /// A first run takes more files than this beside one log for its rotations: a command has only so many connections.
 const MAX_SEPARATE: usize = 128;
 
-/// What a file is that is named like a rotation of a log.
+/// The role of a file that is named like a rotation of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// A part of the log.
