@@ -450,3 +450,18 @@ fn the_lag_includes_lines_that_only_the_sender_still_has() {
     sender.signal("USR1");
     sender.wait_for_line("are lost if this command stops");
 }
+
+#[test]
+fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let mut node = dir.spawn(&format!("serve --listen {address} --data-dir node --ceiling 1M"));
+    node.wait_for_line("serving");
+    append(&dir, "small.log", b"1\n");
+    append(&dir, "large.log", format!("{:>100}\n", 0).repeat(40_000).as_bytes());
+    for words in ["a small.log large.log --resume", "b large.log --partitions 4 --key a"] {
+        let stderr = dir.run(&format!("send {address}/{words}")).code(1).stderr;
+        assert!(stderr.contains("size limit") && stderr.contains("--wait"), "{words}: {stderr}");
+    }
+    dir.spawn(&format!("send {address}/c --follow small.log large.log")).wait_for_line("size limit");
+}

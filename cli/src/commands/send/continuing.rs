@@ -7,10 +7,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use netchan::{Node, Sender, Target};
+use netchan::Sender;
 use tokio::task::spawn_blocking;
 
-use super::sender::ChannelSender;
+use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::follow::{
     Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
@@ -50,9 +50,7 @@ pub(super) struct Begin {
 
 /// A run of `--resume` or `--follow` that is about to begin.
 pub(super) struct Continuing<'a> {
-    pub(super) node: &'a Node,
-    pub(super) args: &'a args::Send,
-    pub(super) target: &'a Target,
+    pub(super) channel: Channel<'a>,
     pub(super) options: Options,
     /// Event times are read from the lines.
     pub(super) has_times: bool,
@@ -90,7 +88,8 @@ impl Continuing<'_> {
         beginning: Beginning,
         known: Known,
     ) -> Result<(Tail, Begin)> {
-        let (options, from_start, has_times) = (self.options.clone(), self.args.from_start, self.has_times);
+        let (options, from_start, has_times) =
+            (self.options.clone(), self.channel.args.from_start, self.has_times);
         let is_first_run = known.note.is_empty() || from_start;
         let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
         spawn_blocking(move || {
@@ -157,8 +156,8 @@ impl Continuing<'_> {
     /// # Errors
     /// The channel cannot be asked.
     pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
-        let is_free = |before: &PathBuf| !self.args.whole && !self.options.files.contains(before);
-        let before_gunzip = || self.args.resume.then(|| name_after_gzip(path));
+        let is_free = |before: &PathBuf| !self.channel.args.whole && !self.options.files.contains(before);
+        let before_gunzip = || self.channel.args.resume.then(|| name_after_gzip(path));
         let Some(before) = name_before_gzip(path).or_else(before_gunzip).filter(is_free) else {
             return Ok(None);
         };
@@ -178,10 +177,10 @@ impl Continuing<'_> {
             self.options.status.tell(format_args!(
                 "{}{more}: new to {}, sending from the first line (a file is known by its path, or by --source and its name)",
                 first.display(),
-                self.target
+                self.channel.target
             ));
-            if let [link] = &self.args.files[..]
-                && self.args.resume
+            if let [link] = &self.channel.args.files[..]
+                && self.channel.args.resume
                 && link.is_symlink()
                 && link.is_file()
             {
@@ -205,7 +204,7 @@ impl Continuing<'_> {
     }
 
     pub(super) async fn sender(&self, path: &Path, generation: u32) -> Result<ChannelSender> {
-        ChannelSender::open(self.node, self.args, self.target, Some((path, generation))).await
+        self.channel.open(Some((path, generation))).await
     }
 
     async fn ask(&self, sender: &ChannelSender) -> Result<Known> {

@@ -1,6 +1,6 @@
 //! Conditions that end `send` although the library would wait: no connection for too long, and a full disk.
 
-use std::future::{Future, pending, poll_fn};
+use std::future::{Future, pending};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use netchan::{ErrorKind, Event, Node, Sender, Target};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::connections::Events;
 use super::full;
 use super::sender::ChannelSender;
 use crate::connect::timeout::ConnectTimeout;
@@ -23,75 +24,67 @@ const CLOSED_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection that lasts so long after a full disk shows that there is space again: else it is lost with the next record.
 const SPACE_IS_BACK: Duration = Duration::from_secs(1);
 
-/// Prints the events of the connection to the node that has the channel. Ready with an error when
+/// Prints the events of the connections to the node that has the channel. Ready with an error when
 /// the connection was missing for too long. Prints no more once it is dropped.
 pub(super) fn connection_lost(
     node: &Node,
-    sender: &ChannelSender,
+    mut events: Events,
     target: &Target,
     mut timeout: ConnectTimeout,
     waits_for_space: bool,
     status: Status,
 ) -> impl Future<Output = anyhow::Error> + use<> {
     let (mut lost, receiver) = oneshot::channel();
-    let logs = sender.logs();
-    let is_holder = node.is_holder();
-    // The connection of the first partition stands for all.
-    if let Some(publisher) = logs.first().and_then(Sender::publisher) {
-        let (events, target) = (publisher.events(), target.to_string());
-        tokio::spawn(async move {
-            let mut is_full = false;
-            // The last connection while the disk was full, and when to believe it.
-            let mut connected: Option<(Event, Instant)> = None;
-            loop {
-                let next = poll_fn(|cx| events.poll_next(cx));
-                let believed_at = connected.as_ref().map(|(_, at)| *at);
-                tokio::select! {
-                    biased;
-                    // The node stops: a connection that ends now has not failed.
-                    () = lost.closed() => return,
-                    Some(event) = next => {
-                        match &event {
-                            Event::Lost { why, .. } => {
-                                (is_full, connected) = (why.kind() == ErrorKind::DiskFull, None);
-                            }
-                            Event::Connected { .. } | Event::Opened { .. } | Event::Resumed { .. } if is_full => {
-                                connected = Some((event, Instant::now() + SPACE_IS_BACK));
-                                continue;
-                            }
-                            _ => {}
+    let (is_holder, target) = (node.is_holder(), target.to_string());
+    tokio::spawn(async move {
+        let mut is_full = false;
+        // The last connection while the disk was full, and when to believe it.
+        let mut connected: Option<(Event, Instant)> = None;
+        loop {
+            let believed_at = connected.as_ref().map(|(_, at)| *at);
+            tokio::select! {
+                biased;
+                // The node stops: a connection that ends now has not failed.
+                () = lost.closed() => return,
+                Some(event) = events.next() => {
+                    match &event {
+                        Event::Lost { why, .. } => {
+                            (is_full, connected) = (why.kind() == ErrorKind::DiskFull, None);
                         }
-                        timeout.see(&event, Instant::now());
-                        // A file's producer connects to its own node too, which is of interest only if it refuses records.
-                        if !is_holder || matches!(event, Event::Lost { .. }) {
-                            events::print(&event, &target, status);
+                        Event::Connected { .. } | Event::Opened { .. } | Event::Resumed { .. } if is_full => {
+                            connected = Some((event, Instant::now() + SPACE_IS_BACK));
+                            continue;
                         }
-                        if let Event::Lost { why, .. } = &event
-                            && why.kind() == ErrorKind::DiskFull
-                            && !waits_for_space
-                        {
-                            let why = reason(why, &target);
-                            let _ = lost.send(anyhow!("{target}: {why}; to wait until there is space, add --wait 1h"));
-                            return;
-                        }
+                        _ => {}
                     }
-                    () = sleep_until(believed_at.unwrap_or_else(Instant::now)), if believed_at.is_some() => {
-                        is_full = false;
-                        if let Some((event, _)) = connected.take() {
-                            timeout.see(&event, Instant::now());
-                            events::print(&event, &target, status);
-                        }
+                    timeout.see(&event, Instant::now());
+                    // A file's producer connects to its own node too, which is of interest only if it refuses records.
+                    if !is_holder || matches!(event, Event::Lost { .. }) {
+                        events::print(&event, &target, status);
                     }
-                    error = timeout.expired(status) => {
-                        let _ = lost.send(error);
+                    if let Event::Lost { why, .. } = &event
+                        && why.kind() == ErrorKind::DiskFull
+                        && !waits_for_space
+                    {
+                        let why = reason(why, &target);
+                        let _ = lost.send(anyhow!("{target}: {why}; to wait until there is space, add --wait 1h"));
                         return;
                     }
-                    // The publisher has ended; sending returns its error.
-                    else => return,
+                }
+                () = sleep_until(believed_at.unwrap_or_else(Instant::now)), if believed_at.is_some() => {
+                    is_full = false;
+                    if let Some((event, _)) = connected.take() {
+                        timeout.see(&event, Instant::now());
+                        events::print(&event, &target, status);
+                    }
+                }
+                error = timeout.expired(status) => {
+                    let _ = lost.send(error);
+                    return;
                 }
             }
-        });
-    }
+        }
+    });
     async move {
         match receiver.await {
             Ok(error) => error,

@@ -5,12 +5,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use netchan::{Node, Target};
+use netchan::Target;
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
 use super::continuing::{Begin, Continuing, check_count};
-use super::sender::{ChannelSender, producer};
+use super::sender::{Channel, ChannelSender, producer};
 use crate::args;
 use crate::input::Step;
 use crate::input::files::{self, Reading, Source};
@@ -158,18 +158,13 @@ impl Input {
     ///
     /// # Errors
     /// It could not be opened.
-    pub(super) async fn open_senders(
-        &self,
-        node: &Node,
-        args: &args::Send,
-        target: &Target,
-    ) -> Result<Vec<ChannelSender>> {
+    pub(super) async fn open_senders(&self, channel: Channel<'_>) -> Result<Vec<ChannelSender>> {
         let Input::Tails(tails) = self else {
-            return Ok(vec![ChannelSender::open(node, args, target, None).await?]);
+            return Ok(vec![channel.open(None).await?]);
         };
         let mut senders = Vec::new();
         for TailInput { log, .. } in tails {
-            senders.push(ChannelSender::open(node, args, target, Some((&log.path, 0))).await?);
+            senders.push(channel.open(Some((&log.path, 0))).await?);
         }
         Ok(senders)
     }
@@ -205,12 +200,11 @@ impl Input {
     pub(super) async fn read(
         self,
         senders: &mut Vec<ChannelSender>,
-        node: &Node,
-        args: &args::Send,
+        channel: Channel<'_>,
         builder: &RecordBuilder,
-        target: &Target,
         status: Status,
     ) -> Result<(Vec<Begin>, Steps)> {
+        let args = channel.args;
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
         let skips = args.skip_invalid.is_some();
         let inputs = match self {
@@ -242,8 +236,7 @@ impl Input {
             status,
             pauses,
         };
-        let mut continuing =
-            Continuing { node, args, target, options, has_times: builder.line_times().is_some() };
+        let mut continuing = Continuing { channel, options, has_times: builder.line_times().is_some() };
         let inputs = continuing.regroup(inputs, senders).await?;
         continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);

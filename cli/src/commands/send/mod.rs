@@ -1,11 +1,13 @@
 //! `netchan send`: sends the records of an input into a channel, and ends when they are durable.
 //!
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
-//! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when it would be in vain; [`full`] waits for space, and explains it.
+//! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
+//! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
 
 mod acks;
+mod connections;
 mod continuing;
 mod failures;
 mod full;
@@ -28,10 +30,11 @@ use netchan::{ErrorKind, Node, Target};
 use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
+use self::connections::Connections;
 use self::input::{Input, Steps, record_builder, split};
 use self::lag::Lag;
 use self::namesake::Search;
-use self::sender::ChannelSender;
+use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
 use crate::args;
 use crate::commands::kept_settings;
@@ -77,17 +80,19 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let are_settings_known = args.keeping.settings().is_empty()
         || args.via.is_some()
         || kept_settings::apply(&node, &target, &args.keeping, args.partitions, status).await?;
-    let mut senders = input.open_senders(&node, &args, &target).await?;
+    let (connections, events) = Connections::new();
+    let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
+    let mut senders = input.open_senders(channel).await?;
     let Some(sender) = senders.first() else { bail!("there is no file to send") };
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
     });
     let timeout = connect_timeout(&args, &target, &node)?;
-    let lost = failures::connection_lost(&node, sender, &target, timeout, waits_for_space(&args), status);
+    let lost = failures::connection_lost(&node, events, &target, timeout, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
     let (begins, steps) = tokio::select! {
-        reading = input.read(&mut senders, &node, &args, &builder, &target, status) => reading?,
+        reading = input.read(&mut senders, channel, &builder, status) => reading?,
         error = &mut lost => bail!("{error:#}. Nothing was sent"),
         exit = stop.wait() => {
             status.warn("stopped before anything was sent");

@@ -22,7 +22,7 @@ impl Continuing<'_> {
         senders: &mut Vec<ChannelSender>,
     ) -> Result<Vec<(usize, TailInput)>> {
         let mut inputs: Vec<_> = inputs.into_iter().enumerate().collect();
-        if self.args.follow {
+        if self.channel.args.follow {
             return Ok(inputs);
         }
         let mut added = Vec::new();
@@ -45,11 +45,12 @@ impl Continuing<'_> {
         }
         let logs = inputs.iter().map(|(_, input)| &input.log).chain(added.iter().map(|(_, log)| log));
         let paths: Vec<PathBuf> = logs.map(|log| log.path.clone()).collect();
-        check_count(paths.len(), self.args)?;
+        check_count(paths.len(), self.channel.args)?;
         let mut all = Vec::new();
         for (before, log) in added {
             senders.push(self.sender(&log.path, 0).await?);
-            let input = TailInput::new(log, &paths, self.args, self.target, self.options.status)?;
+            let input =
+                TailInput::new(log, &paths, self.channel.args, self.channel.target, self.options.status)?;
             all.push((before, (senders.len() - 1, input)));
         }
         all.extend(inputs.into_iter().map(|(at, input)| (at, (at, input))));
@@ -58,7 +59,7 @@ impl Continuing<'_> {
     }
 
     async fn known_unless_from_start(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {
-        if self.args.from_start { Ok(Known::default()) } else { self.known(sender, path).await }
+        if self.channel.args.from_start { Ok(Known::default()) } else { self.known(sender, path).await }
     }
 
     /// Removes the files from `log` that are no rotations of it, and returns them.

@@ -12,6 +12,7 @@ use netchan::{
 };
 use netchan_proto::ProducerId;
 
+use super::connections::Connections;
 use crate::args;
 use crate::connect::via;
 use crate::input::follow;
@@ -27,24 +28,23 @@ pub(super) fn producer(args: &args::Send, target: &Target, path: &Path, generati
     follow::producer(&target.name, path, &place, generation)
 }
 
-#[derive(Clone, Debug)]
-pub(super) enum ChannelSender {
-    One(Sender),
-    Partitions(PartitionedSender<Tokio>),
+/// The channel that the command sends to.
+#[derive(Clone, Copy)]
+pub(super) struct Channel<'a> {
+    pub(super) node: &'a Node,
+    pub(super) args: &'a args::Send,
+    pub(super) target: &'a Target,
+    pub(super) connections: &'a Connections,
 }
 
-impl ChannelSender {
-    /// Opens the channel, which is created if it is missing. For a `file` that is sent over several runs, it has the file's
-    /// producer, of this generation.
+impl Channel<'_> {
+    /// Opens a sender into the channel, which is created if it is missing. For a `file` that is sent over several runs, it has the
+    /// file's producer, of this generation.
     ///
     /// # Errors
     /// It could not be opened.
-    pub(super) async fn open(
-        node: &Node,
-        args: &args::Send,
-        target: &Target,
-        file: Option<(&Path, u32)>,
-    ) -> Result<ChannelSender> {
+    pub(super) async fn open(&self, file: Option<(&Path, u32)>) -> Result<ChannelSender> {
+        let Channel { node, args, target, connections } = *self;
         let mut builder = node.sender(target.to_string()).settings(args.keeping.settings());
         if let Some((path, generation)) = file {
             builder = builder.producer(producer(args, target, path, generation));
@@ -52,12 +52,22 @@ impl ChannelSender {
         if let Some(command) = args.via.clone() {
             builder = builder.connect_with(move || via::run(command.clone()));
         }
-        Ok(match args.partitions {
+        let sender = match args.partitions {
             Some(count) => ChannelSender::Partitions(builder.partitions(count).open().await?),
             None => ChannelSender::One(builder.open().await?),
-        })
+        };
+        sender.logs().iter().for_each(|log| connections.add(log));
+        Ok(sender)
     }
+}
 
+#[derive(Clone, Debug)]
+pub(super) enum ChannelSender {
+    One(Sender),
+    Partitions(PartitionedSender<Tokio>),
+}
+
+impl ChannelSender {
     pub(super) fn name(&self) -> String {
         match self {
             ChannelSender::One(sender) => sender.name().to_string(),

@@ -1,0 +1,86 @@
+//! The connections of a command as one: each file and each partition has its own, and any of them may be the one that is refused.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use netchan::{Event, Sender};
+use tokio::sync::mpsc;
+
+/// Events that wait to be handled. More wait in their connections.
+const MAX_EVENTS: usize = 16;
+
+/// An event with the number of its connection. `None` is the end of a connection.
+type Numbered = (usize, Option<Event>);
+
+/// Collects the events of senders.
+#[derive(Clone, Debug)]
+pub(super) struct Connections {
+    count: Arc<AtomicUsize>,
+    events: mpsc::Sender<Numbered>,
+}
+
+/// The events that stand for all connections: those of one that is lost, or else those of the first.
+#[derive(Debug)]
+pub(super) struct Events {
+    all: mpsc::Receiver<Numbered>,
+    /// The connection that is waited for.
+    lost: Option<usize>,
+    /// The last event of the others meanwhile.
+    passed_over: Option<Event>,
+}
+
+impl Connections {
+    pub(super) fn new() -> (Connections, Events) {
+        let (events, all) = mpsc::channel(MAX_EVENTS);
+        (Connections { count: Arc::default(), events }, Events { all, lost: None, passed_over: None })
+    }
+
+    /// Takes the events of a sender, if it has a connection, until it ends.
+    pub(super) fn add(&self, sender: &Sender) {
+        let Some(publisher) = sender.publisher() else { return };
+        let (events, all) = (publisher.events(), self.events.clone());
+        let number = self.count.fetch_add(1, Ordering::Relaxed);
+        tokio::spawn(async move {
+            loop {
+                let event = poll_fn(|cx| events.poll_next(cx)).await;
+                let is_last = event.is_none();
+                if all.send((number, event)).await.is_err() || is_last {
+                    return;
+                }
+            }
+        });
+    }
+}
+
+impl Events {
+    /// The next event. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Event> {
+        loop {
+            let (number, event) = self.all.recv().await?;
+            if let Some(event) = self.select(number, event) {
+                return Some(event);
+            }
+        }
+    }
+
+    fn select(&mut self, number: usize, event: Option<Event>) -> Option<Event> {
+        match (&event, self.lost) {
+            (Some(Event::RolledBack { .. }), _) => event,
+            (_, Some(lost)) if lost != number => {
+                self.passed_over = event.or(self.passed_over.take());
+                None
+            }
+            (Some(Event::Lost { .. }), _) => {
+                self.lost = Some(number);
+                event
+            }
+            (Some(Event::Opened { .. } | Event::Resumed { .. }) | None, Some(_)) => {
+                self.lost = None;
+                // If it has ended, the others tell whether the node is back.
+                event.or(self.passed_over.take().filter(|event| !matches!(event, Event::Lost { .. })))
+            }
+            (_, lost) => event.filter(|_| lost.is_some() || number == 0),
+        }
+    }
+}
