@@ -50,6 +50,9 @@ async fn settings_can_follow_typed() {
     let receiver = node.receiver("a").typed::<u8>().from(Start::Last(2)).cursor("worker").window(1 << 20);
     let mut receiver = receiver.follow(false).give_up_after(Duration::from_secs(60)).open().await.unwrap();
     assert_eq!(receiver.recv().await.unwrap().unwrap().value, 2);
+    let mut values = Vec::new();
+    assert_eq!(receiver.recv_many(&mut values, 5).await.unwrap(), 1);
+    assert_eq!(values.remove(0).unwrap().value, 3);
 }
 
 #[test]

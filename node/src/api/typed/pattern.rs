@@ -105,6 +105,23 @@ impl<Rt: Handles, T: 'static> Typed<PatternReceiver<Rt, Receiver<Rt>>, T> {
         let received = self.handle.recv_batch(most).await?;
         Ok(values(&self.form, received))
     }
+
+    /// Like [`recv_batch`](Self::recv_batch), but appends the values to `values`, and returns how many: 0 is the end.
+    ///
+    /// # Errors
+    /// Like [`recv_batch`](Self::recv_batch).
+    ///
+    /// # Cancel safety
+    /// Cancel safe: no value is lost.
+    pub async fn recv_many(
+        &mut self,
+        values: &mut Vec<Result<ReceivedValue<T>, Error>>,
+        most: usize,
+    ) -> Result<usize, Error> {
+        let before = values.len();
+        values.extend(self.recv_batch(most).await?);
+        Ok(values.len() - before)
+    }
 }
 
 impl<Rt: Handles, T: 'static> Stream for Typed<PatternReceiver<Rt, Receiver<Rt>>, T> {
@@ -155,6 +172,20 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<PatternReceiver<Rt, blocking::Receiv
     pub fn recv_batch(&mut self, most: usize) -> Result<Vec<Result<ReceivedValue<T>, Error>>, Error> {
         let received = self.handle.recv_batch(most)?;
         Ok(values(&self.form, received))
+    }
+
+    /// Like [`recv_batch`](Self::recv_batch), but appends the values to `values`, and returns how many: 0 is the end.
+    ///
+    /// # Errors
+    /// Like [`recv_batch`](Self::recv_batch).
+    pub fn recv_many(
+        &mut self,
+        values: &mut Vec<Result<ReceivedValue<T>, Error>>,
+        most: usize,
+    ) -> Result<usize, Error> {
+        let before = values.len();
+        values.extend(self.recv_batch(most)?);
+        Ok(values.len() - before)
     }
 }
 

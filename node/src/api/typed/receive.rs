@@ -63,6 +63,23 @@ impl<Rt: Runtime, T: 'static> Typed<Receiver<Rt>, T> {
         let records = self.handle.recv_batch(most).await?;
         Ok(values(&self.form, self.handle.name(), records))
     }
+
+    /// Like [`recv_batch`](Self::recv_batch), but appends the values to `values`, and returns how many: 0 is the end.
+    ///
+    /// # Errors
+    /// Like [`recv_batch`](Self::recv_batch).
+    ///
+    /// # Cancel safety
+    /// Cancel safe: no value is lost.
+    pub async fn recv_many(
+        &mut self,
+        values: &mut Vec<Result<Value<T>, Error>>,
+        most: usize,
+    ) -> Result<usize, Error> {
+        let before = values.len();
+        values.extend(self.recv_batch(most).await?);
+        Ok(values.len() - before)
+    }
 }
 
 impl<Rt: Runtime, T: 'static> Stream for Typed<Receiver<Rt>, T> {
@@ -95,6 +112,20 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<blocking::Receiver<Rt>, T> {
     pub fn recv_batch(&mut self, most: usize) -> Result<Vec<Result<Value<T>, Error>>, Error> {
         let records = self.handle.recv_batch(most)?;
         Ok(values(&self.form, self.handle.name(), records))
+    }
+
+    /// Like [`recv_batch`](Self::recv_batch), but appends the values to `values`, and returns how many: 0 is the end.
+    ///
+    /// # Errors
+    /// Like [`recv_batch`](Self::recv_batch).
+    pub fn recv_many(
+        &mut self,
+        values: &mut Vec<Result<Value<T>, Error>>,
+        most: usize,
+    ) -> Result<usize, Error> {
+        let before = values.len();
+        values.extend(self.recv_batch(most)?);
+        Ok(values.len() - before)
     }
 
     /// Like [`recv`](Self::recv), for at most `time`.
