@@ -8,7 +8,7 @@
 //! Only parses and formats: the driver knows the channels ([`host_without_port`]), resolves host names and connects.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use netchan_proto::wire::NamePrefix;
@@ -50,10 +50,10 @@ impl FromStr for Remote {
             Some(rest) => rest.split_once("]:").filter(|(host, _)| host.contains(':')),
             None => text.split_once(':').filter(|(_, port)| !port.contains(':')),
         }
-        .ok_or_else(|| match text.parse::<IpAddr>() {
-            Ok(_) => refuse(
+        .ok_or_else(|| match text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+            Ok(address) => refuse(
                 text,
-                &format!("an IPv6 address needs brackets and a port, as in [{text}]:{DEFAULT_PORT}"),
+                &format!("an IPv6 address needs brackets and a port, as in [{address}]:{DEFAULT_PORT}"),
             ),
             Err(_) => refuse(text, "expected HOST:PORT or [IPV6]:PORT"),
         })?;
@@ -127,7 +127,7 @@ pub fn host_without_port(text: &str) -> Option<&str> {
         Some(host.split('.').all(is_label) && is_domain(last))
     };
     let is_host = host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok()
+        || host.parse::<Ipv4Addr>().is_ok()
         || is_dotted().unwrap_or(false);
     is_host.then_some(host)
 }

@@ -123,7 +123,7 @@ pub const IDLE_TIME: Duration = Duration::from_secs(1);
 /// Time without traffic after which a PING is sent.
 pub const PING_INTERVAL: Duration = Duration::from_secs(15);
 /// Time without an answer to a PING after which a receiver or publisher closes its connection to a node.
-pub const PEER_TIMEOUT: Duration = Duration::from_secs(20);
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time without an answer to a PING after which a node closes a connection. It is longer than
 /// [`PEER_TIMEOUT`] because a receiver answers nothing while its program is processing a record.
 pub const SERVED_TIMEOUT: Duration = Duration::from_secs(600);

@@ -118,6 +118,8 @@ async fn a_node_that_does_not_answer_is_given_up() {
 
     let mut receiver = node.receiver(&target).give_up_after(limit).open().await.unwrap();
     fails!(ErrorKind::Unreachable, receiver.recv().await);
+    let mut impatient = node.receiver(&target).wait(false).give_up_after(limit).open().await.unwrap();
+    assert_eq!(impatient.recv().await.unwrap_err().kind(), ErrorKind::Unreachable);
     let mut pattern = node.receiver_of(&target).give_up_after(limit).open().await.unwrap();
     fails!(ErrorKind::Unreachable, pattern.recv().await);
     let sender = node.sender(&target).give_up_after(limit).open().await.unwrap();
@@ -146,4 +148,19 @@ async fn the_error_after_giving_up_names_the_cause() {
     let cause = error.source().expect("a cause").to_string();
     let text = error.to_string();
     assert!(text.starts_with(&cause) && text.ends_with("gave up after 300ms without a connection"), "{text}");
+}
+
+#[test]
+fn a_node_that_does_not_answer_is_given_up_with_smol_and_threads_too() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (target, limit) = (format!("{}/a", silent.local_addr().unwrap()), Duration::from_millis(100));
+    let node = netchan::blocking::Node::builder().start().unwrap();
+    let error = node.receiver(&target).give_up_after(limit).open().unwrap().recv().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Unreachable);
+    smol::block_on(async {
+        let node = netchan::smol::Node::builder().start().await.unwrap();
+        let sender = node.sender(&target).give_up_after(limit).open().await.unwrap();
+        let error = sender.send("x").await.unwrap().durable().await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unreachable);
+    });
 }

@@ -170,12 +170,19 @@ fn a_machine_that_vanishes_is_noticed_at_both_ends_within_the_peer_timeout() {
     let script = r"
         serve node 10.9.0.1:4747 '--peer-timeout 6s'
         echo first | $NC send x --data-dir node
+        mkfifo lines
+        far $NC send 10.9.0.1:4747/y --token-file token --peer-timeout 6s --wait 0s --acks <lines >acks 2>send.log &
+        export sender=$!
+        exec 3>lines
+        echo first >&3
+        wait_for 1 acks
         far $NC recv 10.9.0.1:4747/x --from earliest --token-file token --peer-timeout 6s --wait 0s >out 2>recv.log &
         wait_for first out
         $NC top --once --json --interval 200ms --data-dir node | grep 10.9.0.2
         far ip address flush dev far
         export receiver=$!
-        timeout 25 sh -c 'while kill -0 $receiver || $NC top --once --json --interval 200ms --data-dir node | grep -q 10.9.0.2; do sleep 0.5; done'
+        echo second >&3
+        timeout 25 sh -c 'while kill -0 $receiver || kill -0 $sender || $NC top --once --json --interval 200ms --data-dir node | grep -q 10.9.0.2; do sleep 0.5; done'
         cat recv.log
     ";
     let Some(output) = on_two_machines(&dir, script) else { return };

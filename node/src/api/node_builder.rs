@@ -186,7 +186,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
 
     /// How soon to notice that a peer's machine has vanished without a word, for instance because it lost its power or its
     /// network: its connection then ends, and [`done`](crate::Sender::done) no longer waits for its receivers. At least 6 s;
-    /// default: 30 s. A peer that responds keeps its connection, however slow its program is.
+    /// default: 30 s. A receiver or sender whose machine responds keeps its connection to this node, however slow its program is.
+    /// Those of this node connect again when the other node has been silent for this time.
     pub fn peer_timeout(mut self, time: Duration) -> NodeBuilder<Rt> {
         self.settings.keepalive = Keepalive::within(time);
         self

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_proto::conn::{Connection, ConnectionConfig, ConnectionError, Event as Frame};
-use netchan_proto::limits::{BACKOFF_MAX, CLOSE_TIMEOUT, PEER_TIMEOUT};
+use netchan_proto::limits::{BACKOFF_MAX, CLOSE_TIMEOUT};
 use netchan_proto::subscription::backoff::Backoff;
 use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
@@ -174,7 +174,7 @@ impl Reconnect {
             token: self.node.tokens().get().0.main.clone(),
             grants: Arc::default(),
             trusted,
-            peer_timeout: PEER_TIMEOUT,
+            peer_timeout: self.node.ping_timeout(),
         };
         let connection = Box::new(Connection::new(config, now));
         self.state = State::Up { connection };

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use netchan_proto::limits::MAX_READERS;
+use netchan_proto::limits::{MAX_READERS, PEER_TIMEOUT, PING_INTERVAL};
 use netchan_proto::wire::{
     Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, Readers, ReadersReply,
 };
 use netchan_proto::{
     ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, ProducerId, Roles,
-    Timestamp, Token,
+    Settings, Timestamp, Token,
 };
 use netchan_store::{Log, LogOptions, Store, StoreError};
 
@@ -37,7 +37,11 @@ const VERSION: &str = concat!("netchan ", env!("CARGO_PKG_VERSION"));
 
 /// What all connections of one node share. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct NodeCore(Arc<Inner>);
+pub struct NodeCore(
+    Arc<Inner>,
+    /// See [`with_defaults`](Self::with_defaults).
+    Option<Arc<LogOptions>>,
+);
 
 #[derive(Debug)]
 struct Inner {
@@ -55,6 +59,8 @@ struct Inner {
     cluster: Mutex<Option<Cluster>>,
     groups: Groups,
     spare_port: Arc<SparePort>,
+    /// How soon its clients notice that another node is silent.
+    peer_timeout: Duration,
 }
 
 /// The receivers of each log that is read, or sent to.
@@ -96,7 +102,12 @@ impl NodeCore {
     pub fn new(config: NodeConfig) -> Result<NodeCore, Error> {
         let granted = config.grants.iter().map(|(token, may)| (token.clone(), (*may).into()));
         let tokens = AcceptedTokens { main: config.token.clone(), granted: granted.collect() };
-        NodeCore::with(config, Arc::new(CurrentTokens::new(tokens)), Arc::default())
+        NodeCore::with(
+            config,
+            Arc::new(CurrentTokens::new(tokens)),
+            Arc::default(),
+            PING_INTERVAL + PEER_TIMEOUT,
+        )
     }
 
     /// Creates a node that accepts these tokens instead of those in `config`.
@@ -104,23 +115,28 @@ impl NodeCore {
         config: NodeConfig,
         tokens: Arc<CurrentTokens>,
         spare_port: Arc<SparePort>,
+        peer_timeout: Duration,
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
-        Ok(NodeCore(Arc::new(Inner {
-            id: config.store.as_ref().map_or_else(|| NodeId(random.next()), Store::node_id),
-            random,
-            stats: Arc::new(Stats::new(config.clock.now())),
-            budget: Budget::new(config.limits),
-            shutdown: Mutex::default(),
-            is_stopping: AtomicBool::new(false),
-            passes_on: AtomicBool::new(false),
-            registries: Mutex::default(),
-            cluster: Mutex::default(),
-            groups: Groups::default(),
-            spare_port,
-            tokens,
-            config,
-        })))
+        Ok(NodeCore(
+            Arc::new(Inner {
+                id: config.store.as_ref().map_or_else(|| NodeId(random.next()), Store::node_id),
+                random,
+                stats: Arc::new(Stats::new(config.clock.now())),
+                budget: Budget::new(config.limits),
+                shutdown: Mutex::default(),
+                is_stopping: AtomicBool::new(false),
+                passes_on: AtomicBool::new(false),
+                registries: Mutex::default(),
+                cluster: Mutex::default(),
+                groups: Groups::default(),
+                spare_port,
+                tokens,
+                peer_timeout,
+                config,
+            }),
+            None,
+        ))
     }
 
     /// The node's identity.
@@ -238,7 +254,18 @@ impl NodeCore {
     /// The settings of channels that a publisher creates without naming any.
     #[must_use]
     pub fn created_options(&self) -> &LogOptions {
-        &self.0.config.created
+        self.1.as_deref().unwrap_or(&self.0.config.created)
+    }
+
+    /// The same node for a peer whose new channels have these settings: those of the program that passes its connection on.
+    pub(crate) fn with_defaults(&self, defaults: &Settings) -> NodeCore {
+        NodeCore(Arc::clone(&self.0), Some(Arc::new(defaults.apply_to(self.created_options()))))
+    }
+
+    /// How long a client waits for the answer to a PING. With the silence before the PING, that is the node's peer timeout.
+    pub(crate) fn ping_timeout(&self) -> Duration {
+        let total = self.0.peer_timeout;
+        total - PING_INTERVAL.min(total / 2)
     }
 
     /// Sixteen new random bytes, for a connection's nonce or a producer's identity.

@@ -141,6 +141,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 settings.node.clone(),
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
+                settings.keepalive.total(),
             )?),
             tokens,
             settings,
@@ -267,7 +268,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         };
         let own = NodeConfig { store: Some(store.clone()), ..self.settings.node.clone() };
         match (
-            NodeCore::with(own, Arc::clone(&self.tokens), Arc::clone(&self.spare_port)),
+            NodeCore::with(
+                own,
+                Arc::clone(&self.tokens),
+                Arc::clone(&self.spare_port),
+                self.settings.keepalive.total(),
+            ),
             self.listeners(dir),
         ) {
             (Ok(node), Ok(listeners)) => {

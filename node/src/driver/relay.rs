@@ -20,7 +20,7 @@ use netchan_proto::limits::{
 use netchan_proto::wire::{
     FRAME_HEADER_LEN, FrameHeader, FrameType, Message, PREFACE, Relayed, Request, StreamId, TokenRights,
 };
-use netchan_proto::{ErrorCode, Instant, Permissions, Rights, Side};
+use netchan_proto::{ErrorCode, Instant, LogOptions, Permissions, Rights, Settings, Side};
 
 use crate::core::budget::ConnectionPermit;
 use crate::core::node::NodeCore;
@@ -141,6 +141,7 @@ async fn introduce<Rt: Runtime>(
     served: &mut Served,
 ) -> Result<(TlsStream<Rt>, Direction, Direction), DisconnectReason> {
     let unreachable = |error: io::Error| DisconnectReason::Holder(error.to_string());
+    let address = served.peer().to_owned();
     let Some((peer, proven)) = served.connection().and_then(|proven| Some((*proven.peer()?, proven))) else {
         return Err(DisconnectReason::Eof);
     };
@@ -149,6 +150,11 @@ async fn introduce<Rt: Runtime>(
         tokens: token.iter().map(|token| token.relayed(rights.everywhere())).collect(),
         by_channel: TokenRights::new(token.map(|_| rights)),
         binding: None,
+        address: Some(address.into()),
+        defaults: Some(node.created_options())
+            .filter(|own| **own != LogOptions::default())
+            .map(Settings::from)
+            .unwrap_or_default(),
     };
     let mut bytes = PREFACE.to_vec();
     Message::Relayed(relayed).encode(StreamId::CONNECTION, &mut bytes);

@@ -86,6 +86,11 @@ impl Keepalive {
         Keepalive { idle: time.saturating_sub(interval * probes).max(second), interval, probes }
     }
 
+    /// The time from the last traffic until the connection ends.
+    pub(crate) fn total(self) -> Duration {
+        self.idle.saturating_add(self.interval.saturating_mul(self.probes))
+    }
+
     /// Sets it for a socket, and disables delays in sending. If that fails, as for a socket that is not TCP, the connection
     /// works all the same.
     #[must_use]

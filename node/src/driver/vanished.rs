@@ -44,7 +44,24 @@ struct Connection {
     waker: Mutex<Option<Waker>>,
 }
 
+impl Connection {
+    fn end(&self) {
+        self.is_lost.store(true, Ordering::Release);
+        if let Some(waker) = lock(&self.waker).take() {
+            waker.wake();
+        }
+    }
+}
+
 impl PeerWatch {
+    /// Ends all connections.
+    pub(super) fn end_all(&self) {
+        lock(&self.peers)
+            .iter()
+            .filter_map(|peer| peer.connection.upgrade())
+            .for_each(|connection| connection.end());
+    }
+
     /// Runs `served` until it ends or the peer has vanished. Returns it, and whether it is the first connection: then
     /// [`check`](Self::check) is to be called from time to time until it returns false.
     pub(super) fn watch<F: Future<Output = ()> + Send>(
@@ -92,10 +109,7 @@ impl PeerWatch {
                 peer.silent_since = None;
             } else if now.since(*peer.silent_since.get_or_insert(now)) >= limit {
                 tracing::info!(peer = %peer.address, "the peer's machine does not respond: closing its connection");
-                connection.is_lost.store(true, Ordering::Release);
-                if let Some(waker) = lock(&connection.waker).take() {
-                    waker.wake();
-                }
+                connection.end();
                 return false;
             }
             true

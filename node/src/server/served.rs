@@ -124,6 +124,11 @@ impl Served {
         self
     }
 
+    /// The peer's address, as people read it.
+    pub(crate) fn peer(&self) -> &str {
+        &self.shared.peer
+    }
+
     /// Tells the peer why its connection is rejected, and does nothing else.
     pub(crate) fn rejected(mut self, why: Rejected) -> Served {
         let error = self.shared.connection.close_with(ErrorCode::CALM, &why.to_string());
@@ -252,6 +257,10 @@ impl Served {
     }
 
     fn on_event(&mut self, event: Event) {
+        if let Some(relayed) = self.shared.connection.take_relayed() {
+            self.shared.node = self.shared.node.with_defaults(&relayed.defaults);
+            self.shared.peer = relayed.address.map_or_else(|| Arc::clone(&self.shared.peer), Arc::from);
+        }
         log::event(&self.shared.peer, &event);
         if let Event::Ready(_) = event {
             self.shared.budget.handshake_done();

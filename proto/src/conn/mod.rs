@@ -49,8 +49,8 @@ use crate::rights::Rights;
 pub use crate::types::Side;
 use crate::types::{Instant, NodeId};
 use crate::wire::{
-    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, GoAway, Message, PREFACE, Reply, Request,
-    Roles, StreamId, Watch, Watched, Work,
+    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, GoAway, Message, PREFACE, Relayed, Reply,
+    Request, Roles, StreamId, Watch, Watched, Work,
 };
 
 /// The configuration of a connection.
@@ -72,7 +72,8 @@ pub struct ConnectionConfig {
     pub grants: Arc<[(Token, Permissions)]>,
     /// Whether the transport has authenticated the peer, so that no token is required.
     pub trusted: bool,
-    /// Time without an answer to a PING after which the connection is closed.
+    /// Time without an answer to a PING after which the connection is closed. A PING is sent after as much silence, or
+    /// after [`PING_INTERVAL`] if that is less.
     pub peer_timeout: Duration,
 }
 
@@ -115,6 +116,8 @@ pub struct Connection {
     rights: Rights,
     /// The token of this side that the peer has proven to hold.
     proven: Option<Token>,
+    /// See [`take_relayed`](Self::take_relayed).
+    relayed: Option<Box<Relayed>>,
     input: Input,
     paused: bool,
     /// See [`stop_when_ready`](Self::stop_when_ready).
@@ -148,6 +151,7 @@ impl Connection {
             tokens: Arc::default(),
             rights: Rights::default(),
             proven: None,
+            relayed: None,
             input: Input::default(),
             paused: false,
             stops_when_ready: false,
@@ -315,7 +319,9 @@ impl Connection {
             (Phase::Over, _) => None,
             (Phase::Ready, Some(sent)) => Some((sent.plus(self.config.peer_timeout), Deadline::Silence)),
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
-            (Phase::Ready, None) => Some((self.last_received.plus(PING_INTERVAL), Deadline::Ping)),
+            (Phase::Ready, None) => {
+                Some((self.last_received.plus(PING_INTERVAL.min(self.config.peer_timeout)), Deadline::Ping))
+            }
             _ => Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }
     }
@@ -377,6 +383,11 @@ impl Connection {
     /// The token with which the peer has proven itself. `None` if it needed none.
     pub fn proven(&self) -> Option<&Token> {
         self.proven.as_ref()
+    }
+
+    /// Takes what the program that passes this connection on has said of the peer, without the tokens.
+    pub fn take_relayed(&mut self) -> Option<Box<Relayed>> {
+        self.relayed.take()
     }
 
     /// Ends the connection and sends an error to the peer.

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use nom::number::complete::{le_u8, le_u16};
 
-use super::params::{params, put_grease, put_relayed_params, relayed_params};
+use super::params::{
+    RelayedParams, params, put_grease, put_relayed_origin, put_relayed_params, relayed_params,
+};
 use super::parse::{Parsed, Put, array, bytes8, invalid, millis};
 use super::token_rights::TokenRights;
 use crate::batch::compression::{Compression, Readable};
@@ -15,6 +17,7 @@ use crate::error_code::ErrorCode;
 use crate::limits::{MAX_HMAC_KEY, MAX_TOKENS};
 use crate::permissions::Permissions;
 use crate::rights::Rights;
+use crate::settings::Settings;
 use crate::types::{Hash, NodeId, Side};
 
 /// The protocol version of this crate.
@@ -263,6 +266,10 @@ pub struct Relayed {
     pub by_channel: TokenRights,
     /// The channel binding of the peer's TLS connection, which the program that passes it on has with the peer.
     pub binding: Option<Hash>,
+    /// The peer's address, for people: at most 128 bytes.
+    pub address: Option<Box<str>>,
+    /// Settings that replace the holder's defaults for the channels that the peer creates.
+    pub defaults: Settings,
 }
 
 /// A token that a relayed peer may use.
@@ -290,7 +297,12 @@ impl fmt::Debug for Relayed {
             }
         }
         let tokens: Vec<_> = self.rights().map(Shown).collect();
-        f.debug_struct("Relayed").field("tokens", &tokens).field("binding", &self.binding).finish()
+        let mut shown = f.debug_struct("Relayed");
+        shown.field("tokens", &tokens).field("binding", &self.binding).field("address", &self.address);
+        if !self.defaults.is_empty() {
+            shown.field("defaults", &self.defaults);
+        }
+        shown.finish()
     }
 }
 
@@ -316,8 +328,10 @@ impl Relayed {
             }
             tokens.push(RelayedToken { may: Permissions::from_bits(may), key: key.into() });
         }
-        let (input, (by_channel, binding)) = relayed_params(input, tokens.len())?;
-        Ok((input, Relayed { tokens, by_channel, binding }))
+        let (input, RelayedParams { rights, binding, address, defaults }) =
+            relayed_params(input, tokens.len())?;
+        let (by_channel, defaults) = (rights.unwrap_or_default(), defaults.unwrap_or_default());
+        Ok((input, Relayed { tokens, by_channel, binding, address, defaults }))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -328,5 +342,6 @@ impl Relayed {
             out.bytes8(&token.key);
         }
         put_relayed_params(&self.by_channel, self.binding.as_ref(), out);
+        put_relayed_origin(self.address.as_deref(), &self.defaults, out);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
-//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`] and [`BINDING`].
+//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`] and [`DEFAULTS`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
@@ -10,6 +10,7 @@ use nom::number::complete::le_u16;
 use super::admin::{Unknown, put_settings, settings};
 use super::parse::{FieldError, Parsed, Put, fail, text};
 use super::token_rights::TokenRights;
+use crate::limits::MAX_PEER_TEXT;
 use crate::partition::Partitions;
 use crate::settings::Settings;
 use crate::types::{Content, Hash, Offset};
@@ -36,6 +37,21 @@ const RIGHTS: u16 = CRITICAL | 0x0014;
 /// The channel binding of the peer's TLS connection. In RELAYED. Critical: who ignored it would refuse the peer's proof.
 const BINDING: u16 = CRITICAL | 0x0015;
 
+/// The peer's address, for people. In RELAYED.
+const ADDRESS: u16 = 0x0016;
+
+/// The settings of channels that the peer creates without choosing any. In RELAYED.
+const DEFAULTS: u16 = 0x0017;
+
+/// The parameters of RELAYED.
+#[derive(Debug, Default)]
+pub(super) struct RelayedParams {
+    pub(super) rights: Option<TokenRights>,
+    pub(super) binding: Option<Hash>,
+    pub(super) address: Option<Box<str>>,
+    pub(super) defaults: Option<Settings>,
+}
+
 /// The parameters that describe a channel.
 #[derive(Debug, Default)]
 pub(super) struct ChannelParams {
@@ -50,18 +66,36 @@ pub(super) fn params(input: &[u8]) -> Parsed<'_, ()> {
     walk(input, |_, _| Ok(()))
 }
 
-/// Like [`params`], but returns the rights by channel and the channel binding in RELAYED, which has this number of tokens.
-pub(super) fn relayed_params(input: &[u8], tokens: usize) -> Parsed<'_, (TokenRights, Option<Hash>)> {
-    let (mut rights, mut binding) = (None, None);
+/// Like [`params`], but returns those of RELAYED, which has this number of tokens.
+pub(super) fn relayed_params(input: &[u8], tokens: usize) -> Parsed<'_, RelayedParams> {
+    let mut params = RelayedParams::default();
+    let invalid = |field| nom::Err::Error(FieldError::Invalid(field));
     let (input, ()) = walk_known(input, &[RIGHTS, BINDING], |id, bytes| match id {
-        RIGHTS => once(&mut rights, TokenRights::parse(bytes, tokens)?, "rights"),
-        BINDING => {
-            let found = bytes.try_into().map_err(|_| nom::Err::Error(FieldError::Invalid("binding")))?;
-            once(&mut binding, found, "binding")
-        }
+        RIGHTS => once(&mut params.rights, TokenRights::parse(bytes, tokens)?, "rights"),
+        BINDING => once(&mut params.binding, bytes.try_into().map_err(|_| invalid("binding"))?, "binding"),
+        ADDRESS if bytes.len() > MAX_PEER_TEXT => Err(invalid("address")),
+        ADDRESS => once(&mut params.address, text(bytes, "address")?.into(), "address"),
+        DEFAULTS => once(&mut params.defaults, only_settings(bytes, Unknown::Skipped)?, "settings"),
         _ => Ok(()),
     })?;
-    Ok((input, (rights.unwrap_or_default(), binding)))
+    Ok((input, params))
+}
+
+/// Appends the address of a relayed peer and the defaults for its channels, if there are any.
+pub(super) fn put_relayed_origin(address: Option<&str>, defaults: &Settings, out: &mut Vec<u8>) {
+    if let Some(address) = address.filter(|address| address.len() <= MAX_PEER_TEXT) {
+        out.u16(ADDRESS);
+        out.bytes16(address.as_bytes());
+    }
+    put_settings_as(DEFAULTS, defaults, out);
+}
+
+/// Parses settings that fill a parameter.
+fn only_settings(bytes: &[u8], unknown: Unknown) -> Result<Settings, nom::Err<FieldError>> {
+    match settings(bytes, unknown)? {
+        ([], settings) => Ok(settings),
+        _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
+    }
 }
 
 /// Appends the rights of tokens by channel and the channel binding, if there are any.
@@ -87,10 +121,7 @@ pub(super) fn params_with_content(input: &[u8]) -> Parsed<'_, ChannelParams> {
 pub(super) fn publish_open_params(input: &[u8]) -> Parsed<'_, (ChannelParams, Settings)> {
     let (mut params, mut found) = (ChannelParams::default(), None);
     let (input, ()) = walk(input, |id, bytes| match id {
-        SETTINGS => match settings(bytes, Unknown::Refused)? {
-            ([], settings) => once(&mut found, settings, "settings"),
-            _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
-        },
+        SETTINGS => once(&mut found, only_settings(bytes, Unknown::Refused)?, "settings"),
         _ => params.see(id, bytes),
     })?;
     Ok((input, (params, found.unwrap_or_default())))
@@ -186,10 +217,14 @@ pub(super) fn put_partitions(partitions: Option<Partitions>, out: &mut Vec<u8>) 
 
 /// Appends the settings of a channel to create, if there are any.
 pub(super) fn put_new_settings(settings: &Settings, out: &mut Vec<u8>) {
+    put_settings_as(SETTINGS, settings, out);
+}
+
+fn put_settings_as(id: u16, settings: &Settings, out: &mut Vec<u8>) {
     if !settings.is_empty() {
         let mut value = Vec::new();
         put_settings(settings, &mut value);
-        out.u16(SETTINGS);
+        out.u16(id);
         out.bytes16(&value);
     }
 }

@@ -171,6 +171,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                     Ok(accepted) => accepted,
                     Err(address) => {
                         drop((accepting, listener));
+                        // They come back through the program that has the port now, whose tokens and limits then apply.
+                        runtime.upgrade().inspect(|runtime| runtime.peers.end_all());
                         return listen_again(runtime, address).await;
                     }
                 };

@@ -119,6 +119,7 @@ fn plain(debug: &str) -> String {
         .replace(", settings: {}", "")
         .replace(", defaults: None", "")
         .replace(", known: None", "")
+        .replace(", address: None", "")
         .replace(", binding: None", "");
     let mut out = String::new();
     let mut rest = &*debug;

@@ -38,7 +38,9 @@ fn bare(mut message: Message) -> Message {
             (open.content, open.partitions, open.settings) = (None, None, Settings::default());
         }
         Message::PublishOpened(opened) => (opened.partitions, opened.known) = (None, None),
-        Message::Relayed(relayed) => (relayed.by_channel, relayed.binding) = (TokenRights::default(), None),
+        Message::Relayed(relayed) => {
+            *relayed = Relayed { tokens: relayed.tokens.clone(), ..Relayed::default() }
+        }
         _ => {}
     }
     message
