@@ -17,6 +17,9 @@ Examples:
 /// `netchan top` watches the node of this machine, `netchan top build7:4747` another one, and `netchan top build7:4747/orders` only the
 /// channels whose names begin with `orders`. Enter opens a channel, `s` sorts, `/` filters, and `?` lists all keys. If the node
 /// restarts, `top` reconnects.
+///
+/// LAG counts the records that a connected receiver has not been sent yet; it may not have processed the others. CURSOR LAG counts those
+/// that the slowest cursor has not committed, also while no receiver runs. `netchan cursor ls` lists all cursors.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = TOP_HELP)]
 pub(crate) struct Top {

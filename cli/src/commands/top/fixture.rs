@@ -81,5 +81,12 @@ pub(crate) fn sample(second: u64, channels: Vec<LogInfo>, peers: Vec<ReaderInfo>
         now: at(second),
         counters: counters.into_iter().collect(),
     };
-    Sample { taken: Duration::from_secs(second), node, channels, peers, groups: Vec::new() }
+    Sample {
+        taken: Duration::from_secs(second),
+        node,
+        channels,
+        peers,
+        groups: Vec::new(),
+        cursors: Vec::new(),
+    }
 }

@@ -94,15 +94,18 @@ impl Poller {
                 self.node.status(&self.address),
                 self.node.channels(&channels),
                 self.node.readers(&self.address),
-                groups(&self.node, &self.address)
+                groups(&self.node, &self.address),
+                self.node.cursors(&self.address)
             )
         };
         let late = |_| Error::new(ErrorKind::Busy, format!("{}: no answer within {limit:?}", self.place));
         let answers = timeout(limit, asked).await.map_err(late)?;
-        let (node, channels, mut readers, mut groups) = answers.map_err(|error| self.failed(error))?;
+        let (node, channels, mut readers, mut groups, mut cursors) =
+            answers.map_err(|error| self.failed(error))?;
         readers.readers.retain(|reader| reader.channel.as_str().starts_with(&self.prefix));
         groups.retain(|group| group.key.channel.as_str().starts_with(&self.prefix));
-        Ok(Sample { taken: self.now(), node, channels, peers: readers.readers, groups })
+        cursors.retain(|cursor| groups.iter().all(|group| group.key != cursor.key));
+        Ok(Sample { taken: self.now(), node, channels, peers: readers.readers, groups, cursors })
     }
 
     /// Replaces the error of a missing node on this machine by one that says how to start it.

@@ -1,8 +1,8 @@
-//! The state of a node at one time: its counters, channels, readers, publishers and groups of workers.
+//! The state of a node at one time: its counters, channels, readers, publishers, cursors and groups of workers.
 
 use std::time::Duration;
 
-use netchan::{GroupInfo, LogInfo, NodeStatus, ReaderInfo};
+use netchan::{CursorInfo, GroupInfo, LogInfo, NodeStatus, ReaderInfo};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
@@ -15,4 +15,6 @@ pub(crate) struct Sample {
     pub(crate) peers: Vec<ReaderInfo>,
     /// Sorted by channel and name.
     pub(crate) groups: Vec<GroupInfo>,
+    /// Without those of groups.
+    pub(crate) cursors: Vec<CursorInfo>,
 }
