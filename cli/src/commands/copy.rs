@@ -217,7 +217,14 @@ async fn transfer(
                     next += 1;
                 }
             }
-            Err(error) => exit = exit.max(print_missing(error, source.status)?),
+            Err(error) => match (error.kind(), checkpoint) {
+                (ErrorKind::Truncated { end, .. }, Some(checkpoint)) => {
+                    let lost = checkpoint.position(log, next).offset.0.saturating_sub(end.0);
+                    source.status.warn(rolled_back(&source.name, end, lost, sender, &args.to).await?);
+                    exit = exit.max(Exit::Truncated);
+                }
+                _ => exit = exit.max(print_missing(error, source.status)?),
+            },
         }
         records = source.next().await?;
     }
@@ -225,6 +232,19 @@ async fn transfer(
     let copied = counted(next - earlier.next_sequence, "record");
     source.status.say(format_args!("{copied} copied from {} to {}: durable", source.name, sender.name()));
     Ok(exit)
+}
+
+/// Says what it means for the copy that FROM has `lost` so many records from the offset `end` on.
+async fn rolled_back(from: &str, end: Offset, lost: u64, sender: &Sender, to: &str) -> Result<String> {
+    sender.flush().await?;
+    // The token may lack the right to read.
+    let place =
+        sender.info().await.map(|info| format!(", before its offset {}", info.next)).unwrap_or_default();
+    Ok(format!(
+        "{from} was rolled back to offset {end}. {to} keeps the {} that it has from there on{place}, and gets the new ones after them. So \
+         it has records twice if they were sent again, and its later offsets differ: for an exact copy, copy to a new channel",
+        counted(lost, "record")
+    ))
 }
 
 /// Returns whether anything was ever sent to TO.

@@ -229,3 +229,31 @@ fn a_channel_is_copied_to_and_from_a_place_of_the_configuration_file() {
     let refused = dir.run("copy @cmd/app app2");
     assert!(!refused.status.success(), "a command cannot be copied through");
 }
+
+#[test]
+fn after_a_roll_back_of_the_source_a_copy_says_which_records_it_keeps() {
+    let dir = TestDir::new();
+    let send = |lines: &str| dir.run_with_stdin("send x --listen none", lines.as_bytes()).success();
+    let copy = || dir.run("copy x y --to-data-dir other");
+    send("1\n2\n");
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .args([dir.path("data"), dir.path("backup")])
+            .status()
+            .unwrap()
+            .success()
+    );
+    send("3\n4\n5\n");
+    copy().success();
+    std::fs::remove_dir_all(dir.path("data")).unwrap();
+    std::fs::rename(dir.path("backup"), dir.path("data")).unwrap();
+    send("new\n");
+    let stderr = copy().code(4).stderr;
+    assert!(
+        stderr.contains("y keeps the 3 records that it has from there on, before its offset 5"),
+        "{stderr}"
+    );
+    let copied = dir.run("recv y --data-dir other --from earliest --no-follow").success().lines();
+    assert_eq!(copied, ["1", "2", "3", "4", "5", "new"]);
+}
