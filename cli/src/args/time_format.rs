@@ -130,7 +130,11 @@ impl TimeFormat {
         let (time, len) = BrokenDownTime::parse_prefix(&self.format, text).ok()?;
         let (offset, nanos) = self.parse_rest(&text[len..])?;
         let zone = time.offset().or(offset).map(TimeZone::fixed);
-        let time = resolve(time, zone.as_ref().unwrap_or(local))?;
+        // A leap second counts as the first second of the next minute. jiff takes it for the second before.
+        let is_leap = time.second() == Some(59) && text[..len].windows(5).any(|end| end == b"59:60");
+        let time = resolve(time, zone.as_ref().unwrap_or(local))?
+            .checked_add(SignedDuration::from_secs(is_leap.into()))
+            .ok()?;
         known.text.clear();
         known.text.extend_from_slice(&text[..len]);
         (known.offset, known.time) = (offset, time);
@@ -162,7 +166,7 @@ impl TimeFormat {
             let digits = text[..len].iter().chain([&b'0'; 9]).take(9);
             nanos = digits.fold(0, |nanos, digit| nanos * 10 + i64::from(digit - b'0'));
             text = &text[len..];
-            if len == 0 {
+            if !(1..=9).contains(&len) {
                 return None;
             }
         }

@@ -2,11 +2,11 @@
 //!
 //! `HOST/NAME` and `PLACE/NAME` name a channel of this machine only if it has channels below `HOST/` or `PLACE/`.
 
-use std::net::SocketAddrV4;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{host_without_port, missing_port};
+use netchan::{DEFAULT_PORT, host_without_port, missing_port};
 
 use crate::args::{Command, Home};
 use crate::settings::file::Config;
@@ -37,12 +37,18 @@ pub(crate) async fn check(command: &Command, config: &Config) -> Result<()> {
 }
 
 async fn check_target(target: &str, home: &Home, config: &Config) -> Result<()> {
+    if target.parse::<Ipv4Addr>().is_ok() && !has_channels(home, target).await? {
+        bail!(
+            "{target:?} is an address: write {target}:{DEFAULT_PORT} for the node there, {target}:{DEFAULT_PORT}/NAME for one of its \
+             channels, or ./{target} for a channel of this machine"
+        );
+    }
     let Some((first, name)) = target.split_once('/') else { return Ok(()) };
     let is_place = config.places.contains_key(first);
     let with_colon =
         first.rsplit_once('.').and_then(|(host, port)| format!("{host}:{port}").parse::<SocketAddrV4>().ok());
     let may_be_address = is_place || with_colon.is_some() || host_without_port(target).is_some();
-    if !may_be_address || has_channels_below(home, first).await? {
+    if !may_be_address || has_channels(home, &format!("{first}/")).await? {
         return Ok(());
     }
     if is_place {
@@ -59,12 +65,12 @@ async fn check_target(target: &str, home: &Home, config: &Config) -> Result<()> 
     Err(missing_port(target).into())
 }
 
-async fn has_channels_below(home: &Home, first: &str) -> Result<bool> {
+async fn has_channels(home: &Home, prefix: &str) -> Result<bool> {
     if !home.data_dir()?.exists() {
         return Ok(false);
     }
     let node = home.here(true)?.start().await?;
-    let channels = node.channels(format!("./{first}/")).await;
+    let channels = node.channels(format!("./{prefix}")).await;
     node.shutdown(SHUTDOWN).await?;
     Ok(!channels?.is_empty())
 }

@@ -89,3 +89,15 @@ fn an_address_with_a_dot_before_its_port_makes_no_local_channel() {
     let said = TestDir::new().run_with_stdin("send 127.0.0.1.21050/x", b"").code(1).stderr;
     assert!(said.contains("write 127.0.0.1:21050/x"), "{said}");
 }
+
+#[test]
+fn an_address_alone_or_without_brackets_gets_advice_that_works() {
+    let dir = TestDir::new();
+    for (target, advice) in
+        [("127.0.0.1", "127.0.0.1:4747/NAME"), ("::1/app", "[::1]:4747"), ("[::1]/app", "[::1]:4747")]
+    {
+        let stderr = dir.run_with_stdin(&format!("send {target} --listen none"), b"x\n").code(1).stderr;
+        assert!(stderr.contains(advice), "{target}: {stderr}");
+    }
+    assert!(names(&dir).is_empty());
+}

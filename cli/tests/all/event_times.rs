@@ -163,3 +163,13 @@ fn the_last_records_of_a_range_of_event_times_are_received() {
     let refused = recv("--last 2").code(2).stderr;
     assert!(refused.contains("leave out --by"), "{refused}");
 }
+
+#[test]
+fn a_leap_second_and_ten_decimal_places_are_read_in_lines_as_everywhere() {
+    let dir = TestDir::new();
+    let lines = b"2016-12-31T23:59:60Z leap\n2020-01-01T00:00:00.0123456789Z too precise\n";
+    let sent = dir.run_with_stdin("send x --event-time %Y-%m-%dT%H:%M:%S --listen none", lines).success();
+    assert!(sent.stderr.contains("line 2: no time"), "{}", sent.stderr);
+    let times = dir.run("recv x --from earliest --count 1 --format %e").success().lines();
+    assert_eq!(times, ["2017-01-01T00:00:00.000000000Z"]);
+}
