@@ -34,7 +34,8 @@ Coming from kcat (a topic is a channel, and a node takes the broker's place):
   kcat -f '%t %T %s\\n'          -f '%c %t{ms} %s' (recv adds the newline)
   Unlike in kcat, -t prints the time of each record, and -o names an output file.
 
-recv waits for a channel that does not exist yet, and reconnects after a lost connection. It ends when the channel is sealed (closed to \
+recv waits for a channel that does not exist yet, and reconnects after a lost connection; a silent link counts as lost after 30s \
+(--peer-timeout). It ends when the channel is sealed (closed to \
 new records). With a PATTERN it keeps running, since new channels may match.
 
 If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. To always end with a newline, use `--format %s`. \
@@ -62,11 +63,13 @@ Filter (--filter):
   Fields:      key, payload, size, offset, time, header.NAME, json.PATH (json.user.tags[0])
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
+  Lines:       in a record of several lines, matches '(?m)^Error' finds the start of any line
   Any case:    FIELD icontains 'error'; FIELD imatches 'err(or)?'
   Also:        FIELD exists; FIELD in (A, B)
   Conditions are joined with `and`, `or`, `not` and parentheses.
   Values:      'text', 5 (also matches the text 5), true, null, a time as for --since (yesterday)
   Write numbers without quotes: '28' is compared as text, and matches no JSON number.
+  `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false.
 
 Commands (--exec):
@@ -77,6 +80,9 @@ the command runs again for each record after the position that --cursor or --pos
   To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts (INSERT OR IGNORE). \
 If recv is killed, its running command may still insert a row that the next run inserts too. Start the next run with --from and the position of the row that was inserted last (positions do \
 not sort as text). For a pattern or partitions, keep the UNIQUE column and resume with --cursor.
+  A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. So if your \
+records have an ID of their own, make that the UNIQUE column. Otherwise store NETCHAN_EPOCH and NETCHAN_OFFSET too: the message of a \
+roll-back says by these which rows to delete.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received earlier. \
@@ -296,7 +302,8 @@ pub(crate) enum OnFailure {
     Stop,
     /// Continue with the next record; the exit code is 5 at the end
     Skip,
-    /// Run the command again for the same record, after half a second, then after longer pauses, up to 30 s
+    /// Run the command again for the same record, after half a second, then after longer pauses, up to 30 s. With --cursor, `netchan cursor
+    /// set` ends that
     Retry,
 }
 

@@ -55,6 +55,8 @@ pub(crate) enum Outcome {
     Skipped,
     /// The command failed, and the program is to end with this message.
     Failed(String),
+    /// The command failed, and is to be run again now.
+    Retry,
     /// The program was asked to stop before the command had succeeded.
     Stopped(Exit),
 }
@@ -65,8 +67,7 @@ impl Exec {
         Exec { command, on_failure, encoder, scratch: Vec::new(), stdout }
     }
 
-    /// Runs the command for a record: once, or until it succeeds with `--on-failure retry`. `label` names the channel in
-    /// messages.
+    /// Runs the command for a record, for which it has had so many `failures`. `label` names the channel in messages.
     ///
     /// # Errors
     /// The command cannot be started, or it failed and the reader of stdout is gone ([`OutputClosed`]).
@@ -74,45 +75,38 @@ impl Exec {
         &mut self,
         channel: &ChannelName,
         after: Position,
-        record: &Record,
+        (record, failures): (&Record, u32),
         label: &str,
         stop: &mut Stop,
         status: Status,
     ) -> Result<Outcome> {
-        let mut failures = 0;
-        loop {
-            let ended =
-                self.run(channel, after, record).await.context("the command of --exec cannot be run")?;
-            if ended.is_success() {
-                return Ok(Outcome::Done);
-            }
-            if has_no_reader(&self.stdout, Some(&NO_WAIT)) {
-                return Err(OutputClosed.into());
-            }
-            let stopped = match ended.is_by_signal() {
-                true => timeout(SIGNAL_DELAY, stop.wait()).await.ok(),
-                false => stop.asked(),
-            };
-            if let Some(exit) = stopped {
-                return Ok(Outcome::Stopped(exit));
-            }
-            failures += 1;
-            let failure = format!("{label}: the command {ended} for the record at offset {}", record.offset);
-            match self.on_failure {
-                OnFailure::Stop => return Ok(Outcome::Failed(failure)),
-                OnFailure::Skip => {
-                    status.warn_often("skipped", format_args!("{failure}: the record is skipped"));
-                    return Ok(Outcome::Skipped);
-                }
-                OnFailure::Retry => {
-                    let delay = retry_delay(failures);
-                    status.warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}"));
-                    if let Ok(exit) = timeout(delay, stop.wait()).await {
-                        return Ok(Outcome::Stopped(exit));
-                    }
-                }
-            }
+        let ended = self.run(channel, after, record).await.context("the command of --exec cannot be run")?;
+        if ended.is_success() {
+            return Ok(Outcome::Done);
         }
+        if has_no_reader(&self.stdout, Some(&NO_WAIT)) {
+            return Err(OutputClosed.into());
+        }
+        let stopped = match ended.is_by_signal() {
+            true => timeout(SIGNAL_DELAY, stop.wait()).await.ok(),
+            false => stop.asked(),
+        };
+        if let Some(exit) = stopped {
+            return Ok(Outcome::Stopped(exit));
+        }
+        let failure = format!("{label}: the command {ended} for the record at offset {}", record.offset);
+        Ok(match self.on_failure {
+            OnFailure::Stop => Outcome::Failed(failure),
+            OnFailure::Skip => {
+                status.warn_often("skipped", format_args!("{failure}: the record is skipped"));
+                Outcome::Skipped
+            }
+            OnFailure::Retry => {
+                let delay = retry_delay(failures.saturating_add(1));
+                status.warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}"));
+                timeout(delay, stop.wait()).await.map_or(Outcome::Retry, Outcome::Stopped)
+            }
+        })
     }
 
     async fn run(

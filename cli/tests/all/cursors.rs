@@ -422,3 +422,21 @@ fn a_channel_that_is_created_again_under_a_pattern_is_reported_once() {
     receiver.wait_for_line("was deleted");
     assert_eq!(receiver.stderr().matches("its first record").count(), 1, "{}", receiver.stderr());
 }
+
+#[test]
+fn moving_the_cursor_frees_a_receiver_that_retries_a_record_and_top_shows_its_lag() {
+    for target in ["jobs/x", "jobs/*"] {
+        let dir = TestDir::new();
+        let mut node = dir.spawn("serve --listen none");
+        node.wait_for_line("serving");
+        dir.run_with_stdin("send jobs/x", b"a\nbad\nb\nc\n").success();
+        let words = format!("recv {target} --from earliest --cursor db --on-failure retry --exec");
+        let mut receiver = dir.spawn_with(&words, "grep -v bad");
+        receiver.wait_for_line("retrying in 1.0s");
+        let top = dir.run("top --once --json --interval 100ms").success().stdout;
+        let top: serde_json::Value = serde_json::from_slice(&top).unwrap();
+        assert_eq!((&top["channels"][0]["lag"], &top["channels"][0]["cursor_lag"]), (&0.into(), &3.into()));
+        dir.run("cursor set jobs/x db --from 2").success();
+        assert_eq!(receiver.wait_for_stdout(6), b"a\nb\nc\n");
+    }
+}

@@ -184,3 +184,16 @@ fn copy_says_why_it_needs_the_right_to_read_its_target() {
     assert!(said.contains("needs read to check") && said.contains("--append"), "{said}");
     dir.run(&format!("{copy} --append")).success();
 }
+
+#[test]
+fn a_missing_right_to_cursors_is_reported_once_for_a_pattern() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    std::fs::write(dir.path("reader"), "reader-token").unwrap();
+    let mut node = dir.spawn(&format!("serve --listen {address} --token owner-token --grant read=reader"));
+    node.wait_for_line("serving");
+    dir.run_with_stdin("send x", b"1\n").success();
+    let stderr =
+        dir.run(&format!("recv {address}/* --token-file reader --cursor c --no-follow")).code(1).stderr;
+    assert_eq!(stderr.matches("PERMISSION").count(), 1, "{stderr}");
+}

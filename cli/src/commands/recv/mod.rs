@@ -2,10 +2,11 @@
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
-//! the last N records begin, and [`event_time`] selects records by their event times.
+//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] says why records may be missing.
 
 mod event_time;
 mod last;
+mod notices;
 mod receiving;
 mod source;
 mod writer;
@@ -52,6 +53,7 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
     {
         status.tell("writing to the file beginning; kcat's -o beginning is --from earliest here");
     }
+    notices::mention_value(&args, status);
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
@@ -165,6 +167,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         && args.start.place().is_some()
         && args.via.is_none()
         && (writer.saved_positions().is_some() || has_cursor(&node, args).await);
+    if args.start.since.is_some() && writer.saved_positions().is_none() && !has_cursor(&node, args).await {
+        notices::mention_deleted(&node, args, status).await;
+    }
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {

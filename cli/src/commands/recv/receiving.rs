@@ -196,8 +196,10 @@ impl Receiving {
         let source = &mut self.source;
         let available = poll_fn(|cx| Poll::Ready(source.poll_recv(cx))).await;
         if let Some(error) = self.ended.take() {
-            // An error that nothing follows ended all channels.
-            if matches!(available, Poll::Ready(Ok(None))) {
+            // An error that nothing follows, or that is returned again, ended all channels.
+            let is_repeated =
+                matches!(&available, Poll::Ready(Err(again)) if again.to_string() == error.to_string());
+            if is_repeated || matches!(available, Poll::Ready(Ok(None))) {
                 return Err(error.into());
             }
             self.status.warn_often("ended", error);
@@ -261,11 +263,31 @@ impl Receiving {
 
     /// Runs the command for a record until the record counts as received, or the program is to end.
     async fn execute(&mut self, record: &Record) -> Result<()> {
-        let (Some(exec), Some(channel)) = (self.writer.exec(), self.source.channel()) else { return Ok(()) };
+        let Some(channel) = self.source.channel().cloned() else { return Ok(()) };
         self.unfinished = Some(record.offset);
         let (after, label) = (self.source.position_after(record.offset), self.source.label());
-        match exec.process(channel, after, record, &label, &mut self.stop, self.status).await? {
-            Outcome::Done => {}
+        let mut failures = 0;
+        let outcome = loop {
+            let Some(exec) = self.writer.exec() else { return Ok(()) };
+            let outcome = exec
+                .process(&channel, after, (record, failures), &label, &mut self.stop, self.status)
+                .await?;
+            if !matches!(outcome, Outcome::Retry) {
+                break outcome;
+            }
+            failures = failures.saturating_add(1);
+            // A commit shows whether somebody has moved the cursor, to skip this record.
+            let here = Position { offset: record.offset, ..after };
+            if self.commit_at([(channel.clone(), here)].into_iter().collect()).await? {
+                self.unfinished = None;
+                return Ok(());
+            }
+            if self.left == Some(0) {
+                return Ok(());
+            }
+        };
+        match outcome {
+            Outcome::Done | Outcome::Retry => {}
             Outcome::Skipped => self.exit = self.exit.max(Exit::Command),
             Outcome::Failed(failure) => {
                 (self.exit, self.left) = (Exit::Command, Some(0));
@@ -348,8 +370,15 @@ impl Receiving {
 
     /// Commits what was written, unless a stop is asked for meanwhile.
     async fn commit(&mut self) -> Result<()> {
-        let Some(cursor) = &mut self.cursor else { return Ok(()) };
-        let Some(positions) = cursor.schedule.begin() else { return Ok(()) };
+        let Some(positions) = self.cursor.as_mut().and_then(|cursor| cursor.schedule.begin()) else {
+            return Ok(());
+        };
+        self.commit_at(positions).await.map(drop)
+    }
+
+    /// The same for these positions. Returns whether the cursor was moved elsewhere, so that receiving continues there.
+    async fn commit_at(&mut self, positions: ChannelPositions) -> Result<bool> {
+        let Some(cursor) = &mut self.cursor else { return Ok(false) };
         self.writer.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
         // Events cannot be taken during a commit, which lasts as long as the node is down.
@@ -368,7 +397,7 @@ impl Receiving {
             never = report => never,
             exit = self.stop.wait() => {
                 self.stopped(exit);
-                return Ok(());
+                return Ok(false);
             }
             () = expired => {
                 self.cursor = None;
@@ -383,6 +412,7 @@ impl Receiving {
             Err(error) if error.kind() == ErrorKind::CursorMoved => {
                 cursor.schedule.reset();
                 self.status.warn_often("moved", format_args!("{error}; continuing from there"));
+                return Ok(true);
             }
             // The channel was rolled back, and perhaps the cursor. The source reports that after the records that it still holds.
             Err(error) if error.kind() == ErrorKind::BeyondEnd => {
@@ -393,7 +423,7 @@ impl Receiving {
                 return Err(error.into());
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Saves the position of what was written, and commits it to the cursor. To be called at the end, also after an error.
