@@ -12,6 +12,7 @@ mod demo;
 mod doctor;
 mod filter;
 pub(crate) mod format;
+mod grant;
 pub(crate) mod help;
 mod members;
 mod options;
@@ -40,6 +41,7 @@ pub(crate) use self::copy::Copy;
 pub(crate) use self::cursor::{Cursor, CursorLs, CursorShow, Of as CursorOf, What as CursorWhat};
 pub(crate) use self::demo::Demo;
 pub(crate) use self::doctor::Doctor;
+pub(crate) use self::grant::{Grant, grant_parts};
 pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
 pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Limits, Listen, WhenFull};
@@ -47,7 +49,7 @@ pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
 pub(crate) use self::repair::Repair;
 pub(crate) use self::send::Send;
-pub(crate) use self::serve::{Grant, Serve, grant_parts};
+pub(crate) use self::serve::Serve;
 pub(crate) use self::tls::Tls;
 pub(crate) use self::token::Token;
 pub(crate) use self::top::Top;
@@ -280,6 +282,7 @@ mod tests {
         let value = match arg.get_long() {
             Some("filter") => "key == 'a'",
             Some("from") => "earliest",
+            Some("grant") => "read=a",
             Some("header") => "a=b",
             Some("join" | "listen" | "metrics") => "a:1",
             Some("since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age") => "1s",

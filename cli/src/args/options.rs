@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Arg, Args, ValueEnum};
 use netchan::{DEFAULT_PORT, Remote, Settings};
 
+use super::grant::{Grant, grant};
 use super::tls::Tls;
 use super::units::{Limit, age_limit, count_limit, peer_timeout, size_limit};
 
@@ -71,6 +72,23 @@ pub(crate) struct Listen {
     /// Metrics are served without a token, so an address beyond loopback requires --insecure.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_METRICS", value_parser = address)]
     pub(crate) metrics: Option<String>,
+    /// Accept another token, with these rights only, as in read=FILE or read='logs/**'=FILE
+    ///
+    /// FILE holds the token. RIGHTS: all, or read,publish,create,change,seal,delete,truncate,cursors,status (`top` needs read,status). With
+    /// a PATTERN they hold for the channels that match, and the holder sees no others. The option can be repeated, also for the same FILE; in
+    /// the variable `;` separates the values. The token of --token-file has all rights.
+    #[arg(long, value_name = "RIGHTS[=PATTERN]=FILE", env = "NETCHAN_GRANT", value_parser = grant, value_delimiter = ';')]
+    pub(crate) grant: Vec<Grant>,
+    /// The address is from a variable or the configuration file, and so may be meant for `netchan serve`.
+    #[arg(skip)]
+    pub(crate) is_shared: bool,
+}
+
+impl Listen {
+    /// The address of `--listen`, unless that is `none`.
+    pub(crate) fn address(&self) -> Option<&str> {
+        self.listen.as_deref().filter(|address| *address != "none")
+    }
 }
 
 fn address_or_none(text: &str) -> Result<String, String> {
@@ -107,9 +125,13 @@ pub(crate) struct Limits {
     #[arg(long, value_name = "AGE", env = "NETCHAN_KEEP_AGE", value_parser = age_limit)]
     pub(crate) keep_age: Option<Limit<Duration>>,
     /// Delete the oldest records beyond this size (500M, 20G), or `none`
+    ///
+    /// Disk space is freed in segments, so the channel can take up to twice as much, plus a few MiB.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_KEEP_SIZE", value_parser = size_limit)]
     pub(crate) keep_size: Option<Limit<u64>>,
     /// Delete the oldest records beyond this number, or `none`
+    ///
+    /// Records are deleted in segments, so the channel can keep up to twice as many, or a few MiB.
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_KEEP_RECORDS", value_parser = count_limit)]
     pub(crate) keep_records: Option<Limit<u64>>,
     /// Delete the oldest records while the volume has less free space than this, or `none`
@@ -125,6 +147,8 @@ pub(crate) struct Limits {
     #[arg(long, value_name = "SIZE", env = "NETCHAN_HOLD_CURSORS", value_parser = size_limit)]
     pub(crate) hold_cursors: Option<Limit<u64>>,
     /// Maximum disk space that the channel may take, or `none`; --when-full says what happens then
+    ///
+    /// It comes before --keep-size and --hold-cursors.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_CEILING", value_parser = size_limit)]
     pub(crate) ceiling: Option<Limit<u64>>,
     /// Treatment of new records at the ceiling, or on a volume that is nearly full [default: fail, unless the node has another]

@@ -35,8 +35,10 @@ Settings (--durability, --keep-age and so on):
 Examples:
   netchan send app --follow app.log                  # each line once, over restarts and rotations
   netchan send app --follow app.log web.log --file-header file   # each record names its log
+  netchan send app --follow '*.log'                  # also logs that appear later
   netchan send app --follow app.log --multiline '^[0-9]{4}-'   # stack traces stay together
   netchan send orders orders.csv --resume --seal     # after a crash, run it again
+  netchan send orders orders.csv --resume --complete # an export: its last line needs no newline
   netchan send app app.log* --resume                 # with the rotated files that there are
   netchan send app app.log --resume --from-start     # the file was edited
   netchan send app app.log --resume --source web1    # known by this name, wherever it is
@@ -81,6 +83,9 @@ pub(crate) struct Send {
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
     /// the order of their names, without hidden files and subdirectories.
+    ///
+    /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// as '/var/log/app/*.log'. Files that end in .tmp or .part wait for their final names.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
@@ -102,7 +107,7 @@ pub(crate) struct Send {
     /// Send only what earlier runs have not sent of FILE
     ///
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null or --delimiter each time: this is
-    /// not checked. A last line without a newline waits for the next run, unless --seal says that FILE is complete. If the
+    /// not checked. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
     ///
     /// FILE is known by its path, also after `gzip FILE` or gunzip. Under any other name it is a new file, and is sent again: give files in a
@@ -120,6 +125,11 @@ pub(crate) struct Send {
     /// rotations that are older than the first run are sent only by that run.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
+    /// With --resume: the FILEs are complete, so a last line without a newline is sent too
+    ///
+    /// For exports of spreadsheets. If such a line does grow later, its rest becomes another record.
+    #[arg(long, requires = "resume", conflicts_with = "follow", hide_short_help = true)]
+    pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
     ///
     /// The lines that earlier runs sent are in the channel twice then.
@@ -211,7 +221,7 @@ pub(crate) struct Send {
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
-    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "serve", "join", "lan", "token", "token_file"], hide_short_help = true)]
+    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "grant", "serve", "join", "lan", "token", "token_file"], hide_short_help = true)]
     pub(crate) via: Option<String>,
     #[command(flatten, next_help_heading = NODE)]
     pub(crate) listen: Listen,

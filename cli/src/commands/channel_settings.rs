@@ -201,15 +201,17 @@ pub(crate) fn describe(retention: &Retention) -> String {
         WhenFull::TrimOldest => Some("the oldest records are trimmed when it is full".to_owned()),
         _ => None,
     };
+    let above_ceiling =
+        |size| if ceiling.is_some_and(|ceiling| size > ceiling) { " (the ceiling comes first)" } else { "" };
     let parts = [
         max_age.map(|max| format!("about {}", age(max))),
-        max_bytes.map(|size| format!("about {}", bytes(size))),
+        max_bytes.map(|size| format!("about {}{}", bytes(size), above_ceiling(size))),
         max_records.map(|count| format!("about {}", counted(count, "record"))),
         min_free.map(|size| format!("leaves {} free", bytes(size))),
         keep_bytes.map(|size| format!("at least {}", bytes(size))),
         keep_records.map(|count| format!("at least {}", counted(count, "record"))),
         ceiling.map(|size| format!("never more than {}", bytes(size))),
-        hold_cursors.map(|size| format!("holds up to {} for cursors", bytes(size))),
+        hold_cursors.map(|size| format!("holds up to {} for cursors{}", bytes(size), above_ceiling(size))),
         full,
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();

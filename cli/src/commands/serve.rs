@@ -30,7 +30,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let mut hangup = Hangup::listen(true)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
-    let node = node::start_with(&args.home, &args.listen, &args.cluster, &args.grant, created(&args)).await?;
+    let node = node::start_with(&args.home, &args.listen, &args.cluster, created(&args)).await?;
     let _metrics = metrics.serve(&node, status);
     if !node.hold().await.map_err(node::listen_error)? {
         match node.local_addr() {
@@ -42,7 +42,14 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
                 "another program is this machine's node; replacing it when it ends. Until then this command joins no cluster: to join now, \
                  give it a free address with --listen",
             ),
+            None if args.listen.address().is_some() => status.warn(
+                "another program is this machine's node, and the port of --listen is in use; replacing that program when it ends. If it \
+                 has the port, its tokens and settings apply until then, not those of this command: start it with --listen none",
+            ),
             None => status.tell("another program is this machine's node; replacing it when it ends"),
+        }
+        if !args.keeping.settings().is_empty() {
+            status.tell("until then, channels that programs of this machine create get only the settings that these are given");
         }
         while !node.hold().await.map_err(node::listen_error)? {
             tokio::select! {
@@ -72,7 +79,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
 
 /// Reads the files with tokens again. If that fails, the tokens from before remain.
 fn reload_tokens(args: &args::Serve, node: &Node, status: Status) {
-    let tokens = tokens::accepted(&args.home, &args.grant);
+    let tokens = tokens::accepted(&args.home, &args.listen.grant);
     match tokens.and_then(|tokens| Ok(node.set_tokens(tokens)?)) {
         Ok(()) => {
             status.tell("SIGHUP: the tokens were read again; connections whose token is gone are closed")

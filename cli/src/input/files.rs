@@ -53,10 +53,6 @@ impl Source {
 /// # Errors
 /// A directory cannot be read, or no input is left.
 pub(crate) fn inputs(paths: &[PathBuf], written: &[(&Path, &str)], status: Status) -> Result<Vec<PathBuf>> {
-    let id = |path: &Path| {
-        let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-        path.metadata().ok().filter(Metadata::is_file).map(|metadata| FileId::of(&metadata))
-    };
     let written: Vec<_> = written.iter().filter_map(|(path, what)| Some((id(path)?, what))).collect();
     let taken_by = |file: &Path| {
         let file = id(file).filter(|_| !written.is_empty())?;
@@ -74,6 +70,16 @@ pub(crate) fn inputs(paths: &[PathBuf], written: &[(&Path, &str)], status: Statu
     }
     files.retain(|file| taken.iter().all(|(taken, _)| taken != file));
     Ok(files)
+}
+
+/// Those of the `written` files of [`inputs`] that are regular files.
+pub(crate) fn ids(written: &[(&Path, &str)]) -> Vec<FileId> {
+    written.iter().filter_map(|(path, _)| id(path)).collect()
+}
+
+fn id(path: &Path) -> Option<FileId> {
+    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
+    path.metadata().ok().filter(Metadata::is_file).map(|metadata| FileId::of(&metadata))
 }
 
 /// Opens [`inputs`]: stdin for none and for `-`.
@@ -177,9 +183,18 @@ pub(crate) fn read(
         let input = Checked { input, name: source.name.clone(), reading, is_checked: false };
         let input: Box<dyn Read> =
             if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
-        for found in Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips) {
+        for (at, found) in
+            Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips).enumerate()
+        {
             match found {
-                Ok(Found::Records(chunk)) => out(Step::Chunk(chunk))?,
+                Ok(Found::Records(chunk)) => {
+                    if at == 0
+                        && let Some(warning) = reading.split.unmatched(chunk.bytes(), &source.name)
+                    {
+                        reading.status.warn(warning);
+                    }
+                    out(Step::Chunk(chunk))?;
+                }
                 Ok(Found::Excess(bytes)) => out(Step::Excess(bytes))?,
                 Err(error) if error.can_be_skipped() => {
                     let why = anyhow!("{error}");

@@ -19,6 +19,9 @@ pub(crate) const MAX_MEASURED: u64 = 64;
 /// A record of several lines ends before the line that would make it longer than this: the pattern may match no line at all.
 const MAX_MULTILINE: usize = 1 << 20;
 
+/// So many lines without a match at the start of an input suggest a wrong pattern.
+const MIN_UNMATCHED: usize = 8;
+
 /// How the input is split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Split {
@@ -55,6 +58,18 @@ impl Split {
     /// Whether records are lines, or consist of lines.
     pub(crate) fn is_lines(&self) -> bool {
         self.delimiter() == Some(b"\n")
+    }
+
+    /// A warning if `start`, the first bytes of the input `name`, has several lines of which none begins a record.
+    pub(crate) fn unmatched(&self, start: &[u8], name: impl std::fmt::Display) -> Option<String> {
+        let Split::Before(first) = self else { return None };
+        let mut lines = start.split(|byte| *byte == b'\n');
+        (lines.clone().nth(MIN_UNMATCHED).is_some() && !lines.any(|line| first.0.is_match(line))).then(|| {
+            format!(
+                "none of the first lines of {name} matches --multiline '{}': all lines up to a match, a pause or 1 MiB become one record",
+                first.as_str()
+            )
+        })
     }
 
     /// Whether more lines may belong to a record whose last line is complete.

@@ -121,6 +121,10 @@ pub(crate) fn settle(
         Err(error) => return alone(cli, error),
     };
     let mut cli = Cli::from_arg_matches(&with.try_get_matches_from(words)?)?;
+    if let (args::Command::Send(send), Some((_, given))) = (&mut cli.command, given.subcommand()) {
+        let is_node = send.serve || send.cluster.is_given();
+        send.listen.is_shared = !is_node && given.value_source("listen") != Some(ValueSource::CommandLine);
+    }
     let keeping = match &mut cli.command {
         args::Command::Send(send) => Some(&mut send.keeping),
         args::Command::Copy(copy) => Some(&mut copy.keeping),

@@ -84,27 +84,28 @@ pub(crate) async fn via() -> Result<Node> {
 /// # Errors
 /// The directory cannot be opened, or the address of `--listen` is not free. The default address may be in use.
 pub(crate) async fn start(home: &Home, listen: &Listen, cluster: &Cluster) -> Result<Node> {
-    start_with(home, listen, cluster, &[], LogOptions::default()).await
+    start_with(home, listen, cluster, LogOptions::default()).await
 }
 
-/// Like [`start`], with the tokens of `--grant`, and settings for new channels.
+/// Like [`start`], with settings for new channels.
 pub(crate) async fn start_with(
     home: &Home,
     listen: &Listen,
     cluster: &Cluster,
-    grants: &[Grant],
     created: LogOptions,
 ) -> Result<Node> {
-    let builder = home.here_with(true, grants)?.insecure(listen.insecure).require_tls(listen.require_tls);
+    let builder =
+        home.here_with(true, &listen.grant)?.insecure(listen.insecure).require_tls(listen.require_tls);
     let builder = builder.created(created);
     let builder = match listen.listen.as_deref() {
         Some("none") => builder,
+        Some(address) if listen.is_shared => builder.listen_if_free(address),
         Some(address) => builder.listen(address),
         None if cluster.is_given() => builder.listen(LISTEN_IN_CLUSTER),
         None => builder.listen_if_free(DEFAULT_LISTEN),
     };
     // A node that joins none is a member too if others can reach it, so that they can join it.
-    let is_member = cluster.is_given() || listen.listen.as_deref().is_some_and(|at| at != "none");
+    let is_member = cluster.is_given() || listen.address().is_some() && !listen.is_shared;
     let builder = if is_member {
         let host =
             rustix::system::uname().nodename().to_string_lossy().chars().take(MAX_NAME).collect::<String>();

@@ -199,3 +199,39 @@ fn options_of_kcat_get_their_counterpart_as_the_only_tip() {
         assert_eq!(said.matches("tip:").count(), 1, "{said}");
     }
 }
+
+#[test]
+fn since_says_that_earlier_records_were_deleted() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send logs/x --listen none", b"1\n2\n3\n").success();
+    assert_eq!(dir.run("recv logs/x --since 10m --no-follow").success().stderr, "");
+    dir.run("truncate logs/x --before 2 --yes").success();
+    for target in ["logs/x", "logs/*"] {
+        let done = dir.run(&format!("recv {target} --since 10m --no-follow")).success();
+        assert_says(&done.stderr, &["logs/x begins at", "earlier records were deleted"]);
+    }
+}
+
+#[test]
+fn a_number_that_is_compared_with_value_suggests_the_json_field() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --listen none", b"{\"value\":31}\n").success();
+    let stderr = |filter| {
+        dir.spawn_with("recv x --from earliest --no-follow --filter", filter).wait().success().stderr
+    };
+    assert_says(&stderr("value > 30"), &["json.value"]);
+    assert_eq!(stderr("json.value > 30"), "");
+}
+
+#[test]
+fn a_multiline_pattern_that_matches_no_line_is_reported() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("a.log"), "[2026-12-25] up\n".repeat(10)).unwrap();
+    for mode in ["", "--resume"] {
+        let stderr = |regex| {
+            dir.run(&format!("send x a.log {mode} --multiline {regex} --listen none")).success().stderr
+        };
+        assert_says(&stderr("^2026"), &["a.log", "--multiline"]);
+        assert!(!stderr("^.2026").contains("--multiline"));
+    }
+}

@@ -146,3 +146,9 @@ fn a_program_that_locks_the_directory_and_does_not_answer_is_a_problem() {
     let done = dir.run("doctor --json --listen none");
     assert!(of(&done, "node").is_empty(), "no program uses it");
 }
+
+#[test]
+fn a_grant_without_its_file_is_a_problem() {
+    let done = TestDir::new().run("doctor --listen none --grant read=missing").code(1);
+    assert!(done.lines().iter().any(|line| line.starts_with("problem  tokens")), "{:?}", done.lines());
+}

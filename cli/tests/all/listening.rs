@@ -169,3 +169,45 @@ fn a_peer_beside_a_holder_stays_connected_while_its_own_token_is_valid() {
     assert!(told.contains("tokens have changed"), "{told}");
     assert_eq!(node.stderr().matches("a peer connected").count(), 1, "{}", node.stderr());
 }
+
+/// NC-HSK-034
+#[test]
+fn a_sender_with_the_settings_of_the_node_accepts_its_grants_and_gives_it_the_port() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let write = |name: &str, text: &str| std::fs::write(dir.path(name), text).unwrap();
+    write("reader", "reader-token");
+    write(
+        "c.toml",
+        &format!("[defaults]\nlisten = '{address}'\ntoken = 'owner-token'\ngrant = 'read=reader'\n"),
+    );
+    let (sender, mut stdin) = dir.spawn_piped("--config c.toml send app --acks");
+    stdin.write_all(b"one\n").unwrap();
+    sender.wait_for_stdout(2);
+    let receiver = dir.spawn(&format!("recv {address}/app --from earliest --token reader-token"));
+    receiver.wait_for_stdout(4);
+    let mut node = dir.spawn("--config c.toml serve");
+    node.wait_for_line(&format!("on {address} through it"));
+    stdin.write_all(b"two\n").unwrap();
+    receiver.wait_for_stdout(8);
+    write("reader", "another-token");
+    node.signal("HUP");
+    assert!(receiver.wait().code(1).stderr.contains("AUTH_FAILED"));
+}
+
+/// NC-HSK-035
+#[test]
+fn beside_a_holder_peers_keep_their_addresses_and_get_the_defaults_of_the_node() {
+    let dir = TestDir::new();
+    let (_holder, _node, address) = beside(&dir, "--keep-size 5M");
+    dir.run_with_stdin(&format!("send {address}/sent"), b"x\n").success();
+    dir.run(&format!("create {address}/created")).success();
+    for channel in ["sent", "created"] {
+        let info = dir.run(&format!("info {channel} --json")).success().lines().concat();
+        assert!(info.contains(r#""max_bytes":5242880"#), "{info}");
+    }
+    let receiver = dir.spawn(&format!("recv {address}/sent --from earliest"));
+    receiver.wait_for_stdout(2);
+    let top = dir.run("top sent --once --json --interval 100ms").success().lines().concat();
+    assert!(top.contains(r#""from":"127.0.0.1:"#), "{top}");
+}

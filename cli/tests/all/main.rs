@@ -21,6 +21,7 @@ mod event_times;
 mod faults;
 mod filters;
 mod follow;
+mod followed_directories;
 mod followed_files;
 mod followed_rotations;
 mod help;

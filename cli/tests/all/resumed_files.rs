@@ -237,3 +237,34 @@ fn a_damaged_rotated_file_is_a_gap_and_does_not_stop_later_ones() {
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "123");
 }
+
+#[test]
+fn complete_files_are_sent_with_their_last_lines_once() {
+    let dir = TestDir::new();
+    std::fs::create_dir(dir.path("exports")).unwrap();
+    for name in ["a", "b"] {
+        std::fs::write(dir.path(&format!("exports/{name}.csv")), format!("{name}1\n{name}2")).unwrap();
+        for _ in 0..2 {
+            let done = dir.run("send exports ./exports --resume --complete --quiet --listen none").success();
+            assert_eq!(done.stderr, "");
+        }
+    }
+    assert_eq!(
+        dir.run("recv exports --from earliest --no-follow").success().lines(),
+        ["a1", "a2", "b1", "b2"]
+    );
+}
+
+#[test]
+fn a_log_that_was_empty_and_whose_first_rotation_may_be_gone_is_named() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("x.log"), "").unwrap();
+    dir.run("send x x.log --resume --listen none").success();
+    std::fs::write(dir.path("x.log.2"), "3\n").unwrap();
+    std::fs::write(dir.path("x.log.1"), "4\n").unwrap();
+    std::fs::write(dir.path("new"), "5\n").unwrap();
+    std::fs::rename(dir.path("new"), dir.path("x.log")).unwrap();
+    let stderr = dir.run("send x x.log --resume --listen none").success().stderr;
+    assert!(stderr.contains("x.log.2") && stderr.contains("older ones"), "{stderr}");
+    assert_eq!(dir.run("send x x.log --resume --listen none").success().stderr, "");
+}

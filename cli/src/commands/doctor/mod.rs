@@ -21,7 +21,7 @@ use serde_json::json;
 
 use crate::args;
 use crate::exit::Exit;
-use crate::settings::Settled;
+use crate::settings::{Settled, tokens};
 use crate::terminal::stdout::print;
 use crate::terminal::units::counted;
 use crate::terminal::{status, status::Plain};
@@ -105,6 +105,14 @@ pub(crate) async fn run(args: args::Doctor, settled: &Settled) -> Result<Exit> {
     all.push(machine::clock());
     all.push(machine::limits());
     all.extend(ports::check(&args, own));
+    if !args.listen.grant.is_empty() {
+        all.push(match tokens::accepted(&args.home, &args.listen.grant) {
+            Ok(_) => Finding::ok("tokens", "the files of all grants can be read"),
+            Err(error) => {
+                Finding::problem("tokens", format!("{error:#}"), "`netchan token --file FILE` makes one")
+            }
+        });
+    }
     let remote = nodes::remote(&args, settled, &mut all);
     for node in remote {
         all.push(node.check().await);

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
@@ -18,7 +18,7 @@ use crate::input::follow::{
 };
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
-const MAX_TAILS: usize = 256;
+pub(super) const MAX_TAILS: usize = 256;
 
 /// Fails if `count` files are too many to send over several runs.
 pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
@@ -27,6 +27,21 @@ pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
         count <= MAX_TAILS,
         "{flag} takes at most {MAX_TAILS} files, and these are {count}: give fewer, or move those that were sent elsewhere"
     );
+    Ok(())
+}
+
+/// Fails if `--source` cannot tell two of the logs apart.
+pub(super) fn check_source(logs: &[PathBuf], args: &args::Send) -> Result<()> {
+    for (at, path) in logs.iter().enumerate().filter(|_| args.source.is_some()) {
+        if let Some(other) = logs[..at].iter().find(|other| other.file_name() == path.file_name()) {
+            bail!(
+                "{} and {} have the same file name, and --source knows a file by that: send them by two commands, each with \
+                 another --source",
+                other.display(),
+                path.display()
+            );
+        }
+    }
     Ok(())
 }
 
@@ -54,6 +69,8 @@ pub(super) struct Continuing<'a> {
     pub(super) options: Options,
     /// Event times are read from the lines.
     pub(super) has_times: bool,
+    /// Files are sent from their first lines, whatever the channel has of them.
+    pub(super) from_start: bool,
 }
 
 impl Continuing<'_> {
@@ -88,8 +105,7 @@ impl Continuing<'_> {
         beginning: Beginning,
         known: Known,
     ) -> Result<(Tail, Begin)> {
-        let (options, from_start, has_times) =
-            (self.options.clone(), self.channel.args.from_start, self.has_times);
+        let (options, from_start, has_times) = (self.options.clone(), self.from_start, self.has_times);
         let is_first_run = known.note.is_empty() || from_start;
         let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
         spawn_blocking(move || {

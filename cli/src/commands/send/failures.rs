@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use netchan::{ErrorKind, Event, Node, Sender, Target};
+use netchan::{ErrorKind, Event, Node, Target};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connections::Events;
 use super::full;
 use super::sender::ChannelSender;
+use super::sources::OpenLogs;
 use crate::connect::timeout::ConnectTimeout;
 use crate::terminal::events::{self, reason};
 use crate::terminal::status::Status;
@@ -121,10 +122,10 @@ pub(super) async fn disk_full(
 }
 
 /// Ready with the reason when one of `senders` takes no more records. A quiet log would show that only with its next line.
-pub(super) async fn closed(senders: Vec<Sender>) -> anyhow::Error {
+pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     loop {
         sleep(CLOSED_CHECK_INTERVAL).await;
-        if let Some(sender) = senders.iter().find(|sender| sender.is_closed()) {
+        if let Some(sender) = senders.now().iter().find(|sender| sender.is_closed()) {
             let error = sender.close().await.err();
             return error.map_or_else(
                 || anyhow!("{} is sealed, and takes no more records", sender.name()),

@@ -8,6 +8,7 @@ use netchan::{AsRecord, Error, ErrorKind, Node, Sender, Sent, Target, WhenFull};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::sender::ChannelSender;
+use super::sources::OpenLogs;
 use crate::commands::channel_settings::retention;
 use crate::terminal::status::Status;
 use crate::terminal::units::{age, bytes};
@@ -63,13 +64,13 @@ async fn send_later(
 pub(super) async fn report(
     node: &Node,
     target: &Target,
-    senders: Vec<Sender>,
+    senders: OpenLogs,
     waits: bool,
     status: Status,
 ) -> Infallible {
     loop {
         sleep(PATIENCE).await;
-        for sender in &senders {
+        for sender in &senders.now() {
             if !is_waiting(sender).await {
                 continue;
             }

@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::mpsc as thread_channel;
 
 use anyhow::{Context, Result, anyhow, bail};
 use netchan::Target;
 use regex::bytes::Regex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
-use super::continuing::{Begin, Continuing, check_count};
+use super::continuing::{Begin, Continuing, MAX_TAILS, check_count, check_source};
+use super::directories::{Found, Opener, Order, directory, scan};
 use super::sender::{Channel, ChannelSender, producer};
 use crate::args;
 use crate::input::Step;
+use crate::input::content::FileId;
 use crate::input::files::{self, Reading, Source};
 use crate::input::follow::{
-    self, Beginning, History, Known, Log, POLL_INTERVAL, Pauses, Place, Reached, SavedPlace, Tail,
+    self, Beginning, Directories, Log, POLL_INTERVAL, Pauses, Place, Reached, SavedPlace, Tail, Watcher,
 };
 use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
 use crate::input::split::{Split, on_a_thread};
@@ -25,16 +28,25 @@ use crate::terminal::status::Status;
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
 
-/// What the reading thread gives the sender, in order: a step, and the number of its sender.
-pub(super) type Steps = mpsc::Receiver<Result<(usize, Step)>>;
+/// What the sender gets from the reading thread, in order, each with the number of a sender.
+pub(super) enum Message {
+    Step(usize, Step),
+    /// A log has appeared in a followed directory.
+    Open(usize, Box<(ChannelSender, Begin)>),
+    /// Such a log is gone. The last value is dropped when its records are durable.
+    Close(usize, oneshot::Sender<()>),
+}
+
+pub(super) type Steps = mpsc::Receiver<Result<Message>>;
+pub(super) type Out = mpsc::Sender<Result<Message>>;
 
 /// Where the records come from.
 #[derive(Debug)]
 pub(super) enum Input {
     /// Read from beginning to end.
     Once(Vec<Source>),
-    /// Files that are sent over several runs.
-    Tails(Vec<TailInput>),
+    /// Files that are sent over several runs, and the changes in followed directories.
+    Tails(Vec<TailInput>, Option<mpsc::Receiver<Result<Found>>>),
 }
 
 /// A file that is sent over several runs.
@@ -43,12 +55,12 @@ pub(super) struct TailInput {
     pub(super) log: Log,
     /// The link by which `--resume` was given the file, if the file has the link's name with a date.
     pub(super) link: Option<PathBuf>,
-    beginning: Beginning,
-    saved: Option<SavedPlace>,
+    pub(super) beginning: Beginning,
+    pub(super) saved: Option<SavedPlace>,
     /// The place that the last run, or this one, has saved on this machine.
     pub(super) place: Option<Place>,
     /// The last run was killed before it reached the channel: where it began.
-    unreached: Option<String>,
+    pub(super) unreached: Option<String>,
 }
 
 impl TailInput {
@@ -66,9 +78,9 @@ impl TailInput {
         // A run that is given the rotated files finds them without that.
         let is_remote = target.remote.is_some() || args.via.is_some();
         let saves = args.follow || is_remote && tail.log.rotated.is_empty();
-        let Some(data_dir) = args.home.data_dir().ok().filter(|_| saves) else { return Ok(tail) };
-        let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
-        let saved = SavedPlace::new(&data_dir, &channel, producer(args, target, &tail.log.path, 0));
+        let Some(saved) = saved_place(&tail.log.path, args, target).filter(|_| saves) else {
+            return Ok(tail);
+        };
         if let Some(last) = saved.load().filter(|_| !args.from_start) {
             tail.unreached = last.is_first.then_some(last.note);
             tail.place = Some(last.place);
@@ -84,7 +96,7 @@ impl TailInput {
                 Err(error) => status.tell(format_args!(
                     "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
                     tail.log.path.display(),
-                    data_dir.display()
+                    args.home.data_dir().unwrap_or_default().display()
                 )),
             }
         }
@@ -99,59 +111,61 @@ impl Input {
     /// # Errors
     /// One cannot be read, or not from its beginning though that is needed.
     pub(super) fn open(args: &args::Send, target: &Target, status: Status) -> Result<Input> {
-        let files = inputs(args, status)?;
         if !args.resume && !args.follow {
-            return files::sources(&files).map(Input::Once);
+            return files::sources(&files::inputs(&args.files, &written(args), status)?).map(Input::Once);
         }
-        let flag = if args.follow { "--follow" } else { "--resume" };
-        let (mut paths, mut named, mut links) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for given in files {
-            if given == Path::new("-") {
-                bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
+        let (mut all, mut files) = (Vec::new(), Vec::new());
+        for file in &args.files {
+            match args.follow.then(|| directory(file)).transpose()?.flatten() {
+                Some(directory) => all.push(directory),
+                None => files.push(file.clone()),
             }
-            let path = tail_path(&given, args, flag, status)?;
-            // A directory may have a link to one of its files.
-            if paths.contains(&path) {
-                continue;
-            }
-            if args.files.contains(&given) {
-                named.push(path.clone());
-            }
-            if args.resume && follow::dated_target(&given).is_some() {
-                links.insert(path.clone(), in_resolved_dir(&given)?);
-            }
-            paths.push(path);
         }
+        let is_watched = !all.is_empty();
+        let Given { mut paths, mut named, mut links } = Given::new(&files, args, status)?;
+        let mut directories = Directories::new(all, named.clone(), MAX_TAILS, status);
+        let (listed, matched) = directories.list()?;
+        if is_watched && listed.is_empty() && paths.is_empty() {
+            status.tell(format_args!(
+                "there are no files yet: waiting for them, to send them to the channel {target}"
+            ));
+        }
+        let written = files::ids(&written(args));
+        let is_written =
+            |file: &PathBuf| file.metadata().is_ok_and(|file| written.contains(&FileId::of(&file)));
+        let found: Vec<_> = listed.iter().filter(|file| !is_written(file)).cloned().collect();
+        // Between a rotation and the next line there may be no log.
+        let was_followed =
+            |log: &Log| saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
+        let missing = Log::missing(found.iter().map(|file| &**file)).into_iter().filter(was_followed);
+        for path in missing.map(|log| log.path).chain(found) {
+            if !paths.contains(&path) {
+                paths.push(path);
+            }
+        }
+        named.extend(matched);
         let given = paths.clone();
         paths.retain(|path| args.whole || !follow::is_compressed_twin(path, &given));
         let logs = Log::group(paths, &named);
         let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
         check_count(paths.len(), args)?;
-        if args.source.is_some() {
-            for (at, path) in paths.iter().enumerate() {
-                let same = paths[..at].iter().find(|other| other.file_name() == path.file_name());
-                if let Some(other) = same {
-                    bail!(
-                        "{} and {} have the same file name, and --source knows a file by that: send them by two commands, each with \
-                         another --source",
-                        other.display(),
-                        path.display()
-                    );
-                }
-            }
-        }
+        check_source(&paths, args)?;
         let tails = logs.into_iter().map(|log| {
-            let log = if args.follow { without_rotated(log, status) } else { log };
+            let log = if args.follow { without_rotated(&log, was_followed(&log), status) } else { log };
             Ok(TailInput {
                 link: links.remove(&log.path),
                 ..TailInput::new(log, &paths, args, target, status)?
             })
         });
         let tails: Vec<TailInput> = tails.collect::<Result<_>>()?;
-        if args.follow {
-            History::watch(tails.iter().map(|tail| (tail.log.path.clone(), tail.beginning.history.clone())))?;
+        if !args.follow {
+            return Ok(Input::Tails(tails, None));
         }
-        Ok(Input::Tails(tails))
+        let watcher = Watcher::start()?;
+        tails.iter().for_each(|tail| watcher.add(&tail.log.path, &tail.beginning.history));
+        directories.begin(&paths, listed, written);
+        let found = is_watched.then(|| scan(directories, watcher, args, target, status)).transpose()?;
+        Ok(Input::Tails(tails, found))
     }
 
     /// Opens the channel: once, or once for each file that is sent over several runs.
@@ -159,7 +173,7 @@ impl Input {
     /// # Errors
     /// It could not be opened.
     pub(super) async fn open_senders(&self, channel: Channel<'_>) -> Result<Vec<ChannelSender>> {
-        let Input::Tails(tails) = self else {
+        let Some(tails) = self.tails().filter(|tails| !tails.is_empty()) else {
             return Ok(vec![channel.open(None).await?]);
         };
         let mut senders = Vec::new();
@@ -170,10 +184,10 @@ impl Input {
     }
 
     /// The files that are sent over several runs.
-    pub(super) fn tails(&self) -> &[TailInput] {
+    pub(super) fn tails(&self) -> Option<&[TailInput]> {
         match self {
-            Input::Once(_) => &[],
-            Input::Tails(tails) => tails,
+            Input::Once(_) => None,
+            Input::Tails(tails, _) => Some(tails),
         }
     }
 
@@ -182,7 +196,7 @@ impl Input {
         let total: Option<u64> = match self {
             _ if !status.is_watched() || args.follow => None,
             Input::Once(sources) => sources.iter().map(Source::len).sum(),
-            Input::Tails(tails) => {
+            Input::Tails(tails, _) => {
                 let len = |TailInput { log, beginning, .. }: &TailInput| {
                     log.path.metadata().ok().map(|metadata| metadata.len() + beginning.rotated_len)
                 };
@@ -197,17 +211,17 @@ impl Input {
     ///
     /// # Errors
     /// The input cannot be read, or a file is not the one that an earlier run sent.
-    pub(super) async fn read(
+    pub(super) async fn read<'a>(
         self,
         senders: &mut Vec<ChannelSender>,
-        channel: Channel<'_>,
+        channel: Channel<'a>,
         builder: &RecordBuilder,
         status: Status,
-    ) -> Result<(Vec<Begin>, Steps)> {
+    ) -> Result<(Vec<Begin>, Steps, Option<Opener<'a>>)> {
         let args = channel.args;
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
         let skips = args.skip_invalid.is_some();
-        let inputs = match self {
+        let (inputs, found) = match self {
             Input::Once(sources) => {
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
@@ -217,9 +231,9 @@ impl Input {
                         let _ = out.blocking_send(Err(error));
                     }
                 })?;
-                return Ok((vec![Begin::default()], steps));
+                return Ok((vec![Begin::default()], steps, None));
             }
-            Input::Tails(inputs) => inputs,
+            Input::Tails(inputs, found) => (inputs, found),
         };
         let (follows, seals) = (args.follow, args.seal);
         let pauses = Pauses::default();
@@ -228,7 +242,7 @@ impl Input {
             split,
             limit,
             follows,
-            is_complete: seals,
+            is_complete: seals || args.complete,
             seals,
             needs_utf8,
             skips,
@@ -236,7 +250,12 @@ impl Input {
             status,
             pauses,
         };
-        let mut continuing = Continuing { channel, options, has_times: builder.line_times().is_some() };
+        let mut continuing = Continuing {
+            channel,
+            options,
+            has_times: builder.line_times().is_some(),
+            from_start: args.from_start,
+        };
         let inputs = continuing.regroup(inputs, senders).await?;
         continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
@@ -261,31 +280,76 @@ impl Input {
                     new.push(path.clone());
                 }
             }
-            if let Some(note) = unreached.filter(|_| known.sequence == 0 && known.note.is_empty()) {
-                known = Known { sequence: 0, note, is_local: true };
-            }
-            let (tail, begin) = continuing.open(path.clone(), beginning, known).await?;
+            let (tail, begin) = continuing.open(path.clone(), beginning, known.or_local(unreached)).await?;
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }
         continuing.mention_new(&senders[0], &new).await;
+        let ((orders, ordered), (opened, opener_out)) = (thread_channel::channel(), oneshot::channel());
         let steps = on_a_thread(READ_AHEAD, move |out| {
+            let _ = opened.send(out.clone());
             let reported = lost.into_iter().try_for_each(|text| give(&out, 0, Step::Lost(text)));
-            let read = reported
-                .and_then(|()| if follows { follow_all(tails, &out) } else { read_all(tails, &out, status) });
+            let read = reported.and_then(|()| {
+                if follows { follow_all(tails, &ordered, &out) } else { read_all(tails, &out, status) }
+            });
             if let Err(error) = read {
                 let _ = out.blocking_send(Err(error));
             }
         })?;
-        Ok((begins, steps))
+        let out = opener_out.await?;
+        let numbers =
+            begins.iter().enumerate().filter_map(|(at, begin)| Some((begin.log.clone()?, at))).collect();
+        let opener =
+            found.map(|found| Opener { found, continuing, numbers, next: senders.len(), out, orders });
+        Ok((begins, steps, opener))
     }
 }
 
-/// The files that the command line names, without those that this command writes.
-fn inputs(args: &args::Send, status: Status) -> Result<Vec<PathBuf>> {
+/// The files of `--resume` or `--follow` that the command line names, by the paths that they have in all runs.
+struct Given {
+    paths: Vec<PathBuf>,
+    /// Those that are not from a directory.
+    named: Vec<PathBuf>,
+    /// See [`TailInput::link`].
+    links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl Given {
+    fn new(files: &[PathBuf], args: &args::Send, status: Status) -> Result<Given> {
+        let flag = if args.follow { "--follow" } else { "--resume" };
+        let (mut paths, mut named, mut links) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let files = if files.is_empty() { Vec::new() } else { files::inputs(files, &written(args), status)? };
+        for given in files {
+            if given == Path::new("-") {
+                bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
+            }
+            let path = tail_path(&given, args, flag, status)?;
+            // A directory may have a link to one of its files.
+            if paths.contains(&path) {
+                continue;
+            }
+            if args.files.contains(&given) {
+                named.push(path.clone());
+            }
+            if args.resume && follow::dated_target(&given).is_some() {
+                links.insert(path.clone(), in_resolved_dir(&given)?);
+            }
+            paths.push(path);
+        }
+        Ok(Given { paths, named, links })
+    }
+}
+
+/// The files that this command writes, and what they take.
+fn written(args: &args::Send) -> Vec<(&Path, &str)> {
     let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
-    let written: Vec<_> = invalid.chain(args.acks.then(files::stdout)).collect();
-    files::inputs(&args.files, &written, status)
+    invalid.chain(args.acks.then(files::stdout)).collect()
+}
+
+/// Where the place of a log is saved on this machine, if that has a data directory.
+fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
+    Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
 }
 
 /// The path by which a file is known in all runs.
@@ -307,10 +371,8 @@ fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Resu
     let known_as = in_resolved_dir(path)?;
     if is_missing {
         let (file, channel) = (path.display(), &args.target);
-        let is_glob = path.as_os_str().as_encoded_bytes().contains(&b'*');
-        let hint = if is_glob { ". Only a shell expands *: give the files, or their directory" } else { "" };
         status.tell(format_args!(
-            "{file} does not exist yet: waiting for it, to send it to the channel {channel}{hint}"
+            "{file} does not exist yet: waiting for it, to send it to the channel {channel}"
         ));
     }
     Ok(known_as)
@@ -325,7 +387,7 @@ fn in_resolved_dir(path: &Path) -> Result<PathBuf> {
 }
 
 /// The path of a directory without links, as far as it exists.
-fn resolved(dir: &Path) -> io::Result<PathBuf> {
+pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     match (dir.canonicalize(), dir.parent(), dir.file_name()) {
         (Err(error), Some(parent), Some(name)) if error.kind() == ErrorKind::NotFound => {
@@ -335,29 +397,43 @@ fn resolved(dir: &Path) -> io::Result<PathBuf> {
     }
 }
 
-fn give(out: &mpsc::Sender<Result<(usize, Step)>>, sender: usize, step: Step) -> Result<()> {
-    out.blocking_send(Ok((sender, step))).map_err(|_| anyhow!("the input is not needed any more"))
+fn give(out: &Out, sender: usize, step: Step) -> Result<()> {
+    send(out, Message::Step(sender, step))
+}
+
+fn send(out: &Out, message: Message) -> Result<()> {
+    out.blocking_send(Ok(message)).map_err(|_| anyhow!("the input is not needed any more"))
 }
 
 /// Reads the files as they grow, for ever.
-fn follow_all(mut tails: Vec<(usize, Tail)>, out: &mpsc::Sender<Result<(usize, Step)>>) -> Result<()> {
-    loop {
+fn follow_all(tails: Vec<(usize, Tail)>, orders: &thread_channel::Receiver<Order>, out: &Out) -> Result<()> {
+    let mut tails = BTreeMap::from_iter(tails);
+    while !out.is_closed() {
+        let mut closed = None;
+        match orders.try_recv() {
+            Ok(Order::Read(sender, tail)) => {
+                tails.insert(sender, *tail);
+                continue;
+            }
+            Ok(Order::Close(sender, done)) => closed = Some((sender, done)),
+            Err(_) => {}
+        }
         for (sender, tail) in &mut tails {
             tail.read(&mut |step| give(out, *sender, step))?;
         }
-        if out.is_closed() {
-            return Ok(());
+        match closed {
+            Some((sender, done)) => {
+                tails.remove(&sender);
+                send(out, Message::Close(sender, done))?;
+            }
+            None => std::thread::sleep(POLL_INTERVAL),
         }
-        std::thread::sleep(POLL_INTERVAL);
     }
+    Ok(())
 }
 
 /// Reads one file after the other to its end.
-fn read_all(
-    tails: Vec<(usize, Tail)>,
-    out: &mpsc::Sender<Result<(usize, Step)>>,
-    status: Status,
-) -> Result<()> {
+fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> {
     for (sender, mut tail) in tails {
         let mut open = None;
         loop {
@@ -374,7 +450,7 @@ fn read_all(
         if let Some(path) = tail.rest() {
             status.warn(format_args!(
                 "the last line of {} has no end yet and was not sent: end it with a newline, or with --delimiter if given, and the next run sends it. \
-                 --seal sends it as it is, but seals the channel for good, which then takes no more records",
+                 If the file is complete, add --complete (--seal does so too, and closes the channel for good)",
                 path.display()
             ));
         }
@@ -382,16 +458,15 @@ fn read_all(
     Ok(())
 }
 
-/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own.
-fn without_rotated(log: Log, status: Status) -> Log {
-    if let Some(files) = log.rotated_in_words() {
-        status.warn(format_args!(
-            "{files} not followed: such names count as rotations of {}. To begin with older files, make the first run with --resume. Follow files \
-             of their own with another command",
-            log.path.display()
-        ));
+/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that
+/// `was_followed` has got its usual rotations since.
+fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
+    let rotated =
+        log.rotated.iter().filter(|file| !was_followed || !log.has_usual_name(file)).cloned().collect();
+    if let Some(warning) = (Log { path: log.path.clone(), rotated }).not_followed() {
+        status.warn(warning);
     }
-    Log::alone(log.path)
+    Log::alone(log.path.clone())
 }
 
 /// How the input is split into records.

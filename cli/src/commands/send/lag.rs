@@ -2,7 +2,7 @@
 //!
 //! Bytes count until their records are durable in the channel, so that a channel out of reach is noticed too.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,6 +12,7 @@ use anyhow::Result;
 use netchan::AckFuture;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::continuing::Begin;
 use super::input::TailInput;
 use crate::input::follow::Place;
 use crate::terminal::status::Status;
@@ -22,7 +23,7 @@ const MAX_PLACES: usize = 1024;
 
 /// How far each file is sent.
 #[derive(Clone)]
-pub(super) struct Lag(Arc<Mutex<Vec<File>>>);
+pub(super) struct Lag(Arc<Mutex<BTreeMap<usize, File>>>);
 
 struct File {
     path: PathBuf,
@@ -41,18 +42,10 @@ impl Lag {
     ///
     /// # Errors
     /// The signal cannot be handled.
-    pub(super) fn report_on_signal(tails: &[TailInput], status: Status) -> Result<Lag> {
-        let new = |tail: &TailInput| File {
-            path: tail.log.path.clone(),
-            durable: tail.place.clone(),
-            is_reached: false,
-            sent: None,
-            pending: VecDeque::new(),
-        };
-        let lag = Lag(Arc::new(Mutex::new(tails.iter().map(new).collect())));
-        if lag.files().is_empty() {
-            return Ok(lag);
-        }
+    pub(super) fn report_on_signal(tails: Option<&[TailInput]>, status: Status) -> Result<Lag> {
+        let Some(tails) = tails else { return Ok(Lag(Arc::default())) };
+        let files = tails.iter().map(|tail| File::new(tail.log.path.clone(), tail.place.clone()));
+        let lag = Lag(Arc::new(Mutex::new(files.enumerate().collect())));
         let mut asked = signal(SignalKind::user_defined1())?;
         let reported = lag.clone();
         tokio::spawn(async move {
@@ -63,9 +56,24 @@ impl Lag {
         Ok(lag)
     }
 
+    /// A sender begins with its file.
+    pub(super) fn open(&self, at: usize, begin: &Begin) {
+        if let Some(log) = &begin.log {
+            let mut files = self.files();
+            // It may have the sender that it had before gzip.
+            files.retain(|other, file| *other == at || file.path != *log || file.is_reached);
+            files.entry(at).or_insert_with(|| File::new(log.clone(), None));
+        }
+        begin.place.iter().for_each(|place| self.set_place(at, place));
+    }
+
+    pub(super) fn close(&self, at: usize) {
+        self.files().remove(&at);
+    }
+
     /// The next record of a file is at this place.
     pub(super) fn set_place(&self, at: usize, place: &Place) {
-        if let Some(file) = self.files().get_mut(at) {
+        if let Some(file) = self.files().get_mut(&at) {
             file.sent = Some(place.clone());
             if !std::mem::replace(&mut file.is_reached, true) {
                 file.durable = Some(place.clone());
@@ -76,7 +84,7 @@ impl Lag {
     /// So many more bytes of a file were sent, and are durable when `durable` is ready.
     pub(super) fn add(&self, at: usize, count: usize, durable: AckFuture) {
         let mut files = self.files();
-        let Some(file) = files.get_mut(at) else { return };
+        let Some(file) = files.get_mut(&at) else { return };
         let Some(sent) = &mut file.sent else { return };
         sent.pass(count as u64);
         let sent = sent.clone();
@@ -87,8 +95,11 @@ impl Lag {
 
     fn report(&self, status: Status) {
         let mut files = self.files();
-        let paths: Vec<PathBuf> = files.iter().map(|file| file.path.clone()).collect();
-        for file in &mut *files {
+        let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
+        if files.is_empty() {
+            status.warn("there are no files to send yet");
+        }
+        for file in files.values_mut() {
             file.forget_durable();
             let path = file.path.display();
             let read: u64 = file.pending.iter().map(|(.., count)| count).sum();
@@ -108,12 +119,16 @@ impl Lag {
         }
     }
 
-    fn files(&self) -> MutexGuard<'_, Vec<File>> {
+    fn files(&self) -> MutexGuard<'_, BTreeMap<usize, File>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl File {
+    fn new(path: PathBuf, durable: Option<Place>) -> File {
+        File { path, durable, is_reached: false, sent: None, pending: VecDeque::new() }
+    }
+
     fn forget_durable(&mut self) {
         let mut context = Context::from_waker(Waker::noop());
         while let Some((durable, ..)) = self.pending.front_mut()

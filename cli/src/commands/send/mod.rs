@@ -5,10 +5,12 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
+//! [`directories`] adds [`sources`] while it runs.
 
 mod acks;
 mod connections;
 mod continuing;
+mod directories;
 mod failures;
 mod full;
 mod input;
@@ -20,6 +22,7 @@ mod order;
 mod regrouping;
 mod sender;
 mod sending;
+mod sources;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -31,6 +34,7 @@ use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
 use self::connections::Connections;
+use self::directories::Opener;
 use self::input::{Input, Steps, record_builder, split};
 use self::lag::Lag;
 use self::namesake::Search;
@@ -73,7 +77,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut stop = Stop::listen()?;
     let lag = Lag::report_on_signal(input.tails(), status)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
-    let node = start_node(&args, &target).await?;
+    let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
     let namesake = Search::begin(&node, &args, &target, status).await;
     let progress = input.progress(&args, status);
@@ -91,7 +95,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let lost = failures::connection_lost(&node, events, &target, timeout, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
-    let (begins, steps) = tokio::select! {
+    let (begins, steps, opener) = tokio::select! {
         reading = input.read(&mut senders, channel, &builder, status) => reading?,
         error = &mut lost => bail!("{error:#}. Nothing was sent"),
         exit = stop.wait() => {
@@ -112,6 +116,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         biased;
         end = deliver(&mut sending, steps, &args, &node, &target, &mut stop) => end,
         error = &mut lost => bail!("{error:#}. {}", sending.unconfirmed()),
+        Err(error) = Opener::run(opener) => bail!("{error:#}. {}", sending.unconfirmed()),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
@@ -214,7 +219,7 @@ async fn apply_settings_later(
     }
 }
 
-async fn start_node(args: &args::Send, target: &Target) -> Result<Node> {
+async fn start_node(args: &args::Send, target: &Target, status: Status) -> Result<Node> {
     match (&args.via, &target.remote) {
         (Some(_), _) => node::via().await,
         (None, Some(_)) => args.home.reach(target).await,
@@ -222,6 +227,12 @@ async fn start_node(args: &args::Send, target: &Target) -> Result<Node> {
             let node = node::start(&args.home, &args.listen, &args.cluster).await?;
             if args.serve {
                 node.hold().await.map_err(node::listen_error)?;
+            } else if let Some(address) =
+                args.listen.address().filter(|_| node.is_holder() && node.local_addr().is_none())
+            {
+                status.warn(format_args!(
+                    "cannot listen on {address}, the address of the settings: sending without it (-v says why; --listen none hides this)"
+                ));
             }
             Ok(node)
         }

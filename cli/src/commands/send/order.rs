@@ -50,6 +50,13 @@ pub(super) fn check(args: &args::Send) -> Result<()> {
     }
     let Some(file) = files.iter().find(|file| !is_surely_a_file(file, channel)) else { return Ok(()) };
     let misplaced = files.iter().find(|file| file.extension().is_none() && !file.exists());
+    if is_directory {
+        bail!(
+            "there is no file {}. If the directory {shown} is to be sent, the channel comes first, as in `{}`",
+            misplaced.unwrap_or(file).display(),
+            command(args, misplaced.map(|path| &**path))
+        );
+    }
     bail!(
         "{shown} is a file, and the channel comes first, as in `{}`. If {shown} is the channel, write the file as ./{}",
         command(args, misplaced.map(|path| &**path)),

@@ -59,7 +59,7 @@ impl Continuing<'_> {
     }
 
     async fn known_unless_from_start(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {
-        if self.channel.args.from_start { Ok(Known::default()) } else { self.known(sender, path).await }
+        if self.from_start { Ok(Known::default()) } else { self.known(sender, path).await }
     }
 
     /// Removes the files from `log` that are no rotations of it, and returns them.

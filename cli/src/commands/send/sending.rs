@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sender, Sent};
+use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
 use tokio::time::{Instant, sleep};
 
 use super::acks::Acks;
 use super::continuing::Begin;
 use super::failures::with_advice;
 use super::full;
-use super::input::{Steps, split};
+use super::input::{Message, Steps, split};
 use super::invalid::InvalidLines;
 use super::lag::Lag;
 use super::named_fields::NamedFields;
 use super::sender::ChannelSender;
+use super::sources::{OpenLogs, Sources};
 use crate::args;
 use crate::input::follow::{ChunkStart, Place, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
@@ -34,8 +35,13 @@ const MAX_LATE: Duration = Duration::from_millis(50);
 
 /// Records being sent.
 pub(super) struct Sending {
-    /// One, or one for each file that is sent over several runs.
-    sources: Vec<Source>,
+    sources: Sources<Source>,
+    /// The first sender. It stands for all in what concerns the channel.
+    first: ChannelSender,
+    /// What a new source gets.
+    builder: RecordBuilder,
+    file_header: Option<Box<str>>,
+    wait: Option<Duration>,
     /// What the input calls a record: a line, or a record.
     word: &'static str,
     /// The input has several records, so that invalid ones can be skipped.
@@ -100,30 +106,13 @@ impl Sending {
         let rate = args.rate.map(|per_second| RateLimit { start: Instant::now(), per_second });
         let acks = args.acks.then(Acks::start).transpose()?;
         progress.add(begins.iter().map(|begin| begin.passed).sum());
-        for (at, begin) in begins.iter().enumerate() {
-            begin.place.iter().for_each(|place| lag.set_place(at, place));
-        }
-        let sources = senders.into_iter().zip(begins).map(|(sender, begin)| Source {
-            sender,
-            builder: match (&args.file_header, &begin.log) {
-                (Some(name), Some(log)) => builder.clone().header(name, &log.to_string_lossy()),
-                _ => builder.clone(),
-            },
-            name: String::new(),
-            lines: 0,
-            sequence: begin.sequence,
-            skip: begin.start.skip,
-            has_moved: false,
-            saved: begin.saved.clone(),
-            times: builder.line_times().map(|mut times| {
-                times.begin(&begin.before);
-                times
-            }),
+        let Some(first) = senders.first().cloned() else { bail!("there is no file to send") };
+        let mut sending = Sending {
+            sources: Sources::new(),
+            first,
+            builder: builder.clone(),
+            file_header: args.file_header.clone(),
             wait: args.wait,
-        });
-        let sources = sources.collect();
-        Ok(Sending {
-            sources,
             word: split(args).word(),
             is_split: !args.whole,
             has_tails: args.follow || args.resume,
@@ -139,12 +128,49 @@ impl Sending {
             status,
             has_lost: false,
             in_order: (!args.follow).then_some(0),
-        })
+        };
+        for (at, (sender, begin)) in senders.into_iter().zip(begins).enumerate() {
+            sending.add(at, sender, begin);
+        }
+        Ok(sending)
+    }
+
+    fn add(&mut self, at: usize, sender: ChannelSender, begin: &Begin) {
+        self.lag.open(at, begin);
+        let source = Source {
+            sender,
+            builder: match (&self.file_header, &begin.log) {
+                (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
+                _ => self.builder.clone(),
+            },
+            name: String::new(),
+            lines: 0,
+            sequence: begin.sequence,
+            skip: begin.start.skip,
+            has_moved: false,
+            saved: begin.saved.clone(),
+            times: self.builder.line_times().map(|mut times| {
+                times.begin(&begin.before);
+                times
+            }),
+            wait: self.wait,
+        };
+        self.sources.add(at, source.sender.logs(), source);
+    }
+
+    /// Ends the sender of a log that is gone, once its records are durable.
+    async fn remove(&mut self, at: usize) -> Result<()> {
+        let Source { sender, saved, .. } = &self.sources[at];
+        sender.flush().await.map_err(with_advice)?;
+        saved.iter().for_each(SavedPlace::remove);
+        self.sources.remove(at);
+        self.lag.close(at);
+        Ok(())
     }
 
     /// The first sender. It stands for all in what concerns the channel.
     pub(super) fn sender(&self) -> &ChannelSender {
-        &self.sources[0].sender
+        &self.first
     }
 
     /// `3 lines`: the records that were sent.
@@ -153,8 +179,8 @@ impl Sending {
     }
 
     /// The senders of all files and partitions.
-    pub(super) fn logs(&self) -> Vec<Sender> {
-        self.sources.iter().flat_map(|source| source.sender.logs()).collect()
+    pub(super) fn logs(&self) -> OpenLogs {
+        self.sources.open()
     }
 
     /// For messages when sending ended before all records were known to be durable.
@@ -163,11 +189,12 @@ impl Sending {
             return format!("{} read, but nothing was sent", self.sent());
         }
         let durable: Option<u64> =
-            self.logs().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
-        let before = self.sources.iter().map(|source| source.sequence).sum::<u64>() - self.sent;
+            self.logs().now().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
+        let queued = self.sources.iter().map(|source| source.sequence).sum::<u64>();
         let count = durable
-            .filter(|all| *all > before)
-            .map(|all| format!(" (at least {} were acknowledged)", all - before));
+            .map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)))
+            .filter(|count| *count > 0)
+            .map(|count| format!(" (at least {count} were acknowledged)"));
         let next = if self.has_tails {
             "; the next run sends the rest, as far as the files still have it"
         } else {
@@ -195,7 +222,17 @@ impl Sending {
     pub(super) async fn send_all(&mut self, mut steps: Steps) -> Result<()> {
         let mut start = None;
         while let Some(step) = steps.recv().await {
-            let (at, step) = step?;
+            let (at, step) = match step? {
+                Message::Step(at, step) => (at, step),
+                Message::Open(at, opened) => {
+                    self.add(at, opened.0, &opened.1);
+                    continue;
+                }
+                Message::Close(at, _done) => {
+                    self.remove(at).await?;
+                    continue;
+                }
+            };
             match step {
                 Step::File { name, lines } => {
                     (self.sources[at].name, self.sources[at].lines) = (name, lines);
@@ -229,7 +266,7 @@ impl Sending {
         );
         if self.sent == 0 {
             // An empty input creates the channel too, and fails as others do.
-            for source in &self.sources {
+            for source in self.sources.iter() {
                 source.sender.reached().await?;
             }
         }
@@ -440,7 +477,7 @@ impl Sending {
     /// # Errors
     /// They may not be durable.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        for source in &self.sources {
+        for source in self.sources.iter() {
             source
                 .sender
                 .flush()
@@ -458,7 +495,7 @@ impl Sending {
     /// # Errors
     /// A place may not be stored.
     pub(super) async fn close(&self) -> Result<(), Error> {
-        for sender in self.logs() {
+        for sender in self.logs().now() {
             match sender.close().await {
                 Err(error) if error.kind() != ErrorKind::Sealed => return Err(error),
                 _ => {}

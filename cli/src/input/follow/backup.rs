@@ -61,7 +61,7 @@ impl Tail {
         let name = rotation::name(&self.path);
         self.current.as_ref().is_some_and(|current| {
             let is_export = !name.ends_with(b".log")
-                && !rotation::name(&current.path).starts_with(name)
+                && !rotation::has_counter_at_end(&current.path, &self.path)
                 && rotation::date(&current.path, &self.path).is_some();
             is_export
                 && !current.is_original

@@ -62,6 +62,8 @@ pub(super) struct Current {
     pub(super) is_place_due: bool,
     /// Its name was handed over.
     pub(super) is_named: bool,
+    /// A warning was given that `--multiline` does not match its first lines.
+    pub(super) is_unmatched: bool,
     /// It is the log itself, or was that before it was renamed, and so no copy of it.
     pub(super) is_original: bool,
     /// It is younger than the log, and so a copy of it: what it ends with goes on there.
@@ -95,6 +97,7 @@ impl Current {
             rest_due: None,
             is_place_due: false,
             is_named: false,
+            is_unmatched: false,
             is_original: false,
             is_copy: false,
             is_log_truncated: false,
@@ -208,7 +211,8 @@ impl Current {
         if options.split == Split::Whole && self.offset > 0 {
             ensure!(
                 self.content.bytes(self.offset, 1)?.is_empty(),
-                "{} was sent as one record and has grown since. Nothing was sent",
+                "{} was sent as one record and has grown since. To send it again, give this file alone and add --from-start. To skip it, \
+                 leave it out, or move it out of a given directory",
                 self.path.display()
             );
             return Ok(());
@@ -229,6 +233,12 @@ impl Current {
             // The log may have been truncated during the sync or the read. Its copy must then be read first.
             if self.is_log && !self.is_intact()? {
                 return Ok(());
+            }
+            if let (Ok(Found::Records(chunk)), 0, false) = (&found, self.offset, self.is_unmatched)
+                && let Some(warning) = options.split.unmatched(chunk.bytes(), self.path.display())
+            {
+                self.is_unmatched = true;
+                options.status.warn(warning);
             }
             let chunk = match found {
                 // It is read again, if it is finished.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::thread;
 
 use super::POLL_INTERVAL;
@@ -29,27 +29,39 @@ struct Seen {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History(Arc<Mutex<Vec<Seen>>>);
 
-impl History {
-    /// Looks at logs ten times a second, as long as their histories are in use.
-    ///
+/// A thread that looks at logs ten times a second, as long as their histories are in use.
+#[derive(Debug)]
+pub(crate) struct Watcher(mpsc::Sender<(PathBuf, Weak<Mutex<Vec<Seen>>>)>);
+
+impl Watcher {
     /// # Errors
     /// The thread could not be started.
-    pub(crate) fn watch(logs: impl Iterator<Item = (PathBuf, History)>) -> io::Result<()> {
-        let mut logs: Vec<(PathBuf, Weak<_>)> =
-            logs.map(|(path, history)| (path, Arc::downgrade(&history.0))).collect();
+    pub(crate) fn start() -> io::Result<Watcher> {
+        let (watcher, added) = mpsc::channel::<(PathBuf, Weak<_>)>();
         let watch = move || {
-            while !logs.is_empty() {
-                logs.retain(|(path, files)| {
-                    let Some(files) = files.upgrade() else { return false };
-                    History(files).look(path);
-                    true
-                });
-                thread::sleep(POLL_INTERVAL);
+            let mut logs = Vec::new();
+            while let Ok(first) = added.recv() {
+                logs.push(first);
+                while !logs.is_empty() {
+                    logs.extend(added.try_iter());
+                    logs.retain(|(path, files)| {
+                        files.upgrade().map(|files| History(files).look(path)).is_some()
+                    });
+                    thread::sleep(POLL_INTERVAL);
+                }
             }
         };
-        thread::Builder::new().name("log-history".to_owned()).spawn(watch).map(drop)
+        thread::Builder::new().name("log-history".to_owned()).spawn(watch)?;
+        Ok(Watcher(watcher))
     }
 
+    pub(crate) fn add(&self, log: &Path, history: &History) {
+        // The thread runs as long as this value lives.
+        let _ = self.0.send((log.to_owned(), Arc::downgrade(&history.0)));
+    }
+}
+
+impl History {
     /// Looks at the file that has the name of the log.
     pub(super) fn look(&self, log: &Path) {
         let Ok(metadata) = fs::metadata(log) else { return };

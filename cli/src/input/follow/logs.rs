@@ -36,6 +36,16 @@ impl Log {
         })
     }
 
+    /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
+    pub(crate) fn not_followed(&self) -> Option<String> {
+        Some(format!(
+            "{} not followed: such names count as rotations of {}, which are sent as far as their lines were written since its first run. To \
+             begin with older files, make that run with --resume. Follow files of their own with another command",
+            self.rotated_in_words()?,
+            self.path.display()
+        ))
+    }
+
     /// Assigns each rotated file to its log. `named` are the paths that are not from a directory: a numbered file among them, such as
     /// `worker-1.log`, is a log of its own.
     pub(crate) fn group(paths: Vec<PathBuf>, named: &[PathBuf]) -> Vec<Log> {

@@ -8,12 +8,14 @@
 //! A log may be rotated at any time, also while nothing runs. [`rotation`] then finds the file that the place is in, and those
 //! that came after it in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
-//! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`].
+//! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
+//! [`directories`].
 
 mod backup;
 mod chunk_start;
 mod copied;
 mod current;
+mod directories;
 mod history;
 mod identity;
 mod joined;
@@ -43,7 +45,10 @@ use anyhow::{Context, Result, bail, ensure};
 pub(crate) use self::chunk_start::ChunkStart;
 use self::copied::Truncation;
 use self::current::{Current, End};
-pub(crate) use self::history::History;
+pub(crate) use self::directories::{Change, Directories, Directory, SCAN_INTERVAL};
+use self::history::History;
+pub(crate) use self::history::Watcher;
+use self::identity::Identity;
 use self::joined::Rest;
 use self::late::Late;
 pub(crate) use self::link::EarlierTarget;
@@ -151,6 +156,12 @@ impl Known {
         Content::open(path, true).and_then(|content| place.is_in(&content)).unwrap_or(false)
     }
 
+    /// The same, or the place where a run began that never reached the channel, if the channel knows nothing.
+    pub(crate) fn or_local(self, unreached: Option<String>) -> Known {
+        let note = unreached.filter(|_| self.sequence == 0 && self.note.is_empty());
+        note.map_or(self, |note| Known { sequence: 0, note, is_local: true })
+    }
+
     /// Whether the channel had more records when the note was saved: it remembers a limited number of producers.
     pub(crate) fn is_forgotten(&self) -> bool {
         matches!(self.note.parse(), Ok(Note::Place { sequence, .. }) if sequence > self.sequence)
@@ -205,6 +216,8 @@ pub(crate) struct Tail {
     next_since: Option<Instant>,
     /// The newest rotated file that cannot be read here: when it was modified.
     unreadable: Option<i64>,
+    /// The file that was empty when the last run saved its place there.
+    was_empty: Option<Identity>,
     /// The backup that was named last.
     backup: Cell<Option<FileId>>,
 }
@@ -285,6 +298,7 @@ impl Tail {
             lost: None,
             next_since: None,
             unreadable: None,
+            was_empty: None,
             backup: Cell::new(None),
         }
     }
@@ -369,7 +383,7 @@ impl Tail {
                 Rest::None if current.rest.is_some() => current.read(&self.options, End::Last, out)?,
                 Rest::None => {}
             }
-            self.report_gone(&new.content, is_log, out)?;
+            self.report_gone(&new, is_log, out)?;
             if is_log {
                 self.warn_unless_kept(&new.content)?;
             }
@@ -387,8 +401,10 @@ impl Tail {
     }
 
     /// A file is about to be read. Tells of files before it that were deleted before that.
-    fn report_gone(&self, content: &Content, is_log: bool, out: Out<'_>) -> Result<()> {
-        let gone = self.history.read(content, &self.path, is_log);
+    fn report_gone(&self, file: &Current, is_log: bool, out: Out<'_>) -> Result<()> {
+        let gone = self.history.read(&file.content, &self.path, is_log);
+        // If the log was truncated since it was opened, what it had is among them, and is read from its copy.
+        let gone = gone.saturating_sub(usize::from(gone > 0 && !file.is_intact()?));
         if gone == 0 {
             return Ok(());
         }
@@ -451,8 +467,18 @@ impl Tail {
             // It was rotated since the directory was read.
             return self.begin(out);
         }
-        self.report_gone(&first.content, is_log, out)?;
+        self.report_gone(&first, is_log, out)?;
         let beside = self.past.newest(&self.path, &self.options.files)?;
+        // An empty file cannot be recognised once it is compressed or copied, and no older one shows that none is missing.
+        let may_be_gone = self.was_empty.take().is_some_and(|file| !file.is_of(&first.content));
+        if may_be_gone && !is_log && beside.is_none() && !first.head.is_empty() {
+            self.options.status.tell(format_args!(
+                "{} was empty at the last run, and has been rotated since: sending from {}, the oldest file. If older ones were deleted \
+                 meanwhile, their lines were not sent",
+                self.path.display(),
+                first.path.display()
+            ));
+        }
         self.current = Some(Current { beside, ..first });
         Ok(true)
     }

@@ -57,10 +57,10 @@ impl Tail {
         };
         // A place names the last file with lines, so empty ones may lie between the two, and say nothing of the order. Only
         // `app-1.log` needs them for that: the numbers of `app.log.1` nearly always count up with age.
-        let older_time = older.and_then(|(_, path, _)| Some(Version::of(&path.metadata().ok()?).modified));
+        let older_time = older.and_then(|(_, path, _)| rotation::modified(path));
         let is_empty_since = |file: &Neighbour| {
             older_time.is_some_and(|older| {
-                older < file.modified || rotation::name(&file.path).starts_with(rotation::name(&target))
+                older < file.modified || rotation::has_counter_at_end(&file.path, &target)
             }) && file.open(true).and_then(|(content, _)| content.len()).is_ok_and(|len| len == 0)
         };
         let age = |file: &Neighbour| match &known {
@@ -281,6 +281,7 @@ impl Tail {
         if rotation::rotated(&self.path, &self.options.files)?
             .iter()
             .any(|file| file.id == current.content.id)
+            || rotation::is_rotated(&current.path, &rotation::real(&self.path))
         {
             return Ok(());
         }
@@ -363,6 +364,7 @@ impl Tail {
                 self.lost = Some(gone(&self.path, lines));
             }
         }
+        self.was_empty = place.is_blank().then_some(place.file);
         self.rotated_after = Some(place.modified);
         Ok(())
     }

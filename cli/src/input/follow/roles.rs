@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use super::past::Mark;
 use super::place::{Note, Place};
-use super::rotation::{self, Name, date};
+use super::rotation::{self, Name, date, has_counter_at_end, modified};
 use super::{Known, Log, backup};
-use crate::input::content::{Content, Version};
+use crate::input::content::Content;
 
 /// A first run takes more files than this beside one log for its rotations: a command has only so many connections.
 const MAX_SEPARATE: usize = 128;
@@ -67,7 +67,7 @@ impl Log {
         let is_copy =
             |file| is_copy_of(file, &self.path) || holder.is_some_and(|holder| is_copy_of(file, holder));
         let role = |file| match is_after_rotations(file) {
-            _ if self.has_counter_at_end(file) || is_archive(file) => Role::Rotation,
+            _ if has_counter_at_end(file, &self.path) || is_archive(file) => Role::Rotation,
             true if (!is_rotated || is_between_rotations(file)) && !is_copy(file) => Role::Separate,
             false if self.has_usual_name(file) => Role::Rotation,
             _ => Role::Doubtful,
@@ -116,17 +116,12 @@ impl Log {
         !place.is_in(&log).unwrap_or(false) || is_touched && is_in_rotated
     }
 
-    /// `app.log.1` and `app.log-20261219`, but not `app-20261219.log`.
-    fn has_counter_at_end(&self, file: &Path) -> bool {
-        rotation::name(file).starts_with(rotation::name(&self.path))
-    }
-
     /// Returns whether files of such names are nearly always rotations: also `app-20261219.log` and `app.1.json`, but not `worker-1.log`
     /// or `orders-20261219.csv`.
-    fn has_usual_name(&self, file: &Path) -> bool {
+    pub(crate) fn has_usual_name(&self, file: &Path) -> bool {
         let log = rotation::name(&self.path);
         let counter = rotation::counter(rotation::without_packing(rotation::name(file)), log);
-        self.has_counter_at_end(file)
+        has_counter_at_end(file, &self.path)
             || match Name::of(file, &self.path) {
                 Some(Name::Number(_)) => counter.is_some_and(|counter| counter.starts_with(b".")),
                 _ => log.ends_with(b".log"),
@@ -163,8 +158,4 @@ fn open(file: &Path) -> Option<Content> {
 
 fn is_modified_since(file: &Path, place: &Place) -> bool {
     modified(file) > Some(place.modified)
-}
-
-fn modified(file: &Path) -> Option<i64> {
-    Some(Version::of(&file.metadata().ok()?).modified)
 }

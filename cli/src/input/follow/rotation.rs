@@ -220,6 +220,16 @@ pub(super) fn may_be_another(path: &Path, log: &Path) -> bool {
     (1..DATE).contains(&number) && !is_at_end && !is_packed
 }
 
+/// `app.log.1` and `app.log-20261219`, but not `app-20261219.log`.
+pub(super) fn has_counter_at_end(path: &Path, log: &Path) -> bool {
+    name(path).starts_with(name(log))
+}
+
+/// When a file was last modified, in nanoseconds since 1970.
+pub(super) fn modified(path: &Path) -> Option<i64> {
+    Some(Version::of(&path.metadata().ok()?).modified)
+}
+
 pub(super) fn without_packing(name: &[u8]) -> &[u8] {
     PACKED.iter().find_map(|ending| name.strip_suffix(*ending)).unwrap_or(name)
 }

@@ -67,6 +67,11 @@ impl SavedPlace {
         self.replace(note, false)
     }
 
+    /// Forgets the place of a log that is gone.
+    pub(crate) fn remove(&self) {
+        let _ = fs::remove_file(&self.path);
+    }
+
     fn replace(&self, note: &str, is_synced: bool) -> io::Result<()> {
         let dir = self.path.parent().unwrap_or(Path::new("/"));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;

@@ -1,0 +1,91 @@
+//! `send --follow` of directories and patterns, in which logs appear while it runs.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+
+use crate::program::{Process, TestDir};
+use crate::sigkill::free_port;
+
+fn with_directory() -> TestDir {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("logs")).unwrap();
+    dir
+}
+
+fn append(dir: &TestDir, name: &str, text: &str) {
+    let file = OpenOptions::new().append(true).create(true).open(dir.path("logs").join(name));
+    file.unwrap().write_all(text.as_bytes()).unwrap();
+}
+
+fn rename(dir: &TestDir, from: &str, to: &str) {
+    fs::rename(dir.path("logs").join(from), dir.path("logs").join(to)).unwrap();
+}
+
+/// Waits for as many lines as are expected, which are sorted.
+#[track_caller]
+fn wait_for(dir: &TestDir, channel: &str, expected: &str) {
+    let count = expected.split(' ').count();
+    let mut lines = dir.run(&format!("recv {channel} --from earliest --count {count}")).success().lines();
+    lines.sort();
+    assert_eq!(lines.join(" "), expected);
+}
+
+fn follow(dir: &TestDir, what: &str) -> Process {
+    dir.spawn(&format!("send x --follow {what} --listen none"))
+}
+
+#[test]
+fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
+    let dir = with_directory();
+    let mut sender = follow(&dir, "logs");
+    sender.wait_for_line("no files yet");
+    append(&dir, "a.log", "a1\n");
+    append(&dir, "b.csv.part", "b1\n");
+    wait_for(&dir, "x", "a1");
+    append(&dir, "a.log", "a2\n");
+    rename(&dir, "a.log", "a.log.1");
+    append(&dir, "a.log", "a3\n");
+    rename(&dir, "b.csv.part", "b.csv");
+    wait_for(&dir, "x", "a1 a2 a3 b1");
+    assert_eq!(sender.kill().stderr.lines().count(), 1);
+    // The next run finds rotated files without their log.
+    append(&dir, "a.log", "a4\n");
+    rename(&dir, "a.log.1", "a.log.2");
+    rename(&dir, "a.log", "a.log.1");
+    let sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "a1 a2 a3 a4 b1");
+    append(&dir, "a.log", "a5\n");
+    append(&dir, "c.log", "c1\n");
+    wait_for(&dir, "x", "a1 a2 a3 a4 a5 b1 c1");
+    assert_eq!(sender.kill().stderr, "");
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 7);
+}
+
+#[test]
+fn a_pattern_selects_the_logs_and_each_names_its_lines() {
+    let dir = with_directory();
+    append(&dir, "worker.log", "a\n");
+    let mut sender = follow(&dir, "logs/*.log --file-header file");
+    wait_for(&dir, "x", "a");
+    append(&dir, "other.txt", "no\n");
+    append(&dir, "worker-1.log", "b\n");
+    wait_for(&dir, "x", "a b");
+    let files = dir.run("recv x --from earliest --no-follow --format %h{file}").success().lines();
+    assert!(files.len() == 2 && files[1].ends_with("/logs/worker-1.log"), "{files:?}");
+    sender.signal("USR1");
+    sender.wait_for_line("worker-1.log: ");
+    assert!(dir.run("send x --follow l*/a.log").code(1).stderr.contains("a pattern for each directory"));
+}
+
+#[test]
+fn a_log_that_appears_and_is_rotated_while_the_node_is_down_is_sent_whole() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let mut sender = dir.spawn(&format!("send {address}/x --follow logs"));
+    sender.wait_for_line("retrying");
+    append(&dir, "a.log", "1\n");
+    rename(&dir, "a.log", "a.log.1");
+    append(&dir, "a.log", "2\n");
+    let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    wait_for(&dir, &format!("{address}/x"), "1 2");
+}
