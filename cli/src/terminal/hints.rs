@@ -22,7 +22,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
             let place = place.unwrap_or_default();
             let text = format!("there is no channel {target}; netchan ls{place} lists the existing ones");
             if target.rsplit('/').next() == Some("*") && !target.contains("**") {
-                return format!("{text}. * matches one level of a name; '{target}*' matches all levels");
+                return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }
             text
         }

@@ -74,7 +74,7 @@ fn a_pattern_selects_the_logs_and_each_names_its_lines() {
     assert!(files.len() == 2 && files[1].ends_with("/logs/worker-1.log"), "{files:?}");
     sender.signal("USR1");
     sender.wait_for_line("worker-1.log: ");
-    assert!(dir.run("send x --follow l*/a.log").code(1).stderr.contains("a pattern for each directory"));
+    assert!(dir.run("send x --follow logs/**/a.log").code(1).stderr.contains("a pattern for each depth"));
 }
 
 #[test]
@@ -88,4 +88,25 @@ fn a_log_that_appears_and_is_rotated_while_the_node_is_down_is_sent_whole() {
     append(&dir, "a.log", "2\n");
     let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
     wait_for(&dir, &format!("{address}/x"), "1 2");
+}
+
+#[test]
+fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_files_are_named() {
+    let dir = with_directory();
+    fs::create_dir(dir.path("logs/a")).unwrap();
+    append(&dir, "a/a.log.1", "old\n");
+    append(&dir, "a/a.log", "a1\n");
+    dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*.log");
+    let sender = follow(&dir, "logs/*/*.log");
+    wait_for(&dir, "x", "a1");
+    assert!(sender.kill().stderr.contains("a.log.1 is not followed"));
+    fs::create_dir(dir.path("logs/b")).unwrap();
+    append(&dir, "b/b.log.1", "b1\n");
+    append(&dir, "b/b.log", "b2\n");
+    let sender = follow(&dir, "logs/*/*.log");
+    wait_for(&dir, "x", "a1 b1 b2");
+    fs::create_dir(dir.path("logs/c")).unwrap();
+    append(&dir, "c/c.log", "c1\n");
+    wait_for(&dir, "x", "a1 b1 b2 c1");
+    assert!(!sender.kill().stderr.contains("not followed"));
 }

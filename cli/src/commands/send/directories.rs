@@ -15,9 +15,12 @@ use netchan::Target;
 use tokio::sync::{mpsc, oneshot};
 
 use super::continuing::{Continuing, MAX_TAILS, check_source};
-use super::input::{Message, Out, TailInput, resolved};
+use super::logs::{Given, TailInput, group, resolved, saved_place, written};
+use super::message::{Message, Out};
 use crate::args;
-use crate::input::follow::{Change, Directories, Directory, SCAN_INTERVAL, Tail, Watcher};
+use crate::input::content::FileId;
+use crate::input::files;
+use crate::input::follow::{Change, Directories, Directory, Log, SCAN_INTERVAL, Tail, Watcher};
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
 
@@ -28,6 +31,8 @@ pub(super) enum Found {
     New(Box<TailInput>, Vec<PathBuf>),
     Gone(PathBuf),
 }
+
+pub(super) type Changes = mpsc::Receiver<Result<Found>>;
 
 /// What the reading thread is to do with the file of a sender.
 pub(super) enum Order {
@@ -40,26 +45,100 @@ pub(super) enum Order {
 ///
 /// # Errors
 /// It cannot be followed.
-pub(super) fn directory(file: &Path) -> Result<Option<Directory>> {
-    let has_star = |path: &Path| path.as_os_str().as_bytes().contains(&b'*') && !path.exists();
+fn directory(file: &Path) -> Result<Option<Directory>> {
     if file.is_dir() {
-        return Ok(Some(Directory { path: resolved(file)?, pattern: None }));
+        return Ok(Some(Directory { path: resolved(file)?, pattern: PathBuf::new() }));
     }
-    let (Some(dir), Some(name), true) = (file.parent(), file.file_name(), has_star(file)) else {
-        return Ok(None);
+    let star = file.iter().position(|name| name.as_bytes().contains(&b'*'));
+    let Some(star) = star.filter(|_| !file.exists()) else { return Ok(None) };
+    let pattern: PathBuf = file.iter().skip(star).collect();
+    ensure!(
+        pattern.iter().all(|name| name != "**" && name != ".."),
+        "{} has ** or .. in its pattern: * stands for one name, so give a pattern for each depth",
+        file.display()
+    );
+    Ok(Some(Directory { path: resolved(&file.iter().take(star).collect::<PathBuf>())?, pattern }))
+}
+
+/// The logs of `--follow` that there are now, and what will change if it is given directories or patterns.
+///
+/// # Errors
+/// A file or directory cannot be read, or not from its beginning.
+pub(super) fn followed(
+    args: &args::Send,
+    target: &Target,
+    status: Status,
+) -> Result<(Vec<TailInput>, Option<Changes>)> {
+    let (mut all, mut files) = (Vec::new(), Vec::new());
+    for file in &args.files {
+        match directory(file)? {
+            Some(directory) => all.push(directory),
+            None => files.push(file.clone()),
+        }
+    }
+    all.iter().filter_map(Directory::mention_subdirectories).for_each(|warning| status.warn(warning));
+    let Given { mut paths, mut named, .. } = Given::new(&files, args, status)?;
+    let mut directories = Directories::new(all.clone(), named.clone(), MAX_TAILS, status);
+    let (listed, matched) = directories.list()?;
+    if listed.is_empty() && paths.is_empty() {
+        status.tell(format_args!(
+            "there are no files yet: waiting for them, to send them to the channel {target}"
+        ));
+    }
+    let written = files::ids(&written(args));
+    let is_written = |file: &Path| file.metadata().is_ok_and(|file| written.contains(&FileId::of(&file)));
+    let found = || listed.iter().map(PathBuf::as_path).filter(|file| !is_written(file));
+    let was_followed =
+        |log: &Log| saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
+    // Between a rotation and the next line there may be no log.
+    let missing = Log::missing(found()).into_iter().filter(was_followed).map(|log| log.path);
+    for path in missing.chain(found().map(Path::to_owned)) {
+        if !paths.contains(&path) {
+            paths.push(path);
+        }
+    }
+    named.extend(matched);
+    let (logs, paths) = group(paths, &named, args)?;
+    let mark = |dir: &&Directory| {
+        saved_place(&dir.path.join(&dir.pattern), args, target).is_some_and(|saved| saved.mark())
     };
-    ensure!(!has_star(dir), "{} has a * in its directory: give a pattern for each directory", file.display());
-    Ok(Some(Directory { path: resolved(dir)?, pattern: Some(name.as_bytes().into()) }))
+    let followed_before: Vec<&Directory> = all.iter().filter(mark).collect();
+    let watcher = Watcher::start()?;
+    let mut tails = Vec::new();
+    for log in logs {
+        let (was_followed, is_listed) = (was_followed(&log), listed.contains(&log.path));
+        let log = if is_listed && !was_followed { log.with_all_rotated(&paths) } else { log };
+        // It has appeared since the first run of its directory, and so have all its lines.
+        let is_new = is_listed && !was_followed && followed_before.iter().any(|dir| dir.has(&log.path));
+        let log = if is_new { log } else { without_rotated(&log, was_followed, status) };
+        let tail = TailInput::new(log, &paths, args, target, status)?;
+        watcher.add(&tail.log.path, &tail.beginning.history);
+        tails.push(tail);
+    }
+    directories.begin(&paths, listed, written);
+    let changes = (!all.is_empty()).then(|| scan(directories, watcher, args, target, status));
+    Ok((tails, changes.transpose()?))
+}
+
+/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that
+/// `was_followed` has got its usual rotations since.
+fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
+    let rotated =
+        log.rotated.iter().filter(|file| !was_followed || !log.has_usual_name(file)).cloned().collect();
+    if let Some(warning) = (Log { path: log.path.clone(), rotated }).not_followed() {
+        status.warn(warning);
+    }
+    Log::alone(log.path.clone())
 }
 
 /// Starts the thread that reads the directories.
-pub(super) fn scan(
+fn scan(
     mut directories: Directories,
     watcher: Watcher,
     args: &args::Send,
     target: &Target,
     status: Status,
-) -> Result<mpsc::Receiver<Result<Found>>> {
+) -> Result<Changes> {
     let (args, target) = (args::Send { from_start: false, ..args.clone() }, target.clone());
     let mut scan = move |out: &mpsc::Sender<Result<Found>>| -> Result<()> {
         while !out.is_closed() {
@@ -88,7 +167,7 @@ pub(super) fn scan(
 
 /// Opens a sender for each new log.
 pub(super) struct Opener<'a> {
-    pub(super) found: mpsc::Receiver<Result<Found>>,
+    pub(super) found: Changes,
     pub(super) continuing: Continuing<'a>,
     /// The number of each log's sender, and that of the next one.
     pub(super) numbers: BTreeMap<PathBuf, usize>,

@@ -1,44 +1,28 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
 use std::sync::mpsc as thread_channel;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use netchan::Target;
-use regex::bytes::Regex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
-use super::continuing::{Begin, Continuing, MAX_TAILS, check_count, check_source};
-use super::directories::{Found, Opener, Order, directory, scan};
-use super::sender::{Channel, ChannelSender, producer};
+use super::continuing::{Begin, Continuing};
+use super::directories::{Changes, Opener, Order, followed};
+use super::logs::{TailInput, resumed, split, written};
+use super::message::{Message, Out, Steps};
+use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::Step;
-use crate::input::content::FileId;
 use crate::input::files::{self, Reading, Source};
-use crate::input::follow::{
-    self, Beginning, Directories, Log, POLL_INTERVAL, Pauses, Place, Reached, SavedPlace, Tail, Watcher,
-};
+use crate::input::follow::{self, Log, POLL_INTERVAL, Pauses, Reached, Tail};
 use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
-use crate::input::split::{Split, on_a_thread};
+use crate::input::split::on_a_thread;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
 
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
-
-/// What the sender gets from the reading thread, in order, each with the number of a sender.
-pub(super) enum Message {
-    Step(usize, Step),
-    /// A log has appeared in a followed directory.
-    Open(usize, Box<(ChannelSender, Begin)>),
-    /// Such a log is gone. The last value is dropped when its records are durable.
-    Close(usize, oneshot::Sender<()>),
-}
-
-pub(super) type Steps = mpsc::Receiver<Result<Message>>;
-pub(super) type Out = mpsc::Sender<Result<Message>>;
 
 /// Where the records come from.
 #[derive(Debug)]
@@ -46,63 +30,7 @@ pub(super) enum Input {
     /// Read from beginning to end.
     Once(Vec<Source>),
     /// Files that are sent over several runs, and the changes in followed directories.
-    Tails(Vec<TailInput>, Option<mpsc::Receiver<Result<Found>>>),
-}
-
-/// A file that is sent over several runs.
-#[derive(Debug)]
-pub(super) struct TailInput {
-    pub(super) log: Log,
-    /// The link by which `--resume` was given the file, if the file has the link's name with a date.
-    pub(super) link: Option<PathBuf>,
-    pub(super) beginning: Beginning,
-    pub(super) saved: Option<SavedPlace>,
-    /// The place that the last run, or this one, has saved on this machine.
-    pub(super) place: Option<Place>,
-    /// The last run was killed before it reached the channel: where it began.
-    pub(super) unreached: Option<String>,
-}
-
-impl TailInput {
-    /// Looks at a log as it is now. Its place is saved here before anything is waited for, since it may be rotated before the channel is reached.
-    pub(super) fn new(
-        log: Log,
-        others: &[PathBuf],
-        args: &args::Send,
-        target: &Target,
-        status: Status,
-    ) -> Result<TailInput> {
-        let what = || format!("the directory of {} cannot be read", log.path.display());
-        let beginning = Beginning::look(&log, others).with_context(what)?;
-        let mut tail = TailInput { log, link: None, beginning, saved: None, place: None, unreached: None };
-        // A run that is given the rotated files finds them without that.
-        let is_remote = target.remote.is_some() || args.via.is_some();
-        let saves = args.follow || is_remote && tail.log.rotated.is_empty();
-        let Some(saved) = saved_place(&tail.log.path, args, target).filter(|_| saves) else {
-            return Ok(tail);
-        };
-        if let Some(last) = saved.load().filter(|_| !args.from_start) {
-            tail.unreached = last.is_first.then_some(last.note);
-            tail.place = Some(last.place);
-        } else {
-            let begun = tail
-                .beginning
-                .place(&tail.log.path, others, &split(args))
-                .and_then(|place| saved.begin(place));
-            match begun {
-                Ok(first) => tail.place = Some(first.place),
-                // A job that sends to another node needs no data directory.
-                Err(_) if args.resume => {}
-                Err(error) => status.tell(format_args!(
-                    "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
-                    tail.log.path.display(),
-                    args.home.data_dir().unwrap_or_default().display()
-                )),
-            }
-        }
-        tail.saved = Some(saved);
-        Ok(tail)
-    }
+    Tails(Vec<TailInput>, Option<Changes>),
 }
 
 impl Input {
@@ -114,58 +42,10 @@ impl Input {
         if !args.resume && !args.follow {
             return files::sources(&files::inputs(&args.files, &written(args), status)?).map(Input::Once);
         }
-        let (mut all, mut files) = (Vec::new(), Vec::new());
-        for file in &args.files {
-            match args.follow.then(|| directory(file)).transpose()?.flatten() {
-                Some(directory) => all.push(directory),
-                None => files.push(file.clone()),
-            }
+        if args.follow {
+            return followed(args, target, status).map(|(tails, found)| Input::Tails(tails, found));
         }
-        let is_watched = !all.is_empty();
-        let Given { mut paths, mut named, mut links } = Given::new(&files, args, status)?;
-        let mut directories = Directories::new(all, named.clone(), MAX_TAILS, status);
-        let (listed, matched) = directories.list()?;
-        if is_watched && listed.is_empty() && paths.is_empty() {
-            status.tell(format_args!(
-                "there are no files yet: waiting for them, to send them to the channel {target}"
-            ));
-        }
-        let written = files::ids(&written(args));
-        let is_written =
-            |file: &PathBuf| file.metadata().is_ok_and(|file| written.contains(&FileId::of(&file)));
-        let found: Vec<_> = listed.iter().filter(|file| !is_written(file)).cloned().collect();
-        // Between a rotation and the next line there may be no log.
-        let was_followed =
-            |log: &Log| saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
-        let missing = Log::missing(found.iter().map(|file| &**file)).into_iter().filter(was_followed);
-        for path in missing.map(|log| log.path).chain(found) {
-            if !paths.contains(&path) {
-                paths.push(path);
-            }
-        }
-        named.extend(matched);
-        let given = paths.clone();
-        paths.retain(|path| args.whole || !follow::is_compressed_twin(path, &given));
-        let logs = Log::group(paths, &named);
-        let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
-        check_count(paths.len(), args)?;
-        check_source(&paths, args)?;
-        let tails = logs.into_iter().map(|log| {
-            let log = if args.follow { without_rotated(&log, was_followed(&log), status) } else { log };
-            Ok(TailInput {
-                link: links.remove(&log.path),
-                ..TailInput::new(log, &paths, args, target, status)?
-            })
-        });
-        let tails: Vec<TailInput> = tails.collect::<Result<_>>()?;
-        if !args.follow {
-            return Ok(Input::Tails(tails, None));
-        }
-        let watcher = Watcher::start()?;
-        tails.iter().for_each(|tail| watcher.add(&tail.log.path, &tail.beginning.history));
-        directories.begin(&paths, listed, written);
-        let found = is_watched.then(|| scan(directories, watcher, args, target, status)).transpose()?;
-        Ok(Input::Tails(tails, found))
+        Ok(Input::Tails(resumed(args, target, status)?, None))
     }
 
     /// Opens the channel: once, or once for each file that is sent over several runs.
@@ -305,98 +185,6 @@ impl Input {
     }
 }
 
-/// The files of `--resume` or `--follow` that the command line names, by the paths that they have in all runs.
-struct Given {
-    paths: Vec<PathBuf>,
-    /// Those that are not from a directory.
-    named: Vec<PathBuf>,
-    /// See [`TailInput::link`].
-    links: BTreeMap<PathBuf, PathBuf>,
-}
-
-impl Given {
-    fn new(files: &[PathBuf], args: &args::Send, status: Status) -> Result<Given> {
-        let flag = if args.follow { "--follow" } else { "--resume" };
-        let (mut paths, mut named, mut links) = (Vec::new(), Vec::new(), BTreeMap::new());
-        let files = if files.is_empty() { Vec::new() } else { files::inputs(files, &written(args), status)? };
-        for given in files {
-            if given == Path::new("-") {
-                bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
-            }
-            let path = tail_path(&given, args, flag, status)?;
-            // A directory may have a link to one of its files.
-            if paths.contains(&path) {
-                continue;
-            }
-            if args.files.contains(&given) {
-                named.push(path.clone());
-            }
-            if args.resume && follow::dated_target(&given).is_some() {
-                links.insert(path.clone(), in_resolved_dir(&given)?);
-            }
-            paths.push(path);
-        }
-        Ok(Given { paths, named, links })
-    }
-}
-
-/// The files that this command writes, and what they take.
-fn written(args: &args::Send) -> Vec<(&Path, &str)> {
-    let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
-    invalid.chain(args.acks.then(files::stdout)).collect()
-}
-
-/// Where the place of a log is saved on this machine, if that has a data directory.
-fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
-    let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
-    Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
-}
-
-/// The path by which a file is known in all runs.
-fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Result<PathBuf> {
-    let follows = args.follow;
-    let cannot = || format!("{} cannot be read", path.display());
-    let metadata = match path.metadata() {
-        Err(error) if follows && error.kind() == ErrorKind::NotFound => None,
-        metadata => Some(metadata.with_context(cannot)?),
-    };
-    let is_missing = metadata.is_none();
-    if metadata.is_some_and(|metadata| !metadata.is_file()) {
-        bail!("{flag} needs a regular file: {} cannot be read from its beginning again", path.display());
-    }
-    if !follows {
-        return path.canonicalize().with_context(cannot);
-    }
-    // A link stays a link: it may point to another file after a rotation.
-    let known_as = in_resolved_dir(path)?;
-    if is_missing {
-        let (file, channel) = (path.display(), &args.target);
-        status.tell(format_args!(
-            "{file} does not exist yet: waiting for it, to send it to the channel {channel}"
-        ));
-    }
-    Ok(known_as)
-}
-
-/// The path of a file without links in its directory.
-fn in_resolved_dir(path: &Path) -> Result<PathBuf> {
-    let name = path.file_name().with_context(|| format!("{} cannot be read", path.display()))?;
-    let dir = path.parent().unwrap_or(Path::new("/"));
-    let dir = resolved(dir).with_context(|| format!("the directory {} cannot be read", dir.display()))?;
-    Ok(dir.join(name))
-}
-
-/// The path of a directory without links, as far as it exists.
-pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
-    let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    match (dir.canonicalize(), dir.parent(), dir.file_name()) {
-        (Err(error), Some(parent), Some(name)) if error.kind() == ErrorKind::NotFound => {
-            resolved(parent).map(|parent| parent.join(name))
-        }
-        (dir, ..) => dir,
-    }
-}
-
 fn give(out: &Out, sender: usize, step: Step) -> Result<()> {
     send(out, Message::Step(sender, step))
 }
@@ -456,26 +244,6 @@ fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> 
         }
     }
     Ok(())
-}
-
-/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that
-/// `was_followed` has got its usual rotations since.
-fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
-    let rotated =
-        log.rotated.iter().filter(|file| !was_followed || !log.has_usual_name(file)).cloned().collect();
-    if let Some(warning) = (Log { path: log.path.clone(), rotated }).not_followed() {
-        status.warn(warning);
-    }
-    Log::alone(log.path.clone())
-}
-
-/// How the input is split into records.
-pub(super) fn split(args: &args::Send) -> Split {
-    match &args.multiline {
-        Some(first) => Split::Before(Regex::clone(first).into()),
-        None if args.whole => Split::Whole,
-        None => Split::At(args.cutting.bytes()),
-    }
 }
 
 /// How records are built from the input.

@@ -13,7 +13,7 @@ use netchan::AckFuture;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::continuing::Begin;
-use super::input::TailInput;
+use super::logs::TailInput;
 use crate::input::follow::Place;
 use crate::terminal::status::Status;
 use crate::terminal::units::bytes;

@@ -5,7 +5,7 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
-//! [`directories`] adds [`sources`] while it runs.
+//! [`logs`] finds the files for these, and [`directories`] adds [`sources`] while it runs.
 
 mod acks;
 mod connections;
@@ -16,6 +16,8 @@ mod full;
 mod input;
 mod invalid;
 mod lag;
+mod logs;
+mod message;
 mod named_fields;
 mod namesake;
 mod order;
@@ -35,8 +37,10 @@ use tokio::time::{sleep, timeout};
 
 use self::connections::Connections;
 use self::directories::Opener;
-use self::input::{Input, Steps, record_builder, split};
+use self::input::{Input, record_builder};
 use self::lag::Lag;
+use self::logs::split;
+use self::message::Steps;
 use self::namesake::Search;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::task::spawn_blocking;
 
 use super::continuing::{Continuing, check_count};
-use super::input::TailInput;
+use super::logs::TailInput;
 use super::sender::ChannelSender;
 use crate::input::follow::{Known, Log, Role};
 
@@ -80,7 +80,7 @@ impl Continuing<'_> {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
                 "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, \
-                 whichever file it is in. Lines from before that run are not sent now",
+                 whichever file it is in. Lines from before that run are not sent now: to add them, send their files without --resume",
                 log.path.display()
             ));
         }

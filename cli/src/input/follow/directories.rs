@@ -21,43 +21,83 @@ const GONE_TIME: Duration = Duration::from_secs(60);
 /// Endings of files that get another name when they are complete.
 const TEMPORARY: [&[u8]; 5] = [b".tmp", b".part", b".partial", b".filepart", b".crdownload"];
 
-/// The files of a directory whose names match.
+/// A directory, or the files below it that match a pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
     /// Without links.
     pub(crate) path: PathBuf,
-    /// A name in which `*` stands for any text. `None` for all files.
-    pub(crate) pattern: Option<Box<[u8]>>,
+    /// The rest of the path, in whose names `*` stands for any text. Empty for all files of the directory.
+    pub(crate) pattern: PathBuf,
 }
 
 impl Directory {
-    /// Its files, and links to files, by name. A missing directory has none.
-    fn list(&self) -> io::Result<Vec<PathBuf>> {
-        let entries = match fs::read_dir(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
+    /// Its files, and links to files, by name. A missing directory has none. Directories below it that cannot be read are added to `unread`.
+    fn list(&self, unread: &mut Vec<(PathBuf, io::Error)>) -> io::Result<Vec<PathBuf>> {
+        let mut names: Vec<&[u8]> = self.pattern.iter().map(OsStrExt::as_bytes).collect();
+        let Some(last) = names.pop() else {
+            let is_final =
+                |name: &[u8]| matches(b"*", name) && !TEMPORARY.iter().any(|ending| name.ends_with(ending));
+            return entries(&self.path, is_final, Path::is_file);
         };
-        let mut files = Vec::new();
-        for entry in entries {
-            let entry = entry?;
-            let is_file = || entry.file_type().is_ok_and(|kind| kind.is_file()) || entry.path().is_file();
-            if self.selects(entry.file_name().as_bytes()) && is_file() {
-                files.push(entry.path());
+        let mut below = |dirs: Vec<PathBuf>, pattern, is_kind: fn(&Path) -> bool| {
+            let mut found = Vec::new();
+            for dir in dirs {
+                match entries(&dir, |name| matches(pattern, name), is_kind) {
+                    Ok(entries) => found.extend(entries),
+                    Err(error) if dir == self.path => return Err(error),
+                    Err(error) => unread.push((dir, error)),
+                }
             }
+            Ok(found)
+        };
+        let mut dirs = vec![self.path.clone()];
+        for name in names {
+            dirs =
+                below(dirs, name, Path::is_dir)?.iter().filter_map(|dir| dir.canonicalize().ok()).collect();
         }
-        files.sort();
-        Ok(files)
+        below(dirs, last, Path::is_file)
     }
 
-    fn selects(&self, name: &[u8]) -> bool {
-        match &self.pattern {
-            Some(pattern) => matches(pattern, name) && (pattern.starts_with(b".") || !name.starts_with(b".")),
-            None => !name.starts_with(b".") && !TEMPORARY.iter().any(|ending| name.ends_with(ending)),
-        }
+    /// Returns whether this is one of its files now.
+    pub(crate) fn has(&self, file: &Path) -> bool {
+        self.list(&mut Vec::new()).is_ok_and(|files| files.iter().any(|other| other == file))
+    }
+
+    /// A warning if it has directories that are not followed.
+    pub(crate) fn mention_subdirectories(&self) -> Option<String> {
+        let found = entries(&self.path, |name| matches(b"*", name), Path::is_dir).ok()?;
+        let first = found.first().filter(|_| self.pattern.as_os_str().is_empty())?;
+        let more =
+            if found.len() > 1 { format!(", nor are {} more", found.len() - 1) } else { String::new() };
+        Some(format!(
+            "the directory {} is not followed{more}: for the logs in all of them, give a pattern such as '{}/*/*.log'",
+            first.display(),
+            self.path.display()
+        ))
     }
 }
 
+/// The entries of a directory that have such a name and kind, sorted. A missing directory has none.
+fn entries(
+    dir: &Path,
+    has_name: impl Fn(&[u8]) -> bool,
+    is_kind: fn(&Path) -> bool,
+) -> io::Result<Vec<PathBuf>> {
+    let all = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        all => all?,
+    };
+    let mut paths = all.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| has_name(rotation::name(path)) && is_kind(path));
+    paths.sort();
+    Ok(paths)
+}
+
+/// As in a shell, `*` does not match the dot of a hidden name.
 fn matches(pattern: &[u8], name: &[u8]) -> bool {
+    if !pattern.contains(&b'*') || name.starts_with(b".") && !pattern.starts_with(b".") {
+        return pattern == name;
+    }
     let mut parts = pattern.split(|byte| *byte == b'*');
     let (first, last) = (parts.next().unwrap_or_default(), parts.next_back().unwrap_or_default());
     let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
@@ -97,6 +137,8 @@ pub(crate) struct Directories {
     left_out: BTreeSet<PathBuf>,
     /// The other ones, and whether a warning has said why not yet.
     waiting: BTreeMap<PathBuf, (Version, bool)>,
+    /// Directories that a pattern matches, and that could not be read.
+    unread: Vec<PathBuf>,
     max_logs: usize,
     gone_time: Duration,
     status: Status,
@@ -110,24 +152,40 @@ impl Directories {
         max_logs: usize,
         status: Status,
     ) -> Directories {
-        let (logs, written, left_out, waiting) = Default::default();
-        Directories { all, logs, named, written, left_out, waiting, max_logs, gone_time: GONE_TIME, status }
+        let (logs, written, left_out, waiting, unread) = Default::default();
+        Directories {
+            all,
+            logs,
+            named,
+            written,
+            left_out,
+            waiting,
+            unread,
+            max_logs,
+            gone_time: GONE_TIME,
+            status,
+        }
     }
 
     /// The files that there are now, and those of them that a pattern names.
     ///
     /// # Errors
     /// A directory cannot be read.
-    pub(crate) fn list(&self) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
-        let (mut files, mut matched) = (Vec::new(), Vec::new());
+    pub(crate) fn list(&mut self) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+        let (mut files, mut matched, mut unread) = (Vec::new(), Vec::new(), Vec::new());
         for dir in &self.all {
-            let found =
-                dir.list().with_context(|| format!("the directory {} cannot be read", dir.path.display()))?;
-            if dir.pattern.is_some() {
+            let found = dir
+                .list(&mut unread)
+                .with_context(|| format!("the directory {} cannot be read", dir.path.display()))?;
+            if !dir.pattern.as_os_str().is_empty() {
                 matched.extend_from_slice(&found);
             }
             files.extend(found);
         }
+        for (dir, error) in unread.iter().filter(|(dir, _)| !self.unread.contains(dir)) {
+            self.status.warn(format_args!("the directory {} is not followed yet: {error}", dir.display()));
+        }
+        self.unread = unread.into_iter().map(|(dir, _)| dir).collect();
         Ok((files, matched))
     }
 
@@ -232,6 +290,7 @@ impl Directories {
             return None;
         }
         self.waiting.remove(&log.path);
+        let log = log.with_all_rotated(&self.logs());
         self.left_out.extend(log.rotated.iter().cloned());
         self.logs.insert(log.path.clone(), Followed::default());
         Some(log)
@@ -279,6 +338,8 @@ mod tests {
             ("a*b*c", "a-c-b-c", true),
             ("a*b*c", "a-c", false),
             ("**", "x", true),
+            ("*.log", ".a.log", false),
+            ("a", "ab", false),
         ] {
             assert_eq!(matches(pattern.as_bytes(), name.as_bytes()), expected, "{pattern} {name}");
         }
@@ -288,7 +349,7 @@ mod tests {
     fn logs_come_and_go_within_the_limit_and_their_other_names_are_no_logs() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let all = vec![Directory { path: dir.path().to_owned(), pattern: None }];
+        let all = vec![Directory { path: dir.path().to_owned(), pattern: PathBuf::new() }];
         let new = Directories::new(all, Vec::new(), 2, Status::new(false, true));
         let mut directories = Directories { gone_time: Duration::ZERO, ..new };
         let mut after = |change: &dyn Fn()| {

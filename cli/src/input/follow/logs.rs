@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::rotation::{is_rotated, log_of, may_be_another};
+use super::rotation::{self, is_rotated, log_of, may_be_another};
 
 /// A log, with those of its rotated files that were given too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,15 @@ impl Log {
         logs.into_iter().map(|(path, rotated)| Log { path, rotated }).collect()
     }
 
+    /// The same with the rotated files that it has now, whether they were given or not. `others` are logs of their own.
+    pub(crate) fn with_all_rotated(self, others: &[PathBuf]) -> Log {
+        let Ok(files) = rotation::rotated(&self.path, others) else { return self };
+        let mut rotated: Vec<_> = files.into_iter().map(|file| file.path).chain(self.rotated).collect();
+        rotated.sort();
+        rotated.dedup();
+        Log { rotated, ..self }
+    }
+
     /// The start of a sentence about its rotated files: `app.log.1 and 2 more are`.
     pub(crate) fn rotated_in_words(&self) -> Option<String> {
         Some(match self.rotated.split_first()? {
@@ -39,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}, which are sent as far as their lines were written since its first run. To \
-             begin with older files, make that run with --resume. Follow files of their own with another command",
+            "{} not followed: such names count as rotations of {}. Lines from before its first run are not sent: to add them, give \
+             those files to `netchan send` without --follow. Follow files of their own with another command",
             self.rotated_in_words()?,
             self.path.display()
         ))

@@ -193,6 +193,9 @@ impl Beginning {
     pub(crate) fn place(&mut self, log: &Path, others: &[PathBuf], split: &Split) -> io::Result<Place> {
         let beside = self.past.newest(log, others)?;
         let blank = |modified| Place::first(modified, beside.clone(), split);
+        if self.rotated_len > 0 {
+            return Ok(blank(self.time));
+        }
         match Content::open(log, *split != Split::Whole) {
             Ok(mut content) => blank(self.time).in_file(&mut content),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -59,6 +59,16 @@ impl SavedPlace {
         Ok(Saved { note, place, is_first: true })
     }
 
+    /// Saves that a directory is followed, which has no place. Returns whether it was before.
+    pub(crate) fn mark(&self) -> bool {
+        let was_marked = self.path.exists();
+        if !was_marked {
+            // If this fails, so does saving the places of its logs, which is reported.
+            let _ = self.replace("directory", true);
+        }
+        was_marked
+    }
+
     /// Saves a later place, which the channel has as well.
     ///
     /// # Errors

@@ -1,0 +1,205 @@
+//! The logs of `--resume` and `--follow`: which files the command line means, and how they are when the command begins.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use netchan::Target;
+use regex::bytes::Regex;
+
+use super::continuing::{check_count, check_source};
+use super::sender::producer;
+use crate::args;
+use crate::input::files;
+use crate::input::follow::{self, Beginning, Log, Place, SavedPlace};
+use crate::input::split::Split;
+use crate::terminal::status::Status;
+
+/// A file that is sent over several runs.
+#[derive(Debug)]
+pub(super) struct TailInput {
+    pub(super) log: Log,
+    /// The link by which `--resume` was given the file, if the file has the link's name with a date.
+    pub(super) link: Option<PathBuf>,
+    pub(super) beginning: Beginning,
+    pub(super) saved: Option<SavedPlace>,
+    /// The place that the last run, or this one, has saved on this machine.
+    pub(super) place: Option<Place>,
+    /// The last run was killed before it reached the channel: where it began.
+    pub(super) unreached: Option<String>,
+}
+
+impl TailInput {
+    /// Looks at a log as it is now. Its place is saved here before anything is waited for, since it may be rotated before the channel is reached.
+    pub(super) fn new(
+        log: Log,
+        others: &[PathBuf],
+        args: &args::Send,
+        target: &Target,
+        status: Status,
+    ) -> Result<TailInput> {
+        let what = || format!("the directory of {} cannot be read", log.path.display());
+        let beginning = Beginning::look(&log, others).with_context(what)?;
+        let mut tail = TailInput { log, link: None, beginning, saved: None, place: None, unreached: None };
+        // A run that is given the rotated files finds them without that.
+        let is_remote = target.remote.is_some() || args.via.is_some();
+        let saves = args.follow || is_remote && tail.log.rotated.is_empty();
+        let Some(saved) = saved_place(&tail.log.path, args, target).filter(|_| saves) else {
+            return Ok(tail);
+        };
+        if let Some(last) = saved.load().filter(|_| !args.from_start) {
+            tail.unreached = last.is_first.then_some(last.note);
+            tail.place = Some(last.place);
+        } else {
+            let begun = tail
+                .beginning
+                .place(&tail.log.path, others, &split(args))
+                .and_then(|place| saved.begin(place));
+            match begun {
+                Ok(first) => tail.place = Some(first.place),
+                // A job that sends to another node needs no data directory.
+                Err(_) if args.resume => {}
+                Err(error) => status.tell(format_args!(
+                    "the place in {} cannot be saved in {} ({error}): until the channel is reached, a killed command forgets it",
+                    tail.log.path.display(),
+                    args.home.data_dir().unwrap_or_default().display()
+                )),
+            }
+        }
+        tail.saved = Some(saved);
+        Ok(tail)
+    }
+}
+
+/// The logs of `--resume`.
+///
+/// # Errors
+/// One cannot be read, or not from its beginning.
+pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
+    let Given { paths, named, mut links } = Given::new(&args.files, args, status)?;
+    let (logs, paths) = group(paths, &named, args)?;
+    let open = |log: Log| {
+        Ok(TailInput { link: links.remove(&log.path), ..TailInput::new(log, &paths, args, target, status)? })
+    };
+    logs.into_iter().map(open).collect()
+}
+
+/// The logs among `paths` with their rotated files, and their paths alone. `named` are as for [`Log::group`].
+///
+/// # Errors
+/// One command cannot send them all.
+pub(super) fn group(
+    mut paths: Vec<PathBuf>,
+    named: &[PathBuf],
+    args: &args::Send,
+) -> Result<(Vec<Log>, Vec<PathBuf>)> {
+    let given = paths.clone();
+    paths.retain(|path| args.whole || !follow::is_compressed_twin(path, &given));
+    let logs = Log::group(paths, named);
+    let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
+    check_count(paths.len(), args)?;
+    check_source(&paths, args)?;
+    Ok((logs, paths))
+}
+
+/// The files of `--resume` or `--follow` that the command line names, by the paths that they have in all runs.
+pub(super) struct Given {
+    pub(super) paths: Vec<PathBuf>,
+    /// Those that are not from a directory.
+    pub(super) named: Vec<PathBuf>,
+    /// See [`TailInput::link`].
+    links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl Given {
+    pub(super) fn new(files: &[PathBuf], args: &args::Send, status: Status) -> Result<Given> {
+        let flag = if args.follow { "--follow" } else { "--resume" };
+        let (mut paths, mut named, mut links) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let files = if files.is_empty() { Vec::new() } else { files::inputs(files, &written(args), status)? };
+        for given in files {
+            if given == Path::new("-") {
+                bail!("{flag} needs a FILE: stdin cannot be read from its beginning again");
+            }
+            let path = tail_path(&given, args, flag, status)?;
+            // A directory may have a link to one of its files.
+            if paths.contains(&path) {
+                continue;
+            }
+            if args.files.contains(&given) {
+                named.push(path.clone());
+            }
+            if args.resume && follow::dated_target(&given).is_some() {
+                links.insert(path.clone(), in_resolved_dir(&given)?);
+            }
+            paths.push(path);
+        }
+        Ok(Given { paths, named, links })
+    }
+}
+
+/// The files that this command writes, and what they take.
+pub(super) fn written(args: &args::Send) -> Vec<(&Path, &str)> {
+    let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
+    invalid.chain(args.acks.then(files::stdout)).collect()
+}
+
+/// Where the place of a log is saved on this machine, if that has a data directory.
+pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
+    Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
+}
+
+/// The path by which a file is known in all runs.
+fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Result<PathBuf> {
+    let follows = args.follow;
+    let cannot = || format!("{} cannot be read", path.display());
+    let metadata = match path.metadata() {
+        Err(error) if follows && error.kind() == ErrorKind::NotFound => None,
+        metadata => Some(metadata.with_context(cannot)?),
+    };
+    let is_missing = metadata.is_none();
+    if metadata.is_some_and(|metadata| !metadata.is_file()) {
+        bail!("{flag} needs a regular file: {} cannot be read from its beginning again", path.display());
+    }
+    if !follows {
+        return path.canonicalize().with_context(cannot);
+    }
+    // A link stays a link: it may point to another file after a rotation.
+    let known_as = in_resolved_dir(path)?;
+    if is_missing {
+        let (file, channel) = (path.display(), &args.target);
+        status.tell(format_args!(
+            "{file} does not exist yet: waiting for it, to send it to the channel {channel}"
+        ));
+    }
+    Ok(known_as)
+}
+
+/// The path of a file without links in its directory.
+fn in_resolved_dir(path: &Path) -> Result<PathBuf> {
+    let name = path.file_name().with_context(|| format!("{} cannot be read", path.display()))?;
+    let dir = path.parent().unwrap_or(Path::new("/"));
+    let dir = resolved(dir).with_context(|| format!("the directory {} cannot be read", dir.display()))?;
+    Ok(dir.join(name))
+}
+
+/// The path of a directory without links, as far as it exists.
+pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
+    let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
+    match (dir.canonicalize(), dir.parent(), dir.file_name()) {
+        (Err(error), Some(parent), Some(name)) if error.kind() == ErrorKind::NotFound => {
+            resolved(parent).map(|parent| parent.join(name))
+        }
+        (dir, ..) => dir,
+    }
+}
+
+/// How the input is split into records.
+pub(super) fn split(args: &args::Send) -> Split {
+    match &args.multiline {
+        Some(first) => Split::Before(Regex::clone(first).into()),
+        None if args.whole => Split::Whole,
+        None => Split::At(args.cutting.bytes()),
+    }
+}
