@@ -82,10 +82,12 @@ If recv is killed, its running command may still insert a row that the next run 
 not sort as text). For a pattern or partitions, keep the UNIQUE column and resume with --cursor.
   A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. So if your \
 records have an ID of their own, make that the UNIQUE column. Otherwise store NETCHAN_EPOCH and NETCHAN_OFFSET too: the message of a \
-roll-back says by these which rows to delete.
+roll-back says by these which rows to delete. Resume with --position then: a --cursor is restored with the backup, so a receiver that \
+was not running sees no roll-back.
 
 Exit codes:
-  3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received earlier. \
+  3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
+earlier with --position. \
 `netchan --help` lists all codes.
   On SIGTERM, recv saves its position and exits with 143. In a systemd unit, set SuccessExitStatus=143.
 
@@ -231,6 +233,9 @@ pub(crate) struct Recv {
     /// A cursor is like a committed offset: the node stores it, so the next run can be on another machine.
     /// A new cursor starts where --from, --since or --last say; an existing one ignores them. After a crash, records since
     /// the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
+    ///
+    /// A backup of the node restores its cursors too. A later run then continues where the cursor was at that time, and is told no
+    /// roll-back; --position is.
     ///
     /// As with --position, the next run skips records that were in a pipe whose reader died; --exec and --output skip nothing.
     ///

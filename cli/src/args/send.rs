@@ -125,10 +125,11 @@ pub(crate) struct Send {
     /// rotations that are older than the first run are sent only by that run.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
-    /// With --resume: the FILEs are complete, so a last line without a newline is sent too
+    /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
-    /// For exports of spreadsheets. If such a line does grow later, its rest becomes another record.
-    #[arg(long, requires = "resume", conflicts_with = "follow", hide_short_help = true)]
+    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds. If the line does grow later, its rest
+    /// becomes another record.
+    #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
     ///

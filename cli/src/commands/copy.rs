@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use netchan::{
-    Error, ErrorKind, Event, Node, Note, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+    Error, ErrorKind, Event, Node, Note, Offset, Pattern, Position, Receiver, Record, Sender, Settings,
+    Start, Target,
 };
 use netchan_proto::{ChannelName, Epoch, LogId, Partitions, ProducerId};
 use sha2::{Digest, Sha256};
@@ -40,6 +41,11 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         bail!(
             "only one of FROM and TO can be a @PLACE, since both nodes get the same token: write {} as HOST:PORT/NAME",
             args.from
+        );
+    }
+    if let Some(pattern) = [&args.from, &args.to].into_iter().find(|target| Pattern::is_meant(target)) {
+        bail!(
+            "copy takes one channel, not a pattern: run it for each channel that `netchan ls '{pattern}'` lists"
         );
     }
     let (from, to): (Target, Target) = (args.from.parse()?, args.to.parse()?);

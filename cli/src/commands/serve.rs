@@ -30,7 +30,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let mut hangup = Hangup::listen(true)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
-    let node = node::start_with(&args.home, &args.listen, &args.cluster, created(&args)).await?;
+    let node = node::start_with(&args.home, &args.listen, &args.cluster, Some(created(&args))).await?;
     let _metrics = metrics.serve(&node, status);
     if !node.hold().await.map_err(node::listen_error)? {
         match node.local_addr() {
@@ -44,12 +44,9 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             ),
             None if args.listen.address().is_some() => status.warn(
                 "another program is this machine's node, and the port of --listen is in use; replacing that program when it ends. If it \
-                 has the port, its tokens and settings apply until then, not those of this command: start it with --listen none",
+                 has the port, its tokens apply until then, not those of this command: start it with --listen none",
             ),
             None => status.tell("another program is this machine's node; replacing it when it ends"),
-        }
-        if !args.keeping.settings().is_empty() {
-            status.tell("until then, channels that programs of this machine create get only the settings that these are given");
         }
         while !node.hold().await.map_err(node::listen_error)? {
             tokio::select! {

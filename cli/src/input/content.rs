@@ -4,7 +4,7 @@ use std::fs::{File, Metadata};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use flate2::read::MultiGzDecoder;
 
@@ -42,6 +42,12 @@ impl Version {
     pub(crate) fn of(metadata: &Metadata) -> Version {
         let modified = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
         Version { len: metadata.len(), modified }
+    }
+
+    /// The time since the file was modified.
+    pub(crate) fn age(self) -> Duration {
+        let modified = UNIX_EPOCH + Duration::from_nanos(u64::try_from(self.modified).unwrap_or_default());
+        SystemTime::now().duration_since(modified).unwrap_or_default()
     }
 }
 

@@ -84,19 +84,19 @@ pub(crate) async fn via() -> Result<Node> {
 /// # Errors
 /// The directory cannot be opened, or the address of `--listen` is not free. The default address may be in use.
 pub(crate) async fn start(home: &Home, listen: &Listen, cluster: &Cluster) -> Result<Node> {
-    start_with(home, listen, cluster, LogOptions::default()).await
+    start_with(home, listen, cluster, None).await
 }
 
-/// Like [`start`], with settings for new channels.
+/// Like [`start`]. With settings for new channels it is the node of `serve`, which succeeds the program that holds the directory.
 pub(crate) async fn start_with(
     home: &Home,
     listen: &Listen,
     cluster: &Cluster,
-    created: LogOptions,
+    created: Option<LogOptions>,
 ) -> Result<Node> {
     let builder =
         home.here_with(true, &listen.grant)?.insecure(listen.insecure).require_tls(listen.require_tls);
-    let builder = builder.created(created);
+    let builder = builder.standby(created.is_some()).created(created.unwrap_or_default());
     let builder = match listen.listen.as_deref() {
         Some("none") => builder,
         Some(address) if listen.is_shared => builder.listen_if_free(address),

@@ -440,3 +440,15 @@ fn moving_the_cursor_frees_a_receiver_that_retries_a_record_and_top_shows_its_la
         assert_eq!(receiver.wait_for_stdout(6), b"a\nb\nc\n");
     }
 }
+
+#[test]
+fn other_channels_are_committed_while_a_record_is_retried() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send jobs/a --listen none", b"a\nb\n").success();
+    dir.run_with_stdin("send jobs/b --listen none", b"bad\n").success();
+    let words = "recv jobs/* --from earliest --merge --cursor db --commit-every 1h --on-failure retry --exec";
+    let mut receiver = dir.spawn_with(words, "grep -v bad");
+    receiver.wait_for_line("retrying in 1.0s");
+    let shown = dir.run("cursor show jobs/a db --json").success().lines().concat();
+    assert!(shown.contains(r#""behind":0"#), "{shown}");
+}

@@ -110,3 +110,21 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     wait_for(&dir, "x", "a1 b1 b2 c1");
     assert!(!sender.kill().stderr.contains("not followed"));
 }
+
+#[test]
+fn a_last_line_without_a_newline_is_named_or_sent_when_its_file_is_quiet() {
+    let dir = with_directory();
+    append(&dir, "a.csv", "1\n2");
+    let file = OpenOptions::new().append(true).open(dir.path("logs/a.csv")).unwrap();
+    file.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(60)).unwrap();
+    let mut sender = follow(&dir, "logs");
+    sender.wait_for_line("add --complete");
+    wait_for(&dir, "x", "1");
+    sender.kill();
+    let sender = follow(&dir, "logs --complete");
+    wait_for(&dir, "x", "1 2");
+    sender.kill();
+    let _sender = follow(&dir, "logs --complete");
+    append(&dir, "b.csv", "3\n");
+    wait_for(&dir, "x", "1 2 3");
+}

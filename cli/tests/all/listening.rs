@@ -202,7 +202,8 @@ fn beside_a_holder_peers_keep_their_addresses_and_get_the_defaults_of_the_node()
     let (_holder, _node, address) = beside(&dir, "--keep-size 5M");
     dir.run_with_stdin(&format!("send {address}/sent"), b"x\n").success();
     dir.run(&format!("create {address}/created")).success();
-    for channel in ["sent", "created"] {
+    dir.run_with_stdin("send local", b"x\n").success();
+    for channel in ["sent", "created", "local"] {
         let info = dir.run(&format!("info {channel} --json")).success().lines().concat();
         assert!(info.contains(r#""max_bytes":5242880"#), "{info}");
     }
@@ -210,4 +211,30 @@ fn beside_a_holder_peers_keep_their_addresses_and_get_the_defaults_of_the_node()
     receiver.wait_for_stdout(2);
     let top = dir.run("top sent --once --json --interval 100ms").success().lines().concat();
     assert!(top.contains(r#""from":"127.0.0.1:"#), "{top}");
+}
+
+/// NC-HSK-034
+#[test]
+fn a_node_with_a_token_closes_the_open_port_of_a_sender_and_succeeds_it_before_other_senders() {
+    let dir = TestDir::new();
+    let open = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    std::fs::write(dir.path("c.toml"), format!("[defaults]\nlisten = '{open}'\n")).unwrap();
+    let send = || {
+        let (sender, mut stdin) = dir.spawn_piped("--config c.toml send app --acks");
+        stdin.write_all(b"one\n").unwrap();
+        sender.wait_for_stdout(2);
+        (sender, stdin)
+    };
+    let ((holder, _stdin), mut others) = (send(), [send(), send(), send()]);
+    dir.run(&format!("ls {open}")).success();
+    let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token secret");
+    let address = address(&mut node, "through it");
+    crate::program::wait_until("the port to close", || TcpStream::connect(&open).err());
+    holder.kill();
+    for (sender, stdin) in &mut others {
+        stdin.write_all(b"two\n").unwrap();
+        sender.wait_for_stdout(4);
+    }
+    let serves = || node.stderr().lines().any(|line| line.ends_with(&format!("on {address}"))).then_some(());
+    crate::program::wait_until("the node to take over", serves);
 }

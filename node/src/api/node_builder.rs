@@ -67,6 +67,14 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Whether a [shared](Self::shared) node is the successor of the program that holds the data directory, once it has called
+    /// [`Node::hold`]. Other programs then leave the directory to it when the holder ends. Until then the holder gives new channels the
+    /// [settings](Self::created) of this node, and if this node has a token, closes a port that it has only because it was free.
+    pub fn standby(mut self, standby: bool) -> NodeBuilder<Rt> {
+        self.settings.standby = standby;
+        self
+    }
+
     /// Accepts connections of other nodes on `HOST:PORT`, while this node holds the data directory. Any
     /// address but loopback needs a [`token`](Self::token) or [`insecure`](Self::insecure). To listen while
     /// another program holds the directory, call [`Node::hold`].

@@ -197,10 +197,13 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         }
         if self.way.is_none() && remote.is_none() && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
-            let content = self.content.clone();
+            let (content, settings) = (self.content.clone(), self.settings.clone());
             let log = Rt::spawn_blocking(move || {
                 let log = match self.create {
-                    true => node.open_log(&name, &options),
+                    true => node.open_log(
+                        &name,
+                        &LogOptions { partitions: options.partitions, ..settings.apply_to(&node.defaults()) },
+                    ),
                     false => node.existing_log(&name),
                 }?;
                 match content.map(|wanted| (agree(&log, &wanted.content), wanted.trust)) {

@@ -15,7 +15,7 @@ impl NodeCore {
     /// [`ErrorKind::Exists`] if it exists with other settings; [`ErrorKind::Unsupported`] for a compression that this build
     /// lacks; and errors of the disk.
     pub fn create(&self, change: &SettingsChange) -> Result<Description, Error> {
-        let options = merge(&change.settings, self.created_options());
+        let options = merge(&change.settings, &self.defaults());
         check_compression(&options).map_err(|error| error.about(&change.name))?;
         let count = options.partitions.filter(|_| change.name.partition().is_none());
         let log = match count.and_then(|count| Partitions::new(count.get()).ok()) {
@@ -86,7 +86,7 @@ impl NodeCore {
 
     fn description(&self, log: &Log, settings: ChannelSettings) -> Description {
         let actual = Settings::from(&settings.options);
-        let chosen = Settings::from(&merge(&Settings::default(), self.created_options()));
+        let chosen = Settings::from(&merge(&Settings::default(), &self.defaults()));
         let defaults = actual.iter().filter(|(setting, value)| chosen.get(*setting) == Some(*value));
         Description {
             name: log.name().clone(),

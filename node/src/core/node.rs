@@ -14,9 +14,9 @@ use netchan_proto::wire::{
 };
 use netchan_proto::{
     ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, ProducerId, Roles,
-    Settings, Timestamp, Token,
+    Timestamp, Token,
 };
-use netchan_store::{Log, LogOptions, Store, StoreError};
+use netchan_store::{Log, LogOptions, Standby, Store, StoreError};
 
 use crate::core::budget::Budget;
 use crate::core::cluster::Cluster;
@@ -37,11 +37,7 @@ const VERSION: &str = concat!("netchan ", env!("CARGO_PKG_VERSION"));
 
 /// What all connections of one node share. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct NodeCore(
-    Arc<Inner>,
-    /// See [`with_defaults`](Self::with_defaults).
-    Option<Arc<LogOptions>>,
-);
+pub struct NodeCore(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -61,6 +57,7 @@ struct Inner {
     spare_port: Arc<SparePort>,
     /// How soon its clients notice that another node is silent.
     peer_timeout: Duration,
+    standby: Standby,
 }
 
 /// The receivers of each log that is read, or sent to.
@@ -107,6 +104,7 @@ impl NodeCore {
             Arc::new(CurrentTokens::new(tokens)),
             Arc::default(),
             PING_INTERVAL + PEER_TIMEOUT,
+            Standby::default(),
         )
     }
 
@@ -116,27 +114,26 @@ impl NodeCore {
         tokens: Arc<CurrentTokens>,
         spare_port: Arc<SparePort>,
         peer_timeout: Duration,
+        standby: Standby,
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
-        Ok(NodeCore(
-            Arc::new(Inner {
-                id: config.store.as_ref().map_or_else(|| NodeId(random.next()), Store::node_id),
-                random,
-                stats: Arc::new(Stats::new(config.clock.now())),
-                budget: Budget::new(config.limits),
-                shutdown: Mutex::default(),
-                is_stopping: AtomicBool::new(false),
-                passes_on: AtomicBool::new(false),
-                registries: Mutex::default(),
-                cluster: Mutex::default(),
-                groups: Groups::default(),
-                spare_port,
-                tokens,
-                peer_timeout,
-                config,
-            }),
-            None,
-        ))
+        Ok(NodeCore(Arc::new(Inner {
+            id: config.store.as_ref().map_or_else(|| NodeId(random.next()), Store::node_id),
+            random,
+            stats: Arc::new(Stats::new(config.clock.now())),
+            budget: Budget::new(config.limits),
+            shutdown: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            passes_on: AtomicBool::new(false),
+            registries: Mutex::default(),
+            cluster: Mutex::default(),
+            groups: Groups::default(),
+            spare_port,
+            tokens,
+            peer_timeout,
+            standby,
+            config,
+        })))
     }
 
     /// The node's identity.
@@ -254,12 +251,17 @@ impl NodeCore {
     /// The settings of channels that a publisher creates without naming any.
     #[must_use]
     pub fn created_options(&self) -> &LogOptions {
-        self.1.as_deref().unwrap_or(&self.0.config.created)
+        &self.0.config.created
     }
 
-    /// The same node for a peer whose new channels have these settings: those of the program that passes its connection on.
-    pub(crate) fn with_defaults(&self, defaults: &Settings) -> NodeCore {
-        NodeCore(Arc::clone(&self.0), Some(Arc::new(defaults.apply_to(self.created_options()))))
+    /// The settings that a new channel gets unless others are chosen: those of a standby, or else this node's. Blocks.
+    pub(crate) fn defaults(&self) -> LogOptions {
+        self.0.standby.defaults().apply_to(self.created_options())
+    }
+
+    /// The node that waits for this node's data directory.
+    pub(crate) fn standby(&self) -> &Standby {
+        &self.0.standby
     }
 
     /// How long a client waits for the answer to a PING. With the silence before the PING, that is the node's peer timeout.

@@ -5,6 +5,9 @@ use std::task::{Context, Poll, Waker};
 use crate::sync::Mutex;
 use crate::wake::lock;
 
+/// Stands for whichever port is spare.
+pub(crate) const ANY_PORT: u16 = 0;
+
 /// That port, if there is one.
 #[derive(Debug, Default)]
 pub(crate) struct SparePort(Mutex<State>);
@@ -24,7 +27,7 @@ impl SparePort {
     /// Has the node stop listening on this port. `false`: it does not listen there, or was told to.
     pub(crate) fn free(&self, port: u16) -> bool {
         let mut state = lock(&self.0);
-        let is_freed = state.port.take_if(|spare| *spare == port).is_some();
+        let is_freed = state.port.take_if(|spare| *spare == port || port == ANY_PORT).is_some();
         let listener = state.listener.take_if(|_| is_freed);
         drop(state);
         listener.into_iter().for_each(Waker::wake);

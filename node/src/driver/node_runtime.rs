@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
 use netchan_proto::{Instant, Side};
-use netchan_store::StoreOptions;
+use netchan_store::{Standby, StandbyLock, StoreOptions};
 
 use crate::client::jobs::Closing;
 use crate::client::publisher::{PublisherCore, SendQueue};
@@ -53,6 +53,7 @@ pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) shared: bool,
     pub(crate) guest: bool,
+    pub(crate) standby: bool,
     pub(crate) listen: Option<String>,
     pub(crate) must_listen: bool,
     pub(crate) insecure: bool,
@@ -97,6 +98,8 @@ pub struct NodeRuntime<Rt: Runtime> {
     local_addr: OnceLock<SocketAddr>,
     spare_port: Arc<SparePort>,
     port_asked_at: Mutex<Option<Instant>>,
+    /// Locked while this node is the standby of its data directory.
+    standing_by: Mutex<Option<StandbyLock>>,
     /// For datagrams, on the same port.
     datagrams: OnceLock<Arc<Datagrams>>,
     pub(super) late_datagrams: Mutex<LateDatagrams>,
@@ -142,6 +145,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
                 settings.keepalive.total(),
+                Standby::of(settings.data_dir.as_deref()),
             )?),
             tokens,
             settings,
@@ -150,6 +154,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             local_addr: OnceLock::new(),
             spare_port,
             port_asked_at: Mutex::default(),
+            standing_by: Mutex::default(),
             datagrams: OnceLock::new(),
             late_datagrams: Mutex::default(),
             neighbours: Mutex::default(),
@@ -262,7 +267,18 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if self.settings.guest {
             return Ok(Some(location::socket_path(dir)));
         }
-        let store = match location::find(dir, self.settings.store.clone())? {
+        let standby = Standby::of(Some(dir));
+        let find = || location::find(dir, self.settings.store.clone());
+        let found = match find()? {
+            Location::Owned(store) if !self.settings.standby && standby.is_waiting() => {
+                store.close();
+                drop(store);
+                standby.give_way();
+                find()?
+            }
+            found => found,
+        };
+        let store = match found {
             Location::Owned(store) => store,
             Location::Socket(socket) => return Ok(Some(socket)),
         };
@@ -273,6 +289,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Arc::clone(&self.tokens),
                 Arc::clone(&self.spare_port),
                 self.settings.keepalive.total(),
+                standby,
             ),
             self.listeners(dir),
         ) {
@@ -284,6 +301,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 drop(current);
                 drop(before);
                 let _ = self.holding.set(held::hold(dir));
+                lock(&self.standing_by).take();
                 listeners.into_iter().for_each(|listener| self.accept(listener));
                 self.join_cluster(&node)?;
                 Ok(None)

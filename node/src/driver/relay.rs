@@ -20,7 +20,7 @@ use netchan_proto::limits::{
 use netchan_proto::wire::{
     FRAME_HEADER_LEN, FrameHeader, FrameType, Message, PREFACE, Relayed, Request, StreamId, TokenRights,
 };
-use netchan_proto::{ErrorCode, Instant, LogOptions, Permissions, Rights, Settings, Side};
+use netchan_proto::{ErrorCode, Instant, Permissions, Rights, Side};
 
 use crate::core::budget::ConnectionPermit;
 use crate::core::node::NodeCore;
@@ -151,10 +151,6 @@ async fn introduce<Rt: Runtime>(
         by_channel: TokenRights::new(token.map(|_| rights)),
         binding: None,
         address: Some(address.into()),
-        defaults: Some(node.created_options())
-            .filter(|own| **own != LogOptions::default())
-            .map(Settings::from)
-            .unwrap_or_default(),
     };
     let mut bytes = PREFACE.to_vec();
     Message::Relayed(relayed).encode(StreamId::CONNECTION, &mut bytes);

@@ -45,7 +45,7 @@ fn claim(node: &NodeCore, open: &PublishOpen, window: u64, rights: &Rights) -> R
     };
     let store = node.store().ok_or_else(no_channel)?;
     let cannot_create = refusal(rights, Permissions::CREATE, Some(&open.name));
-    let mut options = merge(&open.settings, node.created_options());
+    let mut options = merge(&open.settings, &node.defaults());
     options.durability = open.durability.unwrap_or(options.durability);
     options.partitions = open.partitions.and_then(|count| NonZeroU16::new(count.get()));
     let log = match store.open_existing(&open.name).map_err(error_frame)? {

@@ -257,9 +257,8 @@ impl Served {
     }
 
     fn on_event(&mut self, event: Event) {
-        if let Some(relayed) = self.shared.connection.take_relayed() {
-            self.shared.node = self.shared.node.with_defaults(&relayed.defaults);
-            self.shared.peer = relayed.address.map_or_else(|| Arc::clone(&self.shared.peer), Arc::from);
+        if let Some(address) = self.shared.connection.take_relayed_address() {
+            self.shared.peer = address.into();
         }
         log::event(&self.shared.peer, &event);
         if let Event::Ready(_) = event {

@@ -119,7 +119,7 @@ impl Connection {
         (self.config.token, self.config.grants, self.config.trusted) = (None, Arc::default(), false);
         self.tokens = tokens.into();
         self.transport = relayed.binding.map_or(Transport::Plain, Transport::Tls);
-        self.relayed = Some(Box::new(Relayed { tokens: Vec::new(), ..relayed.clone() }));
+        self.relayed_address.clone_from(&relayed.address);
         self.phase = Phase::Preface { hello: None };
         Ok(None)
     }

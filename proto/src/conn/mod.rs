@@ -49,8 +49,8 @@ use crate::rights::Rights;
 pub use crate::types::Side;
 use crate::types::{Instant, NodeId};
 use crate::wire::{
-    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, GoAway, Message, PREFACE, Relayed, Reply,
-    Request, Roles, StreamId, Watch, Watched, Work,
+    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, GoAway, Message, PREFACE, Reply, Request,
+    Roles, StreamId, Watch, Watched, Work,
 };
 
 /// The configuration of a connection.
@@ -116,8 +116,8 @@ pub struct Connection {
     rights: Rights,
     /// The token of this side that the peer has proven to hold.
     proven: Option<Token>,
-    /// See [`take_relayed`](Self::take_relayed).
-    relayed: Option<Box<Relayed>>,
+    /// See [`take_relayed_address`](Self::take_relayed_address).
+    relayed_address: Option<Box<str>>,
     input: Input,
     paused: bool,
     /// See [`stop_when_ready`](Self::stop_when_ready).
@@ -151,7 +151,7 @@ impl Connection {
             tokens: Arc::default(),
             rights: Rights::default(),
             proven: None,
-            relayed: None,
+            relayed_address: None,
             input: Input::default(),
             paused: false,
             stops_when_ready: false,
@@ -385,9 +385,9 @@ impl Connection {
         self.proven.as_ref()
     }
 
-    /// Takes what the program that passes this connection on has said of the peer, without the tokens.
-    pub fn take_relayed(&mut self) -> Option<Box<Relayed>> {
-        self.relayed.take()
+    /// Takes the peer's address, if a program that passes this connection on has told it.
+    pub fn take_relayed_address(&mut self) -> Option<Box<str>> {
+        self.relayed_address.take()
     }
 
     /// Ends the connection and sends an error to the peer.

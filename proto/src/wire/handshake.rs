@@ -8,7 +8,7 @@ use std::time::Duration;
 use nom::number::complete::{le_u8, le_u16};
 
 use super::params::{
-    RelayedParams, params, put_grease, put_relayed_origin, put_relayed_params, relayed_params,
+    RelayedParams, params, put_grease, put_relayed_address, put_relayed_params, relayed_params,
 };
 use super::parse::{Parsed, Put, array, bytes8, invalid, millis};
 use super::token_rights::TokenRights;
@@ -17,7 +17,6 @@ use crate::error_code::ErrorCode;
 use crate::limits::{MAX_HMAC_KEY, MAX_TOKENS};
 use crate::permissions::Permissions;
 use crate::rights::Rights;
-use crate::settings::Settings;
 use crate::types::{Hash, NodeId, Side};
 
 /// The protocol version of this crate.
@@ -268,8 +267,6 @@ pub struct Relayed {
     pub binding: Option<Hash>,
     /// The peer's address, for people: at most 128 bytes.
     pub address: Option<Box<str>>,
-    /// Settings that replace the holder's defaults for the channels that the peer creates.
-    pub defaults: Settings,
 }
 
 /// A token that a relayed peer may use.
@@ -297,12 +294,11 @@ impl fmt::Debug for Relayed {
             }
         }
         let tokens: Vec<_> = self.rights().map(Shown).collect();
-        let mut shown = f.debug_struct("Relayed");
-        shown.field("tokens", &tokens).field("binding", &self.binding).field("address", &self.address);
-        if !self.defaults.is_empty() {
-            shown.field("defaults", &self.defaults);
-        }
-        shown.finish()
+        f.debug_struct("Relayed")
+            .field("tokens", &tokens)
+            .field("binding", &self.binding)
+            .field("address", &self.address)
+            .finish()
     }
 }
 
@@ -328,10 +324,8 @@ impl Relayed {
             }
             tokens.push(RelayedToken { may: Permissions::from_bits(may), key: key.into() });
         }
-        let (input, RelayedParams { rights, binding, address, defaults }) =
-            relayed_params(input, tokens.len())?;
-        let (by_channel, defaults) = (rights.unwrap_or_default(), defaults.unwrap_or_default());
-        Ok((input, Relayed { tokens, by_channel, binding, address, defaults }))
+        let (input, RelayedParams { rights, binding, address }) = relayed_params(input, tokens.len())?;
+        Ok((input, Relayed { tokens, by_channel: rights.unwrap_or_default(), binding, address }))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -342,6 +336,6 @@ impl Relayed {
             out.bytes8(&token.key);
         }
         put_relayed_params(&self.by_channel, self.binding.as_ref(), out);
-        put_relayed_origin(self.address.as_deref(), &self.defaults, out);
+        put_relayed_address(self.address.as_deref(), out);
     }
 }

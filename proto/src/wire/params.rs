@@ -2,7 +2,7 @@
 //!
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
-//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`] and [`DEFAULTS`].
+//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`] and [`ADDRESS`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
@@ -40,16 +40,12 @@ const BINDING: u16 = CRITICAL | 0x0015;
 /// The peer's address, for people. In RELAYED.
 const ADDRESS: u16 = 0x0016;
 
-/// The settings of channels that the peer creates without choosing any. In RELAYED.
-const DEFAULTS: u16 = 0x0017;
-
 /// The parameters of RELAYED.
 #[derive(Debug, Default)]
 pub(super) struct RelayedParams {
     pub(super) rights: Option<TokenRights>,
     pub(super) binding: Option<Hash>,
     pub(super) address: Option<Box<str>>,
-    pub(super) defaults: Option<Settings>,
 }
 
 /// The parameters that describe a channel.
@@ -75,26 +71,16 @@ pub(super) fn relayed_params(input: &[u8], tokens: usize) -> Parsed<'_, RelayedP
         BINDING => once(&mut params.binding, bytes.try_into().map_err(|_| invalid("binding"))?, "binding"),
         ADDRESS if bytes.len() > MAX_PEER_TEXT => Err(invalid("address")),
         ADDRESS => once(&mut params.address, text(bytes, "address")?.into(), "address"),
-        DEFAULTS => once(&mut params.defaults, only_settings(bytes, Unknown::Skipped)?, "settings"),
         _ => Ok(()),
     })?;
     Ok((input, params))
 }
 
-/// Appends the address of a relayed peer and the defaults for its channels, if there are any.
-pub(super) fn put_relayed_origin(address: Option<&str>, defaults: &Settings, out: &mut Vec<u8>) {
+/// Appends the address of a relayed peer, if there is one.
+pub(super) fn put_relayed_address(address: Option<&str>, out: &mut Vec<u8>) {
     if let Some(address) = address.filter(|address| address.len() <= MAX_PEER_TEXT) {
         out.u16(ADDRESS);
         out.bytes16(address.as_bytes());
-    }
-    put_settings_as(DEFAULTS, defaults, out);
-}
-
-/// Parses settings that fill a parameter.
-fn only_settings(bytes: &[u8], unknown: Unknown) -> Result<Settings, nom::Err<FieldError>> {
-    match settings(bytes, unknown)? {
-        ([], settings) => Ok(settings),
-        _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
     }
 }
 
@@ -121,7 +107,10 @@ pub(super) fn params_with_content(input: &[u8]) -> Parsed<'_, ChannelParams> {
 pub(super) fn publish_open_params(input: &[u8]) -> Parsed<'_, (ChannelParams, Settings)> {
     let (mut params, mut found) = (ChannelParams::default(), None);
     let (input, ()) = walk(input, |id, bytes| match id {
-        SETTINGS => once(&mut found, only_settings(bytes, Unknown::Refused)?, "settings"),
+        SETTINGS => match settings(bytes, Unknown::Refused)? {
+            ([], settings) => once(&mut found, settings, "settings"),
+            _ => Err(nom::Err::Error(FieldError::Invalid("settings"))),
+        },
         _ => params.see(id, bytes),
     })?;
     Ok((input, (params, found.unwrap_or_default())))
@@ -217,14 +206,10 @@ pub(super) fn put_partitions(partitions: Option<Partitions>, out: &mut Vec<u8>) 
 
 /// Appends the settings of a channel to create, if there are any.
 pub(super) fn put_new_settings(settings: &Settings, out: &mut Vec<u8>) {
-    put_settings_as(SETTINGS, settings, out);
-}
-
-fn put_settings_as(id: u16, settings: &Settings, out: &mut Vec<u8>) {
     if !settings.is_empty() {
         let mut value = Vec::new();
         put_settings(settings, &mut value);
-        out.u16(id);
+        out.u16(SETTINGS);
         out.bytes16(&value);
     }
 }

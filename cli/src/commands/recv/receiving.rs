@@ -282,6 +282,10 @@ impl Receiving {
                 self.unfinished = None;
                 return Ok(());
             }
+            if let Some(written) = self.cursor.as_mut().and_then(|cursor| cursor.schedule.begin()) {
+                let others = written.iter().filter(|(other, _)| **other != channel);
+                self.commit_at(others.map(|(other, at)| (other.clone(), *at)).collect()).await?;
+            }
             if self.left == Some(0) {
                 return Ok(());
             }
@@ -378,7 +382,7 @@ impl Receiving {
 
     /// The same for these positions. Returns whether the cursor was moved elsewhere, so that receiving continues there.
     async fn commit_at(&mut self, positions: ChannelPositions) -> Result<bool> {
-        let Some(cursor) = &mut self.cursor else { return Ok(false) };
+        let Some(cursor) = self.cursor.as_mut().filter(|_| !positions.is_empty()) else { return Ok(false) };
         self.writer.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
         // Events cannot be taken during a commit, which lasts as long as the node is down.

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 
@@ -164,7 +163,7 @@ impl Current {
         } else if log.len <= copy.len {
             // Written to, and no longer than before.
             Truncation::Truncated
-        } else if age(copy) < options.pauses.copy {
+        } else if copy.age() < options.pauses.copy {
             Truncation::Soon
         } else {
             Truncation::Unclear
@@ -183,12 +182,6 @@ impl Current {
         let last = memchr::memmem::rfind(before, delimiter).map(|at| &self.tail[at + delimiter.len()..]);
         last.filter(|last| last.len() > delimiter.len()).map_or(Ok(false), |last| log.has(last, 0))
     }
-}
-
-/// The time since a file was modified.
-fn age(version: Version) -> Duration {
-    let modified = UNIX_EPOCH + Duration::from_nanos(u64::try_from(version.modified).unwrap_or_default());
-    SystemTime::now().duration_since(modified).unwrap_or_default()
 }
 
 fn edited(log: &Path) -> String {

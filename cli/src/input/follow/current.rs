@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -119,6 +119,17 @@ impl Current {
     /// Returns whether the file is deleted, and no file is known that has taken its place.
     pub(super) fn is_gone(&self) -> bool {
         self.content.is_deleted() && self.packed.as_ref().is_none_or(Content::is_deleted)
+    }
+
+    /// Returns whether it ends within a line.
+    pub(super) fn has_open_line(&self) -> bool {
+        self.rest.is_some() && self.rest_due.is_none()
+    }
+
+    /// Returns whether it ends within a line, and nobody seems about to finish that.
+    pub(super) fn is_quiet(&self, options: &Options) -> io::Result<bool> {
+        let Some(seen) = self.seen.filter(|_| self.has_open_line()) else { return Ok(false) };
+        Ok(seen.age() >= options.pauses.line && seen == self.content.version()?)
     }
 
     /// Whether the file still has what was read of it.
@@ -397,7 +408,5 @@ fn is_sent(chunk: &Chunk, end: End, options: &Options) -> bool {
 
 /// When the last lines of a file are sent that was modified then.
 pub(super) fn due(version: Version, options: &Options) -> Instant {
-    let modified = UNIX_EPOCH + Duration::from_nanos(u64::try_from(version.modified).unwrap_or_default());
-    let age = SystemTime::now().duration_since(modified).unwrap_or_default();
-    Instant::now() + options.pauses.record.saturating_sub(age)
+    Instant::now() + options.pauses.record.saturating_sub(version.age())
 }

@@ -94,7 +94,7 @@ pub(crate) struct Options {
     pub(crate) limit: usize,
     /// Goes on for ever: a file may be missing, and lost lines are no error.
     pub(crate) follows: bool,
-    /// What has no delimiter at the end of the last file is a record too.
+    /// What has no delimiter at the end of the last file is a record too: at once, or if it `follows`, when the file is quiet.
     pub(crate) is_complete: bool,
     /// The channel is sealed at the end, and may be so already: no place is saved that no record follows.
     pub(crate) seals: bool,
@@ -218,6 +218,8 @@ pub(crate) struct Tail {
     unreadable: Option<i64>,
     /// The file that was empty when the last run saved its place there.
     was_empty: Option<Identity>,
+    /// The user was told that a line waits for its end.
+    has_mentioned_rest: bool,
     /// The backup that was named last.
     backup: Cell<Option<FileId>>,
 }
@@ -299,6 +301,7 @@ impl Tail {
             next_since: None,
             unreadable: None,
             was_empty: None,
+            has_mentioned_rest: false,
             backup: Cell::new(None),
         }
     }
@@ -331,8 +334,16 @@ impl Tail {
                 continue;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
+            let is_quiet = current.is_quiet(&self.options)?;
+            if is_quiet && self.options.follows && !self.options.is_complete && !self.has_mentioned_rest {
+                self.has_mentioned_rest = true;
+                self.options.status.tell(format_args!(
+                    "the last line of {} has no newline yet, and waits for it. If such files are complete, add --complete",
+                    self.path.display()
+                ));
+            }
             let end = match next {
-                Next::None if self.options.is_complete => End::Last,
+                Next::None if self.options.is_complete && (is_quiet || !self.options.follows) => End::Last,
                 Next::None => End::Waiting,
                 // The last record may go on there.
                 Next::Soon | Next::File(..) => End::Open,
@@ -375,7 +386,11 @@ impl Tail {
                 continue;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
-            match current.rest_in(&new, !is_log || self.options.is_complete, &self.options)? {
+            match current.rest_in(
+                &new,
+                !is_log || self.options.is_complete && !self.options.follows,
+                &self.options,
+            )? {
                 Rest::Open => return Ok(Reached::OpenRecord),
                 Rest::Lines { record, old, new: more } => {
                     new = current.hand_over_joined(new, (record, old, more), &self.options, out)?;
@@ -437,8 +452,7 @@ impl Tail {
 
     /// The unfinished last line that waits for its end, if there is one.
     pub(crate) fn rest(&self) -> Option<&Path> {
-        let is_line = |current: &&Current| current.rest.is_some() && current.rest_due.is_none();
-        self.current.as_ref().filter(is_line).map(|_| &*self.path)
+        self.current.as_ref().filter(|current| current.has_open_line()).map(|_| &*self.path)
     }
 
     /// The file and the offset up to which records were handed over.
@@ -561,7 +575,7 @@ impl Tail {
         let log_created = log.as_ref().and_then(|log| log.created().ok());
         let is_younger = log_created.zip(current.content.created).is_some_and(|(log, file)| log <= file);
         current.is_copy = !current.content.is_gzip && (is_younger || current.is_log_truncated);
-        let is_line_open = current.rest.is_some() && current.rest_due.is_none() && !current.is_copy;
+        let is_line_open = current.has_open_line() && !current.is_copy;
         let is_within_line = self.options.follows && is_line_open;
         // Some writers may still have it open, and write to it after the next files were rotated.
         let modified = current.modified.min(current.content.version()?.modified);

@@ -12,9 +12,11 @@ use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::wire::Request;
+use netchan_proto::{LogOptions, Settings};
 
 use crate::core::config::{is_reachable, may_listen};
 use crate::core::location;
+use crate::core::spare_port::ANY_PORT;
 use crate::driver::cluster::listen_for_both;
 use crate::driver::waiting::{pause, within};
 use crate::driver::{NodeRuntime, Runtime};
@@ -40,11 +42,36 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if self.holds().await? {
             return Ok(true);
         }
+        if self.settings.standby && self.becomes_standby().await? && !self.tokens.get().0.is_empty() {
+            self.ask_holder(ANY_PORT).await;
+            self.pause(PORT_PAUSE).await;
+        }
         if !self.settings.guest && !self.listens_beside_the_holder().await? && self.ask_for_port().await {
             self.pause(PORT_PAUSE).await;
             self.listens_beside_the_holder().await?;
         }
         Ok(false)
+    }
+
+    /// Returns whether this node has become the standby of its data directory with this call.
+    async fn becomes_standby(self: &Arc<Self>) -> Result<bool, Error> {
+        let runtime = Arc::clone(self);
+        Rt::spawn_blocking(move || {
+            let (_turn, node) = (lock(&runtime.finding), runtime.node());
+            let mut standing_by = lock(&runtime.standing_by);
+            if standing_by.is_some() || node.store().is_some() {
+                return false;
+            }
+            let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
+            // On a full disk it serves all the same, and tries again with the next call.
+            let claimed = node.standby().claim(&own.map(Settings::from).unwrap_or_default());
+            *standing_by = claimed
+                .inspect_err(|error| tracing::debug!(%error, "cannot become the standby"))
+                .ok()
+                .flatten();
+            standing_by.is_some()
+        })
+        .await
     }
 
     /// Asks the program that holds the data directory for the port of the settings, which it may have taken because it was free. Returns
@@ -61,6 +88,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
             *asked_at = Some(now);
         }
+        self.ask_holder(port).await
+    }
+
+    async fn ask_holder(self: &Arc<Self>, port: u16) -> bool {
         let asking = Arc::clone(self).request(Request::FreePort(port), None);
         let asking = async { asking.await.map_err(io::Error::other) };
         within(&mut self.runtime.timer(), PORT_ASK_TIME, asking).await.is_ok()
@@ -192,13 +223,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 }
 
-/// Waits until a port that was given up is free, and listens there again.
+/// Waits until a port that was given up is free and there is no standby, and listens there again.
 async fn listen_again<Rt: Runtime>(runtime: Weak<NodeRuntime<Rt>>, address: SocketAddr) {
     while let Some(node) = runtime.upgrade() {
-        let timer = node.runtime.timer();
+        let (timer, standby) = (node.runtime.timer(), node.node().standby().clone());
         drop(node);
         pause(timer, PORT_RETRY_INTERVAL).await;
-        if let Ok(Ok((listener, _))) = Rt::spawn_blocking(move || Rt::listen(&[address])).await {
+        let listen = move || (!standby.is_waiting()).then(|| Rt::listen(&[address]));
+        if let Ok(Some(Ok((listener, _)))) = Rt::spawn_blocking(listen).await {
             if let Some(node) = runtime.upgrade() {
                 node.accept((listener, false));
             }
