@@ -85,7 +85,8 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files and subdirectories.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
-    /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down. Files that end in .tmp or .part wait for their final names.
+    /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
+    /// is moved goes on where it was. Files that end in .tmp or .part wait for their final names.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations

@@ -126,7 +126,8 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
         let mut inside = Vec::new();
         for entry in fs::read_dir(path).with_context(cannot)? {
             let entry = entry.with_context(cannot)?;
-            if entry.file_name().as_encoded_bytes().starts_with(b".") {
+            let name = entry.file_name();
+            if name.as_encoded_bytes().starts_with(b".") || is_lock_file(name.as_encoded_bytes()) {
                 continue;
             }
             if entry.path().is_dir() {
@@ -145,6 +146,11 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
         files.append(&mut inside);
     }
     Ok(files)
+}
+
+/// Returns whether Microsoft Office has made a file of this name beside a document that is open.
+pub(crate) fn is_lock_file(name: &[u8]) -> bool {
+    name.starts_with(b"~$")
 }
 
 /// stdin as a file, without the standard library's lock and buffer.
@@ -233,8 +239,8 @@ impl Read for Checked<'_> {
         let read = self.input.read(into)?;
         if !self.is_checked {
             self.is_checked = true;
-            let is_lines = self.reading.split.is_lines();
-            match Kind::of(&into[..read]).filter(|_| is_lines) {
+            let is_text = self.reading.split.is_text();
+            match Kind::of(&into[..read]).filter(|_| is_text) {
                 // It is converted.
                 Some(Kind::Utf16 { .. }) if self.reading.needs_utf8 => {}
                 Some(kind) => {

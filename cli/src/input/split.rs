@@ -60,9 +60,24 @@ impl Split {
         self.delimiter() == Some(b"\n")
     }
 
+    /// Whether records end with a line, of Unix or of Windows.
+    pub(crate) fn is_text(&self) -> bool {
+        self.delimiter().is_some_and(|delimiter| delimiter.ends_with(b"\n"))
+    }
+
     /// A warning if `start`, the first bytes of the input `name`, has several lines of which none begins a record.
     pub(crate) fn unmatched(&self, start: &[u8], name: impl std::fmt::Display) -> Option<String> {
-        let Split::Before(first) = self else { return None };
+        let first = match self {
+            Split::Before(first) => first,
+            Split::At(delimiter)
+                if delimiter == b"\r\n" && start.contains(&b'\n') && !start.contains(&b'\r') =>
+            {
+                return Some(format!(
+                    "the lines of {name} end without a carriage return, so --delimiter '\\r\\n' makes one record of them: leave it out"
+                ));
+            }
+            _ => return None,
+        };
         let mut lines = start.split(|byte| *byte == b'\n');
         (lines.clone().nth(MIN_UNMATCHED).is_some() && !lines.any(|line| first.0.is_match(line))).then(|| {
             format!(

@@ -7,11 +7,12 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use netchan::Tokens;
+use netchan::{Node, Tokens};
 
 use crate::args::{Grant, Home};
 
@@ -21,6 +22,9 @@ const MADE: &str = "netchan_";
 const RANDOM: usize = 32;
 /// Bytes of a file with tokens: more than as many tokens as a node accepts can have.
 const MAX_FILE: u64 = 32 << 10;
+
+/// How often a sender looks whether the files have changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A new token that nobody can guess.
 ///
@@ -129,6 +133,28 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
         }
     }
     Ok(tokens)
+}
+
+/// Gives the node the tokens again whenever their files change. Nobody sends SIGHUP to a sender, which is the node while `serve` is down.
+/// A grant whose file cannot be read ends.
+pub(crate) async fn keep_current(node: Node, home: Home, grants: Vec<Grant>) {
+    let files: Vec<_> = home.token_file.iter().chain(grants.iter().map(|grant| &grant.file)).collect();
+    // A pipe can be read only once.
+    if files.is_empty() || !files.iter().all(|file| file.is_file()) {
+        return;
+    }
+    let mut last = Vec::new();
+    loop {
+        let now: Vec<_> = files.iter().map(|file| contents(file).ok()).collect();
+        if now != last {
+            let readable: Vec<_> = grants.iter().filter(|grant| read(&grant.file).is_ok()).cloned().collect();
+            if let Err(error) = accepted(&home, &readable).and_then(|tokens| Ok(node.set_tokens(tokens)?)) {
+                tracing::warn!("the tokens from before remain valid: {error:#}");
+            }
+            last = now;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }
 
 #[cfg(test)]

@@ -68,12 +68,12 @@ fn a_pattern_selects_the_logs_and_each_names_its_lines() {
     let mut sender = follow(&dir, "logs/*.log --file-header file");
     wait_for(&dir, "x", "a");
     append(&dir, "other.txt", "no\n");
-    append(&dir, "worker-1.log", "b\n");
+    append(&dir, "web.log", "b\n");
     wait_for(&dir, "x", "a b");
     let files = dir.run("recv x --from earliest --no-follow --format %h{file}").success().lines();
-    assert!(files.len() == 2 && files[1].ends_with("/logs/worker-1.log"), "{files:?}");
+    assert!(files.len() == 2 && files[1].ends_with("/logs/web.log"), "{files:?}");
     sender.signal("USR1");
-    sender.wait_for_line("worker-1.log: ");
+    sender.wait_for_line("web.log: ");
     assert!(dir.run("send x --follow logs/**/a.log").code(1).stderr.contains("a pattern for each depth"));
 }
 
@@ -127,4 +127,24 @@ fn a_last_line_without_a_newline_is_named_or_sent_when_its_file_is_quiet() {
     let _sender = follow(&dir, "logs --complete");
     append(&dir, "b.csv", "3\n");
     wait_for(&dir, "x", "1 2 3");
+}
+
+#[test]
+fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
+    let dir = with_directory();
+    fs::create_dir(dir.path("logs/a")).unwrap();
+    append(&dir, "a/x.log", "1\n");
+    let sender = follow(&dir, "logs/*/*.log --file-header file");
+    wait_for(&dir, "x", "1");
+    rename(&dir, "a", "b");
+    append(&dir, "b/x.log", "2\n");
+    rename(&dir, "b/x.log", "b/x.1.log");
+    append(&dir, "b/x.log", "3\n");
+    wait_for(&dir, "x", "1 2 3");
+    assert_eq!(sender.kill().stderr, "");
+    rename(&dir, "b", "c");
+    append(&dir, "c/x.log", "4\n");
+    let sender = follow(&dir, "logs/*/*.log");
+    wait_for(&dir, "x", "1 2 3 4");
+    assert_eq!(sender.kill().stderr, "");
 }

@@ -370,3 +370,22 @@ fn a_second_sender_of_the_same_file_is_told_to_stop() {
     other.kill();
     assert_eq!(received(&dir, "x").len(), lines, "each once");
 }
+
+/// logrotate's `extension .log` with `delaycompress`.
+#[test]
+fn a_number_before_the_extension_is_a_rotation_also_beside_compressed_ones() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", "1\n");
+    dir.run("send a a.log --resume --listen none").success();
+    for line in ["2\n", "3\n"] {
+        if dir.path("a.1.log").exists() {
+            rename(&dir, "a.1.log", "a.2.log");
+            assert!(Command::new("gzip").arg(dir.path("a.2.log")).status().unwrap().success());
+        }
+        rename(&dir, "a.log", "a.1.log");
+        append(&dir, "a.log", line);
+    }
+    dir.run("send a a.log --resume --listen none").success();
+    assert_eq!(received(&dir, "a"), ["1", "2", "3"]);
+    dir.spawn("send b --follow a.log a.1.log --listen none").wait_for_line("put the pattern in quotes");
+}

@@ -268,3 +268,29 @@ fn a_log_that_was_empty_and_whose_first_rotation_may_be_gone_is_named() {
     assert!(stderr.contains("x.log.2") && stderr.contains("older ones"), "{stderr}");
     assert_eq!(dir.run("send x x.log --resume --listen none").success().stderr, "");
 }
+
+#[test]
+fn a_row_that_is_added_to_a_complete_file_is_the_only_new_record() {
+    let dir = TestDir::new();
+    for text in ["id\r\n1", "id\r\n1\r\n2", "id\r\n1\r\n2\r\n", "id\r\n1\r\n2\r\n3"] {
+        std::fs::write(dir.path("e.csv"), text).unwrap();
+        dir.run("send x e.csv --resume --complete --listen none").success();
+    }
+    assert_eq!(
+        dir.run("recv x --from earliest --no-follow --format %s").success().stdout,
+        b"id\r\n1\n2\n3\n"
+    );
+}
+
+#[test]
+fn a_delimiter_of_windows_warns_of_utf16_and_of_other_line_ends() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("wide"), b"\xff\xfea\0\r\0\n\0").unwrap();
+    std::fs::write(dir.path("unix"), "a\nb\n").unwrap();
+    for mode in ["", "--resume --complete"] {
+        for (file, warning) in [("wide", "UTF-16"), ("unix", "without a carriage return")] {
+            let stderr = dir.run(&format!(r"send x {file} {mode} -d \r\n --listen none")).success().stderr;
+            assert!(stderr.contains(warning), "{file} {mode}: {stderr}");
+        }
+    }
+}

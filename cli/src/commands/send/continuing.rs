@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
@@ -27,21 +27,6 @@ pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
         count <= MAX_TAILS,
         "{flag} takes at most {MAX_TAILS} files, and these are {count}: give fewer, or move those that were sent elsewhere"
     );
-    Ok(())
-}
-
-/// Fails if `--source` cannot tell two of the logs apart.
-pub(super) fn check_source(logs: &[PathBuf], args: &args::Send) -> Result<()> {
-    for (at, path) in logs.iter().enumerate().filter(|_| args.source.is_some()) {
-        if let Some(other) = logs[..at].iter().find(|other| other.file_name() == path.file_name()) {
-            bail!(
-                "{} and {} have the same file name, and --source knows a file by that: send them by two commands, each with \
-                 another --source",
-                other.display(),
-                path.display()
-            );
-        }
-    }
     Ok(())
 }
 

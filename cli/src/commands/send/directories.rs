@@ -8,19 +8,18 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc as thread_channel;
+use std::sync::{Arc, mpsc as thread_channel};
 
 use anyhow::{Result, anyhow, ensure};
 use netchan::Target;
 use tokio::sync::{mpsc, oneshot};
 
-use super::continuing::{Continuing, MAX_TAILS, check_source};
+use super::continuing::{Continuing, MAX_TAILS};
 use super::logs::{Given, TailInput, group, resolved, saved_place, written};
 use super::message::{Message, Out};
 use crate::args;
-use crate::input::content::FileId;
 use crate::input::files;
-use crate::input::follow::{Change, Directories, Directory, Log, SCAN_INTERVAL, Tail, Watcher};
+use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTERVAL, Tail, Watcher};
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
 
@@ -28,7 +27,7 @@ use crate::terminal::status::Status;
 #[derive(Debug)]
 pub(super) enum Found {
     /// A new log, and all that are followed.
-    New(Box<TailInput>, Vec<PathBuf>),
+    New(Box<TailInput>, Arc<[PathBuf]>),
     Gone(PathBuf),
 }
 
@@ -36,7 +35,8 @@ pub(super) type Changes = mpsc::Receiver<Result<Found>>;
 
 /// What the reading thread is to do with the file of a sender.
 pub(super) enum Order {
-    Read(usize, Box<Tail>),
+    /// Reads it from now on. The paths are those of all logs.
+    Read(usize, Box<Tail>, Arc<[PathBuf]>),
     /// Reads it to its end. The last value is dropped when its records are durable.
     Close(usize, oneshot::Sender<()>),
 }
@@ -77,46 +77,45 @@ pub(super) fn followed(
         }
     }
     all.iter().filter_map(Directory::mention_subdirectories).for_each(|warning| status.warn(warning));
-    let Given { mut paths, mut named, .. } = Given::new(&files, args, status)?;
-    let mut directories = Directories::new(all.clone(), named.clone(), MAX_TAILS, status);
-    let (listed, matched) = directories.list()?;
-    if listed.is_empty() && paths.is_empty() {
+    let Given { paths, named, .. } = Given::new(&files, args, status)?;
+    let (logs, named) = group(paths, &named, args)?;
+    logs.iter()
+        .filter_map(|log| log.mention_likely_rotation(&named))
+        .for_each(|warning| status.warn(warning));
+    let rules = Rules {
+        named,
+        written: files::ids(&written(args)),
+        max_logs: MAX_TAILS,
+        is_by_name: args.source.is_some(),
+    };
+    let with_registry =
+        |dir: &Directory| (dir.clone(), saved_place(&dir.path.join(&dir.pattern), args, target));
+    let directories = Directories::new(all.iter().map(with_registry).collect(), rules, status);
+    let mut scanner = Scanner {
+        directories,
+        watcher: Watcher::start()?,
+        args: args.clone(),
+        target: target.clone(),
+        status,
+    };
+    let found = scanner.scan()?;
+    let (mut tails, others) = (Vec::new(), scanner.directories.logs());
+    for log in logs {
+        let was_followed = saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
+        let known_as = log.path.clone();
+        tails.push(scanner.look(without_rotated(&log, was_followed, status), known_as, &others)?);
+    }
+    tails.extend(found.into_iter().filter_map(|found| match found {
+        Found::New(input, _) => Some(*input),
+        Found::Gone(_) => None,
+    }));
+    if tails.is_empty() {
         status.tell(format_args!(
             "there are no files yet: waiting for them, to send them to the channel {target}"
         ));
     }
-    let written = files::ids(&written(args));
-    let is_written = |file: &Path| file.metadata().is_ok_and(|file| written.contains(&FileId::of(&file)));
-    let found = || listed.iter().map(PathBuf::as_path).filter(|file| !is_written(file));
-    let was_followed =
-        |log: &Log| saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
-    // Between a rotation and the next line there may be no log.
-    let missing = Log::missing(found()).into_iter().filter(was_followed).map(|log| log.path);
-    for path in missing.chain(found().map(Path::to_owned)) {
-        if !paths.contains(&path) {
-            paths.push(path);
-        }
-    }
-    named.extend(matched);
-    let (logs, paths) = group(paths, &named, args)?;
-    let mark = |dir: &&Directory| {
-        saved_place(&dir.path.join(&dir.pattern), args, target).is_some_and(|saved| saved.mark())
-    };
-    let followed_before: Vec<&Directory> = all.iter().filter(mark).collect();
-    let watcher = Watcher::start()?;
-    let mut tails = Vec::new();
-    for log in logs {
-        let (was_followed, is_listed) = (was_followed(&log), listed.contains(&log.path));
-        let log = if is_listed && !was_followed { log.with_all_rotated(&paths) } else { log };
-        // It has appeared since the first run of its directory, and so have all its lines.
-        let is_new = is_listed && !was_followed && followed_before.iter().any(|dir| dir.has(&log.path));
-        let log = if is_new { log } else { without_rotated(&log, was_followed, status) };
-        let tail = TailInput::new(log, &paths, args, target, status)?;
-        watcher.add(&tail.log.path, &tail.beginning.history);
-        tails.push(tail);
-    }
-    directories.begin(&paths, listed, written);
-    let changes = (!all.is_empty()).then(|| scan(directories, watcher, args, target, status));
+    scanner.args.from_start = false;
+    let changes = (!all.is_empty()).then(|| on_a_thread(2 * MAX_TAILS, move |out| scanner.run(&out)));
     Ok((tails, changes.transpose()?))
 }
 
@@ -131,38 +130,45 @@ fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
     Log::alone(log.path.clone())
 }
 
-/// Starts the thread that reads the directories.
-fn scan(
-    mut directories: Directories,
+/// Reads the directories, and looks at their new logs. Blocks.
+struct Scanner {
+    directories: Directories,
     watcher: Watcher,
-    args: &args::Send,
-    target: &Target,
+    args: args::Send,
+    target: Target,
     status: Status,
-) -> Result<Changes> {
-    let (args, target) = (args::Send { from_start: false, ..args.clone() }, target.clone());
-    let mut scan = move |out: &mpsc::Sender<Result<Found>>| -> Result<()> {
+}
+
+impl Scanner {
+    fn run(mut self, out: &mpsc::Sender<Result<Found>>) {
         while !out.is_closed() {
             std::thread::sleep(SCAN_INTERVAL);
-            for change in directories.scan()? {
-                let found = match change {
-                    Change::Gone(log) => Found::Gone(log),
-                    Change::New(log) => {
-                        let logs = directories.logs();
-                        let input = TailInput::new(log, &logs, &args, &target, status)?;
-                        watcher.add(&input.log.path, &input.beginning.history);
-                        Found::New(Box::new(input), logs)
-                    }
-                };
-                let _ = out.blocking_send(Ok(found));
+            match self.scan() {
+                Ok(found) => found.into_iter().for_each(|found| drop(out.blocking_send(Ok(found)))),
+                Err(error) => return drop(out.blocking_send(Err(error))),
             }
         }
-        Ok(())
-    };
-    Ok(on_a_thread(2 * MAX_TAILS, move |out| {
-        if let Err(error) = scan(&out) {
-            let _ = out.blocking_send(Err(error));
-        }
-    })?)
+    }
+
+    fn scan(&mut self) -> Result<Vec<Found>> {
+        let changes = self.directories.scan()?;
+        let logs: Arc<[PathBuf]> = self.directories.logs().into();
+        let look = |change| match change {
+            Change::Gone(log) => Ok(Found::Gone(log)),
+            Change::New(log, known_as) => {
+                Ok(Found::New(Box::new(self.look(log, known_as, &logs)?), Arc::clone(&logs)))
+            }
+        };
+        let found = changes.into_iter().map(look).collect::<Result<_>>()?;
+        self.directories.save();
+        Ok(found)
+    }
+
+    fn look(&self, log: Log, known_as: PathBuf, others: &[PathBuf]) -> Result<TailInput> {
+        let input = TailInput::new(log, known_as, others, &self.args, &self.target, self.status)?;
+        self.watcher.add(&input.log.path, &input.beginning.history);
+        Ok(input)
+    }
 }
 
 /// Opens a sender for each new log.
@@ -195,13 +201,12 @@ impl Opener<'_> {
         Err(anyhow!("the directories are not watched any more"))
     }
 
-    async fn open(&mut self, input: TailInput, logs: Vec<PathBuf>) -> Result<()> {
+    async fn open(&mut self, input: TailInput, logs: Arc<[PathBuf]>) -> Result<()> {
         let Opener { continuing, next, .. } = self;
-        let TailInput { log, beginning, saved, unreached, .. } = input;
-        check_source(&logs, continuing.channel.args)?;
-        (continuing.options.files, continuing.from_start) = (logs.into(), false);
-        let mut sender = continuing.sender(&log.path, 0).await?;
-        let mut known = continuing.known(&mut sender, &log.path).await?;
+        let TailInput { log, known_as, beginning, saved, unreached, .. } = input;
+        (continuing.options.files, continuing.from_start) = (Arc::clone(&logs), false);
+        let mut sender = continuing.sender(&known_as, 0).await?;
+        let mut known = continuing.known(&mut sender, &known_as).await?;
         if known.note.is_empty()
             && let Some(before) = continuing.before_gzip(&log.path).await?
         {
@@ -213,7 +218,7 @@ impl Opener<'_> {
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);
         // If one of the two has ended, sending returns its error.
         let _ = self.out.send(Ok(Message::Open(*next, Box::new((sender, begin))))).await;
-        let _ = self.orders.send(Order::Read(*next, Box::new(tail)));
+        let _ = self.orders.send(Order::Read(*next, Box::new(tail), logs));
         self.numbers.insert(log.path, *next);
         *next += 1;
         Ok(())

@@ -57,8 +57,8 @@ impl Input {
             return Ok(vec![channel.open(None).await?]);
         };
         let mut senders = Vec::new();
-        for TailInput { log, .. } in tails {
-            senders.push(channel.open(Some((&log.path, 0))).await?);
+        for TailInput { known_as, .. } in tails {
+            senders.push(channel.open(Some((known_as, 0))).await?);
         }
         Ok(senders)
     }
@@ -140,8 +140,10 @@ impl Input {
         continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new) = (Vec::new(), Vec::new());
-        for (mut at, TailInput { log: Log { path, .. }, link, beginning, saved, unreached, .. }) in inputs {
-            let mut known = continuing.known(&mut senders[at], &path).await?;
+        for (mut at, TailInput { log: Log { path, .. }, known_as, link, beginning, saved, unreached, .. }) in
+            inputs
+        {
+            let mut known = continuing.known(&mut senders[at], &known_as).await?;
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
                     continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?
@@ -199,7 +201,8 @@ fn follow_all(tails: Vec<(usize, Tail)>, orders: &thread_channel::Receiver<Order
     while !out.is_closed() {
         let mut closed = None;
         match orders.try_recv() {
-            Ok(Order::Read(sender, tail)) => {
+            Ok(Order::Read(sender, tail, logs)) => {
+                tails.values_mut().for_each(|tail| tail.set_files(&logs));
                 tails.insert(sender, *tail);
                 continue;
             }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use netchan::Target;
 use regex::bytes::Regex;
 
-use super::continuing::{check_count, check_source};
+use super::continuing::check_count;
 use super::sender::producer;
 use crate::args;
 use crate::input::files;
@@ -20,6 +20,8 @@ use crate::terminal::status::Status;
 #[derive(Debug)]
 pub(super) struct TailInput {
     pub(super) log: Log,
+    /// The path from which its producer is derived. It is another one if the log was moved within followed directories.
+    pub(super) known_as: PathBuf,
     /// The link by which `--resume` was given the file, if the file has the link's name with a date.
     pub(super) link: Option<PathBuf>,
     pub(super) beginning: Beginning,
@@ -34,6 +36,7 @@ impl TailInput {
     /// Looks at a log as it is now. Its place is saved here before anything is waited for, since it may be rotated before the channel is reached.
     pub(super) fn new(
         log: Log,
+        known_as: PathBuf,
         others: &[PathBuf],
         args: &args::Send,
         target: &Target,
@@ -41,11 +44,12 @@ impl TailInput {
     ) -> Result<TailInput> {
         let what = || format!("the directory of {} cannot be read", log.path.display());
         let beginning = Beginning::look(&log, others).with_context(what)?;
-        let mut tail = TailInput { log, link: None, beginning, saved: None, place: None, unreached: None };
+        let mut tail =
+            TailInput { log, known_as, link: None, beginning, saved: None, place: None, unreached: None };
         // A run that is given the rotated files finds them without that.
         let is_remote = target.remote.is_some() || args.via.is_some();
         let saves = args.follow || is_remote && tail.log.rotated.is_empty();
-        let Some(saved) = saved_place(&tail.log.path, args, target).filter(|_| saves) else {
+        let Some(saved) = saved_place(&tail.known_as, args, target).filter(|_| saves) else {
             return Ok(tail);
         };
         if let Some(last) = saved.load().filter(|_| !args.from_start) {
@@ -80,7 +84,11 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
     let Given { paths, named, mut links } = Given::new(&args.files, args, status)?;
     let (logs, paths) = group(paths, &named, args)?;
     let open = |log: Log| {
-        Ok(TailInput { link: links.remove(&log.path), ..TailInput::new(log, &paths, args, target, status)? })
+        let path = log.path.clone();
+        Ok(TailInput {
+            link: links.remove(&path),
+            ..TailInput::new(log, path, &paths, args, target, status)?
+        })
     };
     logs.into_iter().map(open).collect()
 }
@@ -101,6 +109,21 @@ pub(super) fn group(
     check_count(paths.len(), args)?;
     check_source(&paths, args)?;
     Ok((logs, paths))
+}
+
+/// Fails if `--source` cannot tell two of the logs apart.
+fn check_source(logs: &[PathBuf], args: &args::Send) -> Result<()> {
+    for (at, path) in logs.iter().enumerate().filter(|_| args.source.is_some()) {
+        if let Some(other) = logs[..at].iter().find(|other| other.file_name() == path.file_name()) {
+            bail!(
+                "{} and {} have the same file name, and --source knows a file by that: send them by two commands, each with \
+                 another --source",
+                other.display(),
+                path.display()
+            );
+        }
+    }
+    Ok(())
 }
 
 /// The files of `--resume` or `--follow` that the command line names, by the paths that they have in all runs.

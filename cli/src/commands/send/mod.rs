@@ -49,7 +49,7 @@ use crate::commands::kept_settings;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::metrics;
-use crate::settings::node;
+use crate::settings::{node, tokens};
 use crate::stop::Stop;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
@@ -83,6 +83,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
+    if target.remote.is_none() && args.via.is_none() {
+        spawn(tokens::keep_current(node.clone(), args.home.clone(), args.listen.grant.clone()));
+    }
     let namesake = Search::begin(&node, &args, &target, status).await;
     let progress = input.progress(&args, status);
     let are_settings_known = args.keeping.settings().is_empty()

@@ -49,8 +49,14 @@ impl Continuing<'_> {
         let mut all = Vec::new();
         for (before, log) in added {
             senders.push(self.sender(&log.path, 0).await?);
-            let input =
-                TailInput::new(log, &paths, self.channel.args, self.channel.target, self.options.status)?;
+            let input = TailInput::new(
+                log.clone(),
+                log.path,
+                &paths,
+                self.channel.args,
+                self.channel.target,
+                self.options.status,
+            )?;
             all.push((before, (senders.len() - 1, input)));
         }
         all.extend(inputs.into_iter().map(|(at, input)| (at, (at, input))));

@@ -62,7 +62,7 @@ pub(super) struct Current {
     pub(super) is_place_due: bool,
     /// Its name was handed over.
     pub(super) is_named: bool,
-    /// A warning was given that `--multiline` does not match its first lines.
+    /// A warning was given that its first lines are not split as the options say.
     pub(super) is_unmatched: bool,
     /// It is the log itself, or was that before it was renamed, and so no copy of it.
     pub(super) is_original: bool,
@@ -233,6 +233,9 @@ impl Current {
         if options.split.is_lines() {
             self.pass_hole()?;
         }
+        if options.is_complete && !options.seals {
+            self.pass_line_end(options)?;
+        }
         if !std::mem::replace(&mut self.is_named, true) {
             out(Step::File { name: self.path.display().to_string(), lines: self.line })?;
         }
@@ -382,9 +385,19 @@ impl Current {
         self.advance(&[], hole, 0).map_err(Into::into)
     }
 
+    /// A last line was sent without its end, which has come since, and is no record of its own.
+    fn pass_line_end(&mut self, options: &Options) -> io::Result<()> {
+        if !options.split.is_text() || self.tail.last().is_none_or(|last| *last == b'\n') {
+            return Ok(());
+        }
+        let next = self.content.bytes(self.offset, 2)?;
+        let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
+        end.map_or(Ok(()), |end| self.advance(end, end.len() as u64, 0))
+    }
+
     /// Fields can be read in UTF-8 only, since places count bytes of the file.
     fn check_text(&self, options: &Options) -> Result<()> {
-        if self.offset > 0 || !options.split.is_lines() {
+        if self.offset > 0 || !options.split.is_text() {
             return Ok(());
         }
         let path = self.path.display();

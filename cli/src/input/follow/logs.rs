@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::rotation::{self, is_rotated, log_of, may_be_another};
+use super::rotation::{self, excludes_numbers, is_rotated, log_of, may_be_another};
 
 /// A log, with those of its rotated files that were given too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,13 +55,26 @@ impl Log {
         ))
     }
 
+    /// A warning if one of `others`, which are sent on their own, is most likely a rotation of this log: `app.1.log`.
+    pub(crate) fn mention_likely_rotation(&self, others: &[PathBuf]) -> Option<String> {
+        let file = others.iter().find(|other| is_rotated(other, &self.path) && self.has_usual_name(other))?;
+        Some(format!(
+            "{} is followed as a log of its own. If it is a rotation of {}, lines are sent twice: leave it out, or put the pattern in quotes",
+            file.display(),
+            self.path.display()
+        ))
+    }
+
     /// Assigns each rotated file to its log. `named` are the paths that are not from a directory: a numbered file among them, such as
     /// `worker-1.log`, is a log of its own.
     pub(crate) fn group(paths: Vec<PathBuf>, named: &[PathBuf]) -> Vec<Log> {
         let is_surely_of = |path: &Path, log: &Path| is_rotated(path, log) && !may_be_another(path, log);
         let is_of = |path: &PathBuf, log: &Path| {
             // A log is rotated in one way only.
-            let may_be = || !named.contains(path) && !paths.iter().any(|other| is_surely_of(other, log));
+            let may_be = || {
+                !named.contains(path)
+                    && !paths.iter().any(|other| is_rotated(other, log) && excludes_numbers(other, log))
+            };
             is_surely_of(path, log) || is_rotated(path, log) && may_be()
         };
         let (rotated, logs): (Vec<_>, Vec<_>) =
@@ -100,6 +113,7 @@ mod tests {
             ("w-1.log w.log", "w-1.log w.log", "w-1.log, w.log"),
             ("w-1.log w.log w.log.1", "", "w-1.log, w.log < w.log.1"),
             ("a.log a-20261219.log a-20261219.log.1", "", "a.log < a-20261219.log, a-20261219.log.1"),
+            ("a.1.log a.2.log.gz a.log", "", "a.log < a.1.log < a.2.log.gz"),
             ("a.log.1 a.log.2", "", "a.log.1, a.log.2"),
         ] {
             assert_eq!(grouped(paths, named), expected, "{paths}");

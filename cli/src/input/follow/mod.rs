@@ -16,6 +16,7 @@ mod chunk_start;
 mod copied;
 mod current;
 mod directories;
+mod directory;
 mod history;
 mod identity;
 mod joined;
@@ -25,6 +26,7 @@ mod logs;
 mod packed;
 mod past;
 mod place;
+mod registry;
 mod resume;
 mod roles;
 mod rotation;
@@ -45,7 +47,8 @@ use anyhow::{Context, Result, bail, ensure};
 pub(crate) use self::chunk_start::ChunkStart;
 use self::copied::Truncation;
 use self::current::{Current, End};
-pub(crate) use self::directories::{Change, Directories, Directory, SCAN_INTERVAL};
+pub(crate) use self::directories::{Change, Directories, Rules, SCAN_INTERVAL};
+pub(crate) use self::directory::Directory;
 use self::history::History;
 pub(crate) use self::history::Watcher;
 use self::identity::Identity;
@@ -266,6 +269,11 @@ impl Tail {
             }
         };
         Ok((tail, start))
+    }
+
+    /// Sets the files that are sent, when they have changed.
+    pub(crate) fn set_files(&mut self, files: &Arc<[PathBuf]>) {
+        self.options.files = Arc::clone(files);
     }
 
     /// The last bytes before where it begins.

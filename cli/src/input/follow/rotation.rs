@@ -102,7 +102,7 @@ pub(super) fn rotated(log: &Path, others: &[PathBuf]) -> io::Result<Vec<Neighbou
     let is_rotated = rotated_names(log, &name);
     let mut files = neighbours(&dir, |other, _| is_rotated(other) && !others.contains(&dir.join(other)))?;
     // A log is rotated in one way only.
-    if files.iter().any(|file| !may_be_another(&file.path, log)) {
+    if files.iter().any(|file| excludes_numbers(&file.path, log)) {
         files.retain(|file| !may_be_another(&file.path, log));
     }
     // Beside `app.log.2`, `app.log.1.bak` is somebody's backup.
@@ -218,6 +218,11 @@ pub(super) fn may_be_another(path: &Path, log: &Path) -> bool {
     let is_at_end = path.strip_prefix(log).is_some_and(|rest| rest.starts_with(b".") || log.contains(&b'.'));
     let is_packed = PACKED.iter().any(|ending| path.ends_with(ending));
     (1..DATE).contains(&number) && !is_at_end && !is_packed
+}
+
+/// Whether a rotated file shows that `log` is not rotated to names that [may be another log](may_be_another). `app.2.log.gz` does not.
+pub(super) fn excludes_numbers(path: &Path, log: &Path) -> bool {
+    !may_be_another(unpacked(path).as_deref().unwrap_or(path), log)
 }
 
 /// `app.log.1` and `app.log-20261219`, but not `app-20261219.log`.

@@ -55,18 +55,8 @@ impl SavedPlace {
     /// The data directory cannot be written.
     pub(crate) fn begin(&self, place: Place) -> io::Result<Saved> {
         let note = place.note(0);
-        self.replace(&note, true)?;
+        self.write(format!("{note}\n").as_bytes(), true)?;
         Ok(Saved { note, place, is_first: true })
-    }
-
-    /// Saves that a directory is followed, which has no place. Returns whether it was before.
-    pub(crate) fn mark(&self) -> bool {
-        let was_marked = self.path.exists();
-        if !was_marked {
-            // If this fails, so does saving the places of its logs, which is reported.
-            let _ = self.replace("directory", true);
-        }
-        was_marked
     }
 
     /// Saves a later place, which the channel has as well.
@@ -74,7 +64,7 @@ impl SavedPlace {
     /// # Errors
     /// The data directory cannot be written.
     pub(crate) fn save(&self, note: &str) -> io::Result<()> {
-        self.replace(note, false)
+        self.write(format!("{note}\n").as_bytes(), false)
     }
 
     /// Forgets the place of a log that is gone.
@@ -82,12 +72,17 @@ impl SavedPlace {
         let _ = fs::remove_file(&self.path);
     }
 
-    fn replace(&self, note: &str, is_synced: bool) -> io::Result<()> {
+    /// The bytes of the file, which for a followed directory are its registry.
+    pub(super) fn read(&self) -> Option<Vec<u8>> {
+        fs::read(&self.path).ok()
+    }
+
+    pub(super) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {
         let dir = self.path.parent().unwrap_or(Path::new("/"));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
         let new = self.path.with_extension(format!("new{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        writeln!(file, "{note}")?;
+        file.write_all(bytes)?;
         if is_synced {
             file.sync_all()?;
         }

@@ -14,6 +14,7 @@ use super::*;
 
 mod alike;
 mod backups;
+mod directories;
 mod joined;
 mod repeated;
 

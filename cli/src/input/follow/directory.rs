@@ -1,0 +1,115 @@
+//! Lists the files of a followed directory or pattern.
+
+use std::fs;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use super::rotation;
+use crate::input::files::is_lock_file;
+
+/// Endings of files that get another name when they are complete.
+const TEMPORARY: [&[u8]; 5] = [b".tmp", b".part", b".partial", b".filepart", b".crdownload"];
+
+/// A directory, or the files below it that match a pattern.
+#[derive(Clone, Debug)]
+pub(crate) struct Directory {
+    /// Without links.
+    pub(crate) path: PathBuf,
+    /// The rest of the path, in whose names `*` stands for any text. Empty for all files of the directory.
+    pub(crate) pattern: PathBuf,
+}
+
+impl Directory {
+    /// Its files, and links to files, by name. A missing directory has none. Directories below it that cannot be read are added to `unread`.
+    pub(super) fn list(&self, unread: &mut Vec<(PathBuf, io::Error)>) -> io::Result<Vec<PathBuf>> {
+        let mut names: Vec<&[u8]> = self.pattern.iter().map(OsStrExt::as_bytes).collect();
+        let Some(last) = names.pop() else {
+            let is_final = |name: &[u8]| {
+                matches(b"*", name)
+                    && !is_lock_file(name)
+                    && !TEMPORARY.iter().any(|ending| name.ends_with(ending))
+            };
+            return entries(&self.path, is_final, Path::is_file);
+        };
+        let mut below = |dirs: Vec<PathBuf>, pattern, is_kind: fn(&Path) -> bool| {
+            let mut found = Vec::new();
+            for dir in dirs {
+                match entries(&dir, |name| matches(pattern, name), is_kind) {
+                    Ok(entries) => found.extend(entries),
+                    Err(error) if dir == self.path => return Err(error),
+                    Err(error) => unread.push((dir, error)),
+                }
+            }
+            Ok(found)
+        };
+        let mut dirs = vec![self.path.clone()];
+        for name in names {
+            dirs =
+                below(dirs, name, Path::is_dir)?.iter().filter_map(|dir| dir.canonicalize().ok()).collect();
+        }
+        below(dirs, last, Path::is_file)
+    }
+
+    /// A warning if it has directories that are not followed.
+    pub(crate) fn mention_subdirectories(&self) -> Option<String> {
+        let found = entries(&self.path, |name| matches(b"*", name), Path::is_dir).ok()?;
+        let first = found.first().filter(|_| self.pattern.as_os_str().is_empty())?;
+        let more =
+            if found.len() > 1 { format!(", nor are {} more", found.len() - 1) } else { String::new() };
+        Some(format!(
+            "the directory {} is not followed{more}: for the logs in all of them, give a pattern such as '{}/*/*.log'",
+            first.display(),
+            self.path.display()
+        ))
+    }
+}
+
+/// The entries of a directory that have such a name and kind, sorted. A missing directory has none.
+fn entries(
+    dir: &Path,
+    has_name: impl Fn(&[u8]) -> bool,
+    is_kind: fn(&Path) -> bool,
+) -> io::Result<Vec<PathBuf>> {
+    let all = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        all => all?,
+    };
+    let mut paths = all.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| has_name(rotation::name(path)) && is_kind(path));
+    paths.sort();
+    Ok(paths)
+}
+
+/// As in a shell, `*` does not match the dot of a hidden name.
+fn matches(pattern: &[u8], name: &[u8]) -> bool {
+    if !pattern.contains(&b'*') || name.starts_with(b".") && !pattern.starts_with(b".") {
+        return pattern == name;
+    }
+    let mut parts = pattern.split(|byte| *byte == b'*');
+    let (first, last) = (parts.next().unwrap_or_default(), parts.next_back().unwrap_or_default());
+    let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    let after = |rest: &[u8], part| memchr::memmem::find(rest, part).map(|at| at + <[u8]>::len(part));
+    middle.and_then(|middle| parts.try_fold(middle, |rest, part| Some(&rest[after(rest, part)?..]))).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_matches_any_text() {
+        for (pattern, name, expected) in [
+            ("*.log", "app.log", true),
+            ("*.log", "app.log.1", false),
+            ("a*a", "a", false),
+            ("a*b*c", "a-c-b-c", true),
+            ("a*b*c", "a-c", false),
+            ("**", "x", true),
+            ("*.log", ".a.log", false),
+            ("a", "ab", false),
+        ] {
+            assert_eq!(matches(pattern.as_bytes(), name.as_bytes()), expected, "{pattern} {name}");
+        }
+    }
+}

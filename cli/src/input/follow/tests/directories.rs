@@ -1,0 +1,126 @@
+//! Which files of a followed directory are logs, within a run and over several.
+
+use netchan_proto::ProducerId;
+
+use super::*;
+
+/// A directory `logs`, and a run that follows it.
+struct Followed {
+    dir: tempfile::TempDir,
+    pattern: &'static str,
+    rules: Rules,
+    run: Option<Directories>,
+}
+
+impl Followed {
+    fn new(pattern: &'static str) -> Followed {
+        let rules = Rules { named: Vec::new(), written: Vec::new(), max_logs: 3, is_by_name: false };
+        let followed = Followed { dir: tempfile::tempdir().unwrap(), pattern, rules, run: None };
+        fs::create_dir(followed.logs()).unwrap();
+        followed
+    }
+
+    fn logs(&self) -> PathBuf {
+        self.dir.path().canonicalize().unwrap().join("logs")
+    }
+
+    /// The changes after a shell script: `+log<rotated=known_as` and `-log`.
+    fn after(&mut self, script: &str) -> String {
+        let logs = self.logs();
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(&logs)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let run = self.run.get_or_insert_with(|| {
+            let saved = SavedPlace::new(self.dir.path(), "x", ProducerId([0; 16]));
+            let all = vec![(Directory { path: logs.clone(), pattern: self.pattern.into() }, Some(saved))];
+            Directories::new(all, self.rules.clone(), Status::new(false, true)).closing_at_once()
+        });
+        let name = |path: &Path| path.strip_prefix(&logs).unwrap().display().to_string();
+        let mut changes = Vec::new();
+        for _ in 0..3 {
+            changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
+                Change::Gone(log) => format!("-{}", name(&log)),
+                Change::New(log, known_as) => {
+                    let rotated: String = log.rotated.iter().map(|file| format!("<{}", name(file))).collect();
+                    let known_as =
+                        if known_as == log.path { String::new() } else { format!("={}", name(&known_as)) };
+                    format!("+{}{rotated}{known_as}", name(&log.path))
+                }
+            }));
+            run.save();
+        }
+        changes.join(" ")
+    }
+
+    /// The same for a script that runs between two runs.
+    fn restarted_after(&mut self, script: &str) -> String {
+        self.run = None;
+        self.after(script)
+    }
+}
+
+#[test]
+fn logs_come_and_go_within_the_limit() {
+    let mut dir = Followed::new("");
+    assert_eq!(dir.after("touch a.log a.log.1 b.part .hidden '~$b.xlsx'"), "+a.log");
+    assert_eq!(dir.after("mv b.part b; touch c.log c.log.1"), "+b +c.log<c.log.1");
+    assert_eq!(dir.after("touch 0; mv a.log a.log.2"), "");
+    assert_eq!(dir.restarted_after(""), "+a.log +b +c.log");
+    assert_eq!(dir.after("rm a.log.*"), "-a.log +0");
+}
+
+#[test]
+fn rotated_files_are_no_logs_whatever_the_pattern_matches() {
+    for (first, second) in
+        [("a.1.log", "a.2.log"), ("a-1.log", "a-2.log"), ("a-20261224.log", "a-20261225.log")]
+    {
+        let mut dir = Followed::new("*.log");
+        assert_eq!(dir.after("touch a.log"), "+a.log");
+        assert_eq!(dir.after(&format!("mv a.log {first}; touch a.log")), "");
+        assert_eq!(dir.after(&format!("mv {first} {second}; cp a.log {first}")), "");
+        assert_eq!(dir.restarted_after("rm a.log"), "+a.log");
+    }
+}
+
+#[test]
+fn numbered_rotations_without_their_log_belong_to_it() {
+    let mut dir = Followed::new("");
+    assert_eq!(dir.after(""), "");
+    assert_eq!(dir.after("touch a.log.1 w-1.log"), "+a.log<a.log.1 +w-1.log");
+    assert_eq!(dir.restarted_after("touch b.log.1 b.log.2"), "+a.log +w-1.log +b.log<b.log.1<b.log.2");
+    assert_eq!(dir.after("touch a.log b.log"), "");
+}
+
+#[test]
+fn a_log_that_is_moved_keeps_its_place_and_leaves_its_name_to_a_new_one() {
+    let mut dir = Followed::new("*/*");
+    assert_eq!(dir.after("mkdir a; touch a/x.log a/x.log.1"), "+a/x.log");
+    assert_eq!(dir.after("mv a b"), "-a/x.log +b/x.log=a/x.log");
+    assert_eq!(dir.restarted_after("mv b c; mv c/x.log c/x.log.2; touch c/x.log"), "+c/x.log=a/x.log");
+    assert_eq!(dir.after("mkdir a; touch a/x.log"), "+a/x.log=a/x.log~");
+    assert_eq!(dir.restarted_after("mv a/x.log a/y.log"), "+a/y.log=a/x.log~ +c/x.log=a/x.log");
+}
+
+#[test]
+fn a_second_name_of_a_log_is_left_out_until_another_file_takes_it() {
+    let mut dir = Followed::new("");
+    assert_eq!(dir.after("echo a >a; ln -s a latest; gzip -k a"), "+a");
+    assert_eq!(dir.after("rm a.gz; mv a a.bak; touch a"), "");
+    assert_eq!(dir.restarted_after(""), "+a");
+    assert_eq!(dir.after("touch .new; mv .new a.bak"), "+a.bak");
+}
+
+#[test]
+fn a_file_that_cannot_be_followed_waits_in_each_run() {
+    let mut dir = Followed::new("*/*");
+    dir.rules.is_by_name = true;
+    assert_eq!(dir.after("mkdir a b; touch b/x"), "+b/x");
+    assert_eq!(dir.after("touch a/x; seq 99 | gzip | head -c 30 >a/z.gz"), "");
+    assert_eq!(dir.restarted_after(""), "+b/x");
+    assert_eq!(dir.after("seq 99 | gzip >a/z.gz; rm b/x"), "-b/x +a/x +a/z.gz");
+}
