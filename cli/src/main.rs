@@ -55,6 +55,7 @@ fn main() -> ExitCode {
     };
     let cli = &settled.cli;
     status::color(cli.color);
+    settled.place.iter().for_each(|(address, name)| status::name_place(address, name));
     if let Some(trouble) = settled.trouble.as_ref().filter(|_| !cli.command.is_about_the_program()) {
         status::fail(format_args!("{trouble:#}"));
         return Exit::Usage.into();

@@ -89,6 +89,7 @@ Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
 earlier with --position. \
 `netchan --help` lists all codes.
+  If --since lies before the oldest record that was kept, recv says so, but exits with 0: the times of deleted records are not known.
   On SIGTERM, recv saves its position and exits with 143. In a systemd unit, set SuccessExitStatus=143.
 
 Examples:
@@ -307,7 +308,8 @@ pub(crate) enum OnFailure {
     Stop,
     /// Continue with the next record; the exit code is 5 at the end
     Skip,
-    /// Run the command again for the same record, after half a second, then after longer pauses, up to 30 s. With --cursor, `netchan cursor
+    /// Run the command again for the same record, after half a second, then after longer pauses, up to 30 s. All channels of a
+    /// pattern wait meanwhile. With --cursor, `netchan cursor
     /// set` ends that
     Retry,
 }

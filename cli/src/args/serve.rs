@@ -31,7 +31,8 @@ Examples:
 /// this machine need no such node. SIGHUP reads the files with tokens again.
 ///
 /// While serve is down, a running `send` takes its place, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
-/// the limits hold then too, put them into the configuration file (`netchan config --example`).
+/// the limits hold then too, put them into the configuration file (`netchan config --example`). Senders notice when a token's file changes; to
+/// end a grant for them, delete its file.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
 pub(crate) struct Serve {

@@ -18,7 +18,8 @@ Examples:
 /// channels whose names begin with `orders`. Enter opens a channel, `s` sorts, `/` filters, and `?` lists all keys. If the node
 /// restarts, `top` reconnects.
 ///
-/// LAG counts the records that a connected receiver has not been sent yet; it may not have processed the others. CURSOR LAG counts those
+/// LAG counts the records that a connected receiver has not been sent yet; it may not have processed the others. BEHIND is the age of the
+/// oldest of these. CURSOR LAG counts those
 /// that the slowest cursor has not committed, also while no receiver runs. `netchan cursor ls` lists all cursors.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = TOP_HELP)]

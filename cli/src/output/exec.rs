@@ -55,8 +55,8 @@ pub(crate) enum Outcome {
     Skipped,
     /// The command failed, and the program is to end with this message.
     Failed(String),
-    /// The command failed, and is to be run again now.
-    Retry,
+    /// The command failed, and is to be run again after this time. The message says why.
+    Retry(Duration, String),
     /// The program was asked to stop before the command had succeeded.
     Stopped(Exit),
 }
@@ -101,11 +101,7 @@ impl Exec {
                 status.warn_often("skipped", format_args!("{failure}: the record is skipped"));
                 Outcome::Skipped
             }
-            OnFailure::Retry => {
-                let delay = retry_delay(failures.saturating_add(1));
-                status.warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}"));
-                timeout(delay, stop.wait()).await.map_or(Outcome::Retry, Outcome::Stopped)
-            }
+            OnFailure::Retry => Outcome::Retry(retry_delay(failures.saturating_add(1)), failure),
         })
     }
 

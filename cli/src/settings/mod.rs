@@ -39,6 +39,8 @@ pub(crate) struct Settled {
     pub(crate) config: Config,
     /// The settings that did not come from the command line.
     pub(crate) settings: Vec<Setting>,
+    /// The address and the name of the place that the target names.
+    pub(crate) place: Option<(String, String)>,
     /// Why a variable or the file is invalid. Then `cli` has only the command line, and most commands must not run.
     pub(crate) trouble: Option<anyhow::Error>,
 }
@@ -97,7 +99,13 @@ pub(crate) fn settle(
     let mut cli = Cli::from_arg_matches(&given)?;
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
     let alone = |cli, trouble| {
-        Ok(Settled { cli, config: Config::default(), settings: Vec::new(), trouble: Some(trouble) })
+        Ok(Settled {
+            cli,
+            config: Config::default(),
+            settings: Vec::new(),
+            place: None,
+            trouble: Some(trouble),
+        })
     };
 
     let file = cli.config.clone().map(OsString::from).or_else(|| variable("NETCHAN_CONFIG"));
@@ -140,9 +148,11 @@ pub(crate) fn settle(
     if let (Some(place), Some(target)) = (&layers.place, cli.command.target()) {
         *target = place.target();
     }
+    let place =
+        layers.place.as_ref().and_then(|named| Some((named.place.address.clone()?, named.name.to_owned())));
     let settings = layers.used;
     let config = config.clone();
-    Ok(Settled { cli, config, settings, trouble: None })
+    Ok(Settled { cli, config, settings, place, trouble: None })
 }
 
 /// The sources of settings besides the command line.

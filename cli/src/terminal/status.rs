@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Write as _};
 use std::io::{IsTerminal, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use tracing::Level;
@@ -22,6 +22,8 @@ const YELLOW: &str = "\x1b[33m";
 const RED: &str = "\x1b[1;31m";
 
 static MUTED: AtomicBool = AtomicBool::new(false);
+/// The address of the place that the command line names, and its `@NAME`.
+static PLACE: OnceLock<(String, String)> = OnceLock::new();
 static LIMIT: Mutex<RateLimit> = Mutex::new(RateLimit::new());
 
 /// Prints status lines, as far as the user wants them.
@@ -92,6 +94,11 @@ pub(crate) fn color(when: Color) {
         Color::Never => anstream::ColorChoice::Never,
     };
     choice.write_global();
+}
+
+/// Has the commands that messages suggest name this place. With its address alone they would lack its token.
+pub(crate) fn name_place(address: &str, name: &str) {
+    let _ = PLACE.set((address.to_owned(), format!("@{name}")));
 }
 
 /// Whether stdout gets colours.
@@ -186,6 +193,10 @@ fn limit() -> MutexGuard<'static, RateLimit> {
 fn print(colour: &str, text: impl Display) {
     if MUTED.load(Ordering::Acquire) {
         return;
+    }
+    let mut text = text.to_string();
+    if let Some(((address, place), command)) = PLACE.get().zip(text.find("netchan ")) {
+        text.replace_range(command.., &text[command..].replace(address, place));
     }
     let stderr = std::io::stderr();
     let mut line = anstream::AutoStream::new(Vec::new(), anstream::AutoStream::choice(&stderr));

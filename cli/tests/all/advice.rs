@@ -235,3 +235,16 @@ fn a_multiline_pattern_that_matches_no_line_is_reported() {
         assert!(!stderr("^.2026").contains("--multiline"));
     }
 }
+
+#[test]
+fn a_command_in_a_hint_names_the_place_that_was_given() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let mut node = dir.spawn(&format!("serve --listen {address}"));
+    node.wait_for_line("serving");
+    std::fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\n")).unwrap();
+    assert_says(
+        &dir.run("--config c.toml recv @a/x --last 1 --no-follow").code(1).stderr,
+        &["netchan ls @a lists"],
+    );
+}

@@ -436,6 +436,7 @@ fn moving_the_cursor_frees_a_receiver_that_retries_a_record_and_top_shows_its_la
         let top = dir.run("top --once --json --interval 100ms").success().stdout;
         let top: serde_json::Value = serde_json::from_slice(&top).unwrap();
         assert_eq!((&top["channels"][0]["lag"], &top["channels"][0]["cursor_lag"]), (&0.into(), &3.into()));
+        receiver.wait_for_line("`netchan cursor set jobs/x db --from 2`");
         dir.run("cursor set jobs/x db --from 2").success();
         assert_eq!(receiver.wait_for_stdout(6), b"a\nb\nc\n");
     }
@@ -451,4 +452,20 @@ fn other_channels_are_committed_while_a_record_is_retried() {
     receiver.wait_for_line("retrying in 1.0s");
     let shown = dir.run("cursor show jobs/a db --json").success().lines().concat();
     assert!(shown.contains(r#""behind":0"#), "{shown}");
+}
+
+#[test]
+fn a_record_is_retried_while_the_node_of_its_cursor_is_down() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let mut node = dir.spawn(&format!("serve --listen {address}"));
+    node.wait_for_line("serving");
+    dir.run_with_stdin("send x", b"a\n").success();
+    let words = format!("recv {address}/x --from earliest --cursor db --on-failure retry --exec");
+    let mut receiver = dir.spawn_with(&words, "test -e works && cat");
+    receiver.wait_for_line("retrying in");
+    node.kill();
+    receiver.wait_for_line("retrying in 1.0s");
+    std::fs::write(dir.path("works"), "").unwrap();
+    assert_eq!(receiver.wait_for_stdout(1), b"a");
 }

@@ -193,6 +193,17 @@ fn a_sender_with_the_settings_of_the_node_accepts_its_grants_and_gives_it_the_po
     write("reader", "another-token");
     node.signal("HUP");
     assert!(receiver.wait().code(1).stderr.contains("AUTH_FAILED"));
+    let doctor = dir.run("--config c.toml doctor").lines();
+    assert!(doctor.iter().any(|line| line.starts_with("ok       port")), "{doctor:?}");
+    let doctor = dir.run(&format!("doctor {address} --listen none --token another-token")).lines();
+    assert!(doctor.iter().any(|line| line.starts_with("ok       place")), "{doctor:?}");
+    // The sender listens again, and has the new token too.
+    node.kill();
+    let list = |token| dir.run(&format!("ls {address} --token {token}"));
+    crate::program::wait_until("the sender to listen", || {
+        list("another-token").status.success().then_some(())
+    });
+    list("reader-token").code(1);
 }
 
 /// NC-HSK-035

@@ -170,6 +170,12 @@ impl RemoteNode {
             }
             Ok(Err(error)) => {
                 let kind = error.downcast_ref::<netchan::Error>().map(netchan::Error::kind);
+                if kind == Some(ErrorKind::Permission) {
+                    return Finding::ok(
+                        "place",
+                        format!("{name} accepts the token, which lacks the right `status` to see more"),
+                    );
+                }
                 let help = match (&self.connection, kind) {
                     (Connection::Command(_), _) => {
                         "run the command by hand: it must start `netchan serve --stdio` on the other machine"

@@ -2,6 +2,8 @@
 
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
+use netchan_store::Standby;
+
 use super::Finding;
 use super::disk::Program;
 use super::nodes::LocalNode;
@@ -11,19 +13,29 @@ use crate::args::{self, DEFAULT_LISTEN};
 pub(crate) fn check(args: &args::Doctor, own: Option<LocalNode>) -> Vec<Finding> {
     let listen = &args.listen;
     let has_token = args.home.token.is_some() || args.home.token_file.is_some();
+    let has_standby = Standby::of(args.home.data_dir().ok().as_deref()).is_waiting();
+    let check_address = |address, is_required, is_allowed| {
+        check_address(address, is_required, is_allowed, own.as_ref(), has_standby)
+    };
     let mut all = Vec::new();
     match listen.listen.as_deref() {
         Some("none") => all.push(Finding::ok("port", "not needed: --listen none")),
-        Some(address) => all.push(check_address(address, true, has_token || listen.insecure, own.as_ref())),
-        None => all.push(check_address(DEFAULT_LISTEN, false, true, own.as_ref())),
+        Some(address) => all.push(check_address(address, true, has_token || listen.insecure)),
+        None => all.push(check_address(DEFAULT_LISTEN, false, true)),
     }
     if let Some(address) = &listen.metrics {
-        all.push(check_address(address, true, listen.insecure, own.as_ref()));
+        all.push(check_address(address, true, listen.insecure));
     }
     all
 }
 
-fn check_address(address: &str, is_required: bool, is_allowed: bool, own: Option<&LocalNode>) -> Finding {
+fn check_address(
+    address: &str,
+    is_required: bool,
+    is_allowed: bool,
+    own: Option<&LocalNode>,
+    has_standby: bool,
+) -> Finding {
     let addresses: Vec<SocketAddr> = match address.to_socket_addrs() {
         Ok(addresses) => addresses.collect(),
         Err(error) => {
@@ -57,6 +69,12 @@ fn check_address(address: &str, is_required: bool, is_allowed: bool, own: Option
         && own.program.as_ref() == Some(program)
     {
         return Finding::ok("port", format!("{address} belongs to this machine's node, {by}"));
+    }
+    if has_standby && by.starts_with("netchan") {
+        return Finding::ok(
+            "port",
+            format!("{address} belongs to {by}, which serves through this machine's node"),
+        );
     }
     let what = format!("{by} uses {address}");
     if is_required {

@@ -6,7 +6,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{ChannelName, ChannelPositions, Error, ErrorKind, Event, Filter, Offset, Position, Record};
+use netchan::{
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Filter, Offset, Pattern, Position,
+    Record, parse_names,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::source::Source;
@@ -29,8 +32,12 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a commit may take before a warning is printed.
 const SLOW_COMMIT: Duration = Duration::from_secs(3);
 
+/// How often to look whether the cursor was moved, while a record waits to be retried.
+const MOVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The cursor of `--cursor`.
 struct Cursor {
+    name: CursorName,
     schedule: CommitSchedule,
     /// How long a commit may take. `None`: forever.
     timeout: Option<Duration>,
@@ -91,7 +98,8 @@ impl Receiving {
         progress: Progress,
         status: Status,
     ) -> Receiving {
-        let cursor = args.cursor.as_ref().map(|_| Cursor {
+        let cursor = args.cursor.as_ref().map(|name| Cursor {
+            name: name.clone(),
             schedule: CommitSchedule::new(args.commit_every),
             timeout: args.wait.or(args.no_follow.then_some(COMMIT_TIMEOUT)),
         });
@@ -272,26 +280,24 @@ impl Receiving {
             let outcome = exec
                 .process(&channel, after, (record, failures), &label, &mut self.stop, self.status)
                 .await?;
-            if !matches!(outcome, Outcome::Retry) {
-                break outcome;
-            }
+            let Outcome::Retry(delay, failure) = outcome else { break outcome };
             failures = failures.saturating_add(1);
-            // A commit shows whether somebody has moved the cursor, to skip this record.
-            let here = Position { offset: record.offset, ..after };
-            if self.commit_at([(channel.clone(), here)].into_iter().collect()).await? {
-                self.unfinished = None;
-                return Ok(());
-            }
-            if let Some(written) = self.cursor.as_mut().and_then(|cursor| cursor.schedule.begin()) {
-                let others = written.iter().filter(|(other, _)| **other != channel);
-                self.commit_at(others.map(|(other, at)| (other.clone(), *at)).collect()).await?;
-            }
-            if self.left == Some(0) {
-                return Ok(());
+            let advice =
+                if failures == 1 { self.how_to_skip(&channel, record.offset) } else { String::new() };
+            self.status.warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}{advice}"));
+            let here = (&channel, Position { offset: record.offset, ..after });
+            let moved = commit_until_moved(&mut self.source, self.cursor.as_mut(), here, self.status);
+            tokio::select! {
+                exit = self.stop.wait() => break Outcome::Stopped(exit),
+                moved = moved => {
+                    self.unfinished = None;
+                    return moved.inspect_err(|_| self.cursor = None);
+                }
+                () = sleep(delay) => {}
             }
         };
         match outcome {
-            Outcome::Done | Outcome::Retry => {}
+            Outcome::Done | Outcome::Retry(..) => {}
             Outcome::Skipped => self.exit = self.exit.max(Exit::Command),
             Outcome::Failed(failure) => {
                 (self.exit, self.left) = (Exit::Command, Some(0));
@@ -323,6 +329,15 @@ impl Receiving {
             self.stopped(exit);
         }
         Ok(())
+    }
+
+    /// What a user can do about a record that is retried.
+    fn how_to_skip(&self, channel: &ChannelName, offset: Offset) -> String {
+        let others = if Pattern::is_meant(&self.target) { ". The other channels wait meanwhile" } else { "" };
+        let Some(Cursor { name, .. }) = &self.cursor else { return others.to_owned() };
+        let node = parse_names(&self.target).ok().and_then(|(node, _)| node).map(|node| format!("{node}/"));
+        let (node, next) = (node.unwrap_or_default(), offset.plus(1));
+        format!("{others}. To skip the record, run `netchan cursor set {node}{channel} {name} --from {next}`")
     }
 
     fn count(&mut self) {
@@ -374,15 +389,8 @@ impl Receiving {
 
     /// Commits what was written, unless a stop is asked for meanwhile.
     async fn commit(&mut self) -> Result<()> {
-        let Some(positions) = self.cursor.as_mut().and_then(|cursor| cursor.schedule.begin()) else {
-            return Ok(());
-        };
-        self.commit_at(positions).await.map(drop)
-    }
-
-    /// The same for these positions. Returns whether the cursor was moved elsewhere, so that receiving continues there.
-    async fn commit_at(&mut self, positions: ChannelPositions) -> Result<bool> {
-        let Some(cursor) = self.cursor.as_mut().filter(|_| !positions.is_empty()) else { return Ok(false) };
+        let Some(cursor) = &mut self.cursor else { return Ok(()) };
+        let Some(positions) = cursor.schedule.begin() else { return Ok(()) };
         self.writer.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
         // Events cannot be taken during a commit, which lasts as long as the node is down.
@@ -401,7 +409,7 @@ impl Receiving {
             never = report => never,
             exit = self.stop.wait() => {
                 self.stopped(exit);
-                return Ok(false);
+                return Ok(());
             }
             () = expired => {
                 self.cursor = None;
@@ -416,7 +424,6 @@ impl Receiving {
             Err(error) if error.kind() == ErrorKind::CursorMoved => {
                 cursor.schedule.reset();
                 self.status.warn_often("moved", format_args!("{error}; continuing from there"));
-                return Ok(true);
             }
             // The channel was rolled back, and perhaps the cursor. The source reports that after the records that it still holds.
             Err(error) if error.kind() == ErrorKind::BeyondEnd => {
@@ -427,7 +434,7 @@ impl Receiving {
                 return Err(error.into());
             }
         }
-        Ok(false)
+        Ok(())
     }
 
     /// Saves the position of what was written, and commits it to the cursor. To be called at the end, also after an error.
@@ -436,7 +443,7 @@ impl Receiving {
     /// It could not be saved: the next run receives these records again.
     pub(super) async fn finish(&mut self) -> Result<()> {
         self.writer.close()?;
-        let Some(Cursor { schedule, timeout: limit }) = &self.cursor else { return Ok(()) };
+        let Some(Cursor { schedule, timeout: limit, .. }) = &self.cursor else { return Ok(()) };
         let Some(positions) = schedule.uncommitted() else { return Ok(()) };
         self.writer.sync()?;
         let limit = limit.unwrap_or(COMMIT_TIMEOUT).max(COMMIT_TIMEOUT);
@@ -477,6 +484,42 @@ impl Receiving {
             }
             None if self.received == 0 => self.status.say("stopped before anything was received"),
             None => self.status.say(format_args!("stopped after {received}")),
+        }
+    }
+}
+
+/// Commits what was processed again and again, while the record `here` waits for its next attempt. Ready when the cursor of its channel was
+/// moved, so that receiving continues there. Cancel safe.
+///
+/// # Errors
+/// The cursor is lost.
+async fn commit_until_moved(
+    source: &mut Source,
+    cursor: Option<&mut Cursor>,
+    (channel, here): (&ChannelName, Position),
+    status: Status,
+) -> Result<()> {
+    let Some(Cursor { schedule, .. }) = cursor else { return std::future::pending().await };
+    let written = schedule.begin().unwrap_or_default();
+    let others =
+        written.iter().filter(|(other, _)| *other != channel).map(|(other, at)| (other.clone(), *at));
+    // Apart, so that an error tells whose cursor was moved.
+    let mut others = Some(others.collect::<ChannelPositions>()).filter(|others| !others.is_empty());
+    loop {
+        let is_own = others.is_none();
+        let positions = others.take().unwrap_or_else(|| [(channel.clone(), here)].into_iter().collect());
+        match source.commit(&positions).await {
+            Err(error) if error.kind() == ErrorKind::CursorMoved => {
+                schedule.reset();
+                status.warn_often("moved", format_args!("{error}; continuing from there"));
+                if is_own {
+                    return Ok(());
+                }
+            }
+            // Receiving reports a roll-back.
+            Err(error) if error.kind() != ErrorKind::BeyondEnd => return Err(error.into()),
+            _ if is_own => sleep(MOVE_CHECK_INTERVAL).await,
+            _ => {}
         }
     }
 }
