@@ -31,6 +31,8 @@ pub(crate) enum Field {
     Payload,
     Key,
     Header(String),
+    /// The field at this path, of a payload that is a JSON object.
+    Json(Vec<String>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +41,7 @@ pub(crate) enum Encoding {
     Base64,
     Hex,
     Json,
+    Csv,
 }
 
 /// Which of a record's two times.
@@ -121,6 +124,12 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
             Some(name) => Part::Field(Field::Header(name.to_owned()), encoding(rest)?),
             None => Part::Headers,
         },
+        'j' => match braces(rest)?.filter(|path| !path.split('.').any(str::is_empty)) {
+            Some(path) => {
+                Part::Field(Field::Json(path.split('.').map(String::from).collect()), encoding(rest)?)
+            }
+            None => return Err("%j needs the name of a JSON field, as in %j{user.id}".into()),
+        },
         'c' => Part::Channel,
         'o' => Part::Offset,
         'S' => Part::Size,
@@ -128,7 +137,7 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
         'e' => Part::Time(TimeOf::Event, time_format(rest)?),
         other => {
             return Err(format!(
-                "unknown escape %{other}; there are %s payload, %k key, %h headers, %c channel, %o offset, %t time, %e event time, %S size, %%"
+                "unknown escape %{other}; there are %s payload, %k key, %h headers, %j JSON field, %c channel, %o offset, %t time, %e event time, %S size, %%"
             ));
         }
     })
@@ -148,8 +157,9 @@ fn encoding(rest: &mut &str) -> Result<Encoding, String> {
         Some("base64") => Ok(Encoding::Base64),
         Some("hex") => Ok(Encoding::Hex),
         Some("json") => Ok(Encoding::Json),
+        Some("csv") => Ok(Encoding::Csv),
         Some(other) => {
-            Err(format!("unknown encoding {{{other}}}; there are {{base64}}, {{hex}} and {{json}}"))
+            Err(format!("unknown encoding {{{other}}}; there are {{base64}}, {{hex}}, {{json}} and {{csv}}"))
         }
     }
 }

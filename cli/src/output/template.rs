@@ -28,10 +28,15 @@ pub(crate) fn push(
             Part::Offset => drop(write!(out, "{}", record.offset)),
             Part::Size => drop(write!(out, "{}", record.payload.len())),
             Part::Field(field, encoding) => {
+                let found;
                 let bytes = match field {
                     Field::Payload => Some(&record.payload[..]),
                     Field::Key => record.key().map(|key| &key[..]),
                     Field::Header(name) => record.headers().get(name),
+                    Field::Json(path) => {
+                        found = json::at_path(&record.payload, path).ok().flatten();
+                        found.as_deref()
+                    }
                 };
                 push_field(*encoding, out, bytes, escape);
             }
@@ -58,7 +63,11 @@ fn push_field(encoding: Encoding, out: &mut Vec<u8>, bytes: Option<&[u8]>, escap
     match (encoding, bytes) {
         (Encoding::Json, None) => out.extend_from_slice(b"null"),
         (_, None) => {}
-        (Encoding::Plain, Some(bytes)) => escape.push(out, bytes),
+        (Encoding::Csv, Some(bytes)) if bytes.iter().any(|byte| b",;\"\r\n".contains(byte)) => {
+            let doubled = bytes.split(|byte| *byte == b'"').collect::<Vec<_>>().join(&b"\"\""[..]);
+            escape.push(out, &[b"\"", &doubled[..], b"\""].concat());
+        }
+        (Encoding::Plain | Encoding::Csv, Some(bytes)) => escape.push(out, bytes),
         (Encoding::Base64, Some(bytes)) => {
             drop(write!(out, "{}", Base64Display::new(bytes, &BASE64_STANDARD)));
         }
