@@ -286,6 +286,22 @@ mod tests {
         assert_eq!(timeout.report_at, Some(now));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_is_down_is_reported_at_once_and_then_each_minute() {
+        let (mut timeout, began) = (new(None, false, true), Instant::now());
+        timeout.see(&lost(), began);
+        for minutes in 1..=3 {
+            let before_next = began + REPORT_INTERVAL * minutes - Duration::from_secs(1);
+            assert!(
+                tokio::time::timeout_at(before_next, timeout.expired(Status::new(false, false)))
+                    .await
+                    .is_err()
+            );
+            assert!(timeout.was_reported);
+            assert_eq!(timeout.report_at, Some(began + REPORT_INTERVAL * minutes));
+        }
+    }
+
     #[test]
     fn quiet_reports_only_a_long_outage() {
         for (outage, is_reported) in [(NODE_STARTS, false), (REPORT_INTERVAL, true)] {

@@ -187,3 +187,11 @@ fn a_cursor_is_behind_by_the_records_that_it_can_still_get() {
     dir.run("truncate t --before 4 --yes").success();
     assert_eq!(behind(), 1);
 }
+
+#[test]
+fn a_volume_that_reports_no_size_takes_records() {
+    let script = "mkdir m && mount -t ramfs ramfs m || exit 77
+        seq 1000 | $NC send x -q --data-dir m/d && $NC recv x --data-dir m/d --last 1 --no-follow";
+    let Some(output) = with_mounts(&TestDir::new(), script) else { return };
+    assert_eq!(output.success().lines(), ["1000"]);
+}
