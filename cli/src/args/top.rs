@@ -19,7 +19,7 @@ Examples:
 /// restarts, `top` reconnects.
 ///
 /// LAG counts the records that a connected receiver has not been sent yet; it may not have processed the others. BEHIND is the age of the
-/// oldest of these. CURSOR LAG counts those
+/// oldest of these. CURSOR-LAG counts those
 /// that the slowest cursor has not committed, also while no receiver runs. `netchan cursor ls` lists all cursors.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = TOP_HELP)]

@@ -97,7 +97,17 @@ fn as_text(model: &Model, node: &NodeRow, prefix: &str) -> String {
         };
     } else {
         let head = [
-            "CHANNEL", "REC/S", "BYTES/S", "NEXT", "RECORDS", "SIZE", "UNSYNCED", "READERS", "LAG", "BEHIND",
+            "CHANNEL",
+            "REC/S",
+            "BYTES/S",
+            "NEXT",
+            "RECORDS",
+            "SIZE",
+            "UNSYNCED",
+            "READERS",
+            "LAG",
+            "BEHIND",
+            "CURSOR-LAG",
             "STATE",
         ];
         let rows = std::iter::once(head.map(str::to_owned).to_vec())
@@ -111,14 +121,6 @@ fn as_text(model: &Model, node: &NodeRow, prefix: &str) -> String {
         let rows = std::iter::once(head.map(str::to_owned).to_vec())
             .chain(peers.iter().map(|row| peer_text(row, now)));
         out += &format!("\n{}", aligned(&rows.collect::<Vec<_>>(), 3));
-    }
-    let cursor_text = |row: &&Channel| {
-        row.cursor.as_ref().map(|(name, behind)| vec![row.name.clone(), name.to_string(), behind.to_string()])
-    };
-    let mut cursors: Vec<_> = channels.iter().filter_map(cursor_text).collect();
-    if !cursors.is_empty() {
-        cursors.insert(0, ["CHANNEL", "SLOWEST CURSOR", "CURSOR LAG"].map(str::to_owned).to_vec());
-        out += &format!("\n{}", aligned(&cursors, 2));
     }
     if !model.groups().is_empty() {
         let head = ["CHANNEL", "GROUP", "WORKERS", "OPEN", "WAITING", "DONE", "FAILED"];
@@ -148,6 +150,7 @@ fn channel_text(row: &Channel) -> Vec<String> {
         row.readers.to_string(),
         records,
         time,
+        row.cursor_lag.map_or("-".into(), |lag| lag.to_string()),
         if row.info.sealed { "sealed" } else { "open" }.to_owned(),
     ]
 }
@@ -221,7 +224,7 @@ fn as_json(model: &Model, node: &NodeRow) -> Value {
             "publishers": row.publishers,
             "lag": row.lag.map(|lag| lag.records),
             "lag_seconds": seconds(row.lag.and_then(|lag| lag.nanos)),
-            "cursor_lag": row.cursor_lag(),
+            "cursor_lag": row.cursor_lag,
             "quiet_seconds": seconds(row.quiet),
         })
     };

@@ -33,7 +33,7 @@ fn head(column: ChannelColumn, name: (usize, usize), has_cursors: bool) -> Head 
         ChannelColumn::Publishers => Head::number("PUBS", 5, 11),
         ChannelColumn::Lag => Head::number("LAG", 6, 2),
         ChannelColumn::Behind => Head::number("BEHIND", 7, 2),
-        ChannelColumn::Cursor => Head::number("CURSOR LAG", 11, if has_cursors { 2 } else { 14 }),
+        ChannelColumn::Cursor => Head::number("CURSOR-LAG", 11, if has_cursors { 2 } else { 14 }),
         ChannelColumn::Mode => Head::text("MODE", 8, 8, 13),
         ChannelColumn::Quiet => Head::number("LAST", 7, 9),
     }
@@ -58,7 +58,7 @@ fn cell(channel: &Channel, column: ChannelColumn, width: usize, theme: Theme) ->
         }
         ChannelColumn::Behind => behind(channel.lag, theme),
         ChannelColumn::Cursor => {
-            let lag = channel.cursor_lag();
+            let lag = channel.cursor_lag;
             (lag.map_or("-".into(), |lag| text::count(lag, width)), some(lag.unwrap_or(0)))
         }
         ChannelColumn::Mode => (channel.info.durability.to_string(), theme.dim()),
@@ -88,7 +88,7 @@ pub(crate) fn draw(model: &mut Model, buf: &mut Buffer, area: Rect, theme: Theme
     let longest = rows.iter().map(|row| row.name.width()).max().unwrap_or(0).clamp(16, 60);
     // On a narrow screen, the trend is more useful than the whole of long names.
     let name = (if area.width < WIDE { 16 } else { longest.min(28) }, longest);
-    let has_cursors = rows.iter().any(|row| row.cursor.is_some());
+    let has_cursors = rows.iter().any(|row| row.cursor_lag.is_some());
     let mut heads: Vec<Head> =
         ChannelColumn::ALL.iter().map(|&column| head(column, name, has_cursors)).collect();
     heads.push(Head { most: 60, ..Head::number("TREND", 8, 7) });

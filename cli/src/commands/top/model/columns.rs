@@ -67,7 +67,7 @@ impl Column for ChannelColumn {
             ChannelColumn::Publishers => a.publishers.cmp(&b.publishers),
             ChannelColumn::Lag => a.lag.map(|lag| lag.records).cmp(&b.lag.map(|lag| lag.records)),
             ChannelColumn::Behind => a.lag.and_then(|lag| lag.nanos).cmp(&b.lag.and_then(|lag| lag.nanos)),
-            ChannelColumn::Cursor => a.cursor_lag().cmp(&b.cursor_lag()),
+            ChannelColumn::Cursor => a.cursor_lag.cmp(&b.cursor_lag),
             ChannelColumn::Mode => {
                 (a.info.sealed, a.info.durability.code()).cmp(&(b.info.sealed, b.info.durability.code()))
             }

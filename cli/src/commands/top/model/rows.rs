@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use netchan::{CursorName, LogInfo, ReaderInfo, ReaderKind, Timestamp};
+use netchan::{LogInfo, ReaderInfo, ReaderKind, Timestamp};
 
 use super::history::{History, rate};
 use crate::commands::top::sample::Sample;
@@ -38,8 +38,8 @@ pub(crate) struct Channel {
     pub(crate) publishers: usize,
     /// The largest lag of its readers, in records and in time.
     pub(crate) lag: Option<Lag>,
-    /// The cursor that is furthest behind, and by how many records. A reader may have been sent records that it has not processed.
-    pub(crate) cursor: Option<(CursorName, u64)>,
+    /// Records after the cursor that is furthest behind. A reader may have been sent records that it has not processed.
+    pub(crate) cursor_lag: Option<u64>,
     /// Age of the last record, by the node's clock.
     pub(crate) quiet: Option<u64>,
 }
@@ -48,11 +48,6 @@ impl Channel {
     /// Number of records that are not synced yet: a power failure would lose them.
     pub(crate) fn unsynced(&self) -> u64 {
         self.info.next.0.saturating_sub(self.info.durable.0)
-    }
-
-    /// Records after the cursor that is furthest behind.
-    pub(crate) fn cursor_lag(&self) -> Option<u64> {
-        self.cursor.as_ref().map(|(_, behind)| *behind)
     }
 
     /// Number of records in the channel.
@@ -71,7 +66,7 @@ impl Channel {
             readers: 0,
             publishers: 0,
             lag: None,
-            cursor: None,
+            cursor_lag: None,
             quiet: None,
         }
     }
@@ -110,7 +105,7 @@ pub(crate) fn channels(sample: &Sample, before: Vec<Channel>, took: Option<Durat
     let places: HashMap<&str, usize> =
         sample.channels.iter().enumerate().map(|(at, info)| (info.name.as_str(), at)).collect();
     for row in &mut rows {
-        (row.readers, row.publishers, row.lag, row.cursor) = (0, 0, None, None);
+        (row.readers, row.publishers, row.lag, row.cursor_lag) = (0, 0, None, None);
         row.records_before.push(row.records);
         row.bytes_before.push(row.bytes);
         let last = Some(row.info.last_time).filter(|&time| time != Timestamp::MIN);
@@ -120,10 +115,7 @@ pub(crate) fn channels(sample: &Sample, before: Vec<Channel>, took: Option<Durat
         let Some(row) = places.get(cursor.key.channel.as_str()).and_then(|&at| rows.get_mut(at)) else {
             continue;
         };
-        let behind = cursor.behind(&row.info);
-        if behind > row.cursor_lag() {
-            row.cursor = behind.map(|behind| (cursor.key.cursor.clone(), behind));
-        }
+        row.cursor_lag = row.cursor_lag.max(cursor.behind(&row.info));
     }
     for peer in &sample.peers {
         let Some(row) = places.get(peer.channel.as_str()).and_then(|&at| rows.get_mut(at)) else { continue };
