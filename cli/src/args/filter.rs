@@ -29,6 +29,12 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         Some((left, why)) if text.len() - left == error.at => {
             marked(text, &error, &format!("line {}, column {}: {why}", error.line, error.column))
         }
+        _ if text
+            .get(error.at..)
+            .is_some_and(|rest| rest.starts_with("event_time") || rest.starts_with("event-time")) =>
+        {
+            marked(text, &error, &format!("{error}; the event time is header.event-time"))
+        }
         _ if error.at == 0 && is_plain_text(text) => marked(
             text,
             &error,
@@ -125,6 +131,7 @@ mod tests {
             ("json.latency > 10s", "for the time 10s before now write `10s ago`"),
             ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),
+            ("event_time > 1h", "the event time is header.event-time"),
             ("time >", "line 1, column 7: expected a time"),
         ] {
             let error = read(text).unwrap_err();

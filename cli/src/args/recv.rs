@@ -53,9 +53,10 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
+  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if the record has none
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
-  %s, %k and %h{NAME} are encoded with {base64}, {hex} or {json} after them: %s{base64}.
+  %s, %k, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
   %t and %e print RFC 3339 in UTC; {s}, {ms}, {us} or {ns} after them print a number since 1970, and a strftime format \
 prints local time: %t{%H:%M:%S}.
 
@@ -100,6 +101,7 @@ Examples:
   netchan recv app --since 2026-11-21T08:00 --until 2026-11-21T09:00
   netchan recv orders --from earliest --format '%o %t{%H:%M:%S} %k %s'
   netchan recv orders --from earliest --format '%k{json},%S,%s{base64}' --count 10
+  netchan recv orders --from earliest --format '%e,%j{user.id},%j{note}{csv}'   # CSV
   netchan recv orders --from earliest --no-follow --filter \"key ^= 'order-'\"
   netchan recv app --from earliest --filter 'time > 2026-03-03 and time < 2026-03-04 05:06'
   netchan recv app --since yesterday --until now --by event-time        # when it happened
@@ -150,6 +152,9 @@ pub(crate) struct Recv {
     /// the order in which they were sent.
     #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
     pub(crate) by: By,
+    /// The earliest time that --since or --until select, by whichever clock.
+    #[arg(skip)]
+    pub(crate) wanted_from: Option<netchan::Timestamp>,
     /// Stop after N records
     #[arg(short = 'n', long, value_name = "N")]
     pub(crate) count: Option<u64>,

@@ -210,6 +210,14 @@ fn since_says_that_earlier_records_were_deleted() {
         let done = dir.run(&format!("recv {target} --since 10m --no-follow")).success();
         assert_says(&done.stderr, &["logs/x begins at", "earlier records were deleted"]);
     }
+    for range in ["--since 10m --by event-time", "--until now"] {
+        assert_says(
+            &dir.run(&format!("recv logs/x {range} --no-follow")).success().stderr,
+            &["logs/x begins at"],
+        );
+    }
+    dir.run("truncate logs/x --before now --yes").success();
+    assert_says(&dir.run("recv logs/x --since 10m --no-follow").success().stderr, &["logs/x is empty"]);
 }
 
 #[test]

@@ -41,6 +41,7 @@ use crate::terminal::status::{self, Status};
 const SHUTDOWN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
+    let args = args::Recv { wanted_from: notices::wanted_from(&args), ..args };
     let mut args = match event_time::resolve(args, status) {
         Ok(args) => args,
         Err(contradiction) => {
@@ -167,8 +168,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         && args.start.place().is_some()
         && args.via.is_none()
         && (writer.saved_positions().is_some() || has_cursor(&node, args).await);
-    if args.start.since.is_some() && writer.saved_positions().is_none() && !has_cursor(&node, args).await {
-        notices::mention_deleted(&node, args, status).await;
+    if let Some(since) = args.wanted_from
+        && writer.saved_positions().is_none()
+        && !has_cursor(&node, args).await
+    {
+        notices::mention_deleted(&node, args, since, status).await;
     }
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use netchan::{Filter, LogInfo, Node, Offset, Pattern};
+use netchan::{Filter, LogInfo, Node, Offset, Pattern, Timestamp};
 use regex::Regex;
 use tokio::time::timeout;
 
-use crate::args::{self, time};
+use crate::args::{self, From, time};
 use crate::terminal::status::Status;
 
 /// How long to wait for the node. Receiving says why it does not answer.
@@ -23,9 +23,20 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
     }
 }
 
-/// Names the channels whose records from the time of `--since` may have been deleted. A gap cannot tell that: a deleted record has no time.
-pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, status: Status) {
-    let Some(since) = args.start.since.filter(|_| args.via.is_none() && !status.is_quiet()) else { return };
+/// The time from which records are wanted, if that is given: that of `--since`, or else one before `--until`.
+pub(super) fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
+    let has_other_start =
+        args.start.from.is_some_and(|from| from != From::Earliest) || args.start.last.is_some();
+    let now = time::now();
+    let until = args.until.map(|until| until.at(now)).filter(|until| *until <= now).map(|_| Timestamp::MIN);
+    args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start))
+}
+
+/// Names the channels whose records from this time on may have been deleted. A gap cannot tell that: a deleted record has no time.
+pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Timestamp, status: Status) {
+    if args.via.is_some() || status.is_quiet() {
+        return;
+    }
     let channels = async {
         match Pattern::is_meant(&args.target) {
             true => node.channels(&args.target).await,
@@ -33,15 +44,17 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, status: Stat
         }
     };
     let Ok(Ok(channels)) = timeout(ANSWER_TIME, channels).await else { return };
-    let since = since.at(time::now());
-    let mut cut = channels.iter().filter(|info| info.first > Offset::ZERO && info.first_time > since);
-    let Some(LogInfo { name, first_time, .. }) = cut.next() else { return };
+    let is_cut =
+        |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);
+    let mut cut = channels.iter().filter(is_cut);
+    let Some(LogInfo { name, first, next, first_time, .. }) = cut.next() else { return };
     let others = match cut.count() {
         0 => String::new(),
         count => format!(" (and so in {count} more of the channels)"),
     };
-    status.tell(format_args!(
-        "{name} begins at {}, after the time of --since: its earlier records were deleted{others}",
-        time::rfc3339(*first_time)
-    ));
+    let what = match first == next {
+        true => "is empty".to_owned(),
+        false => format!("begins at {}, later than the time that is asked for", time::rfc3339(*first_time)),
+    };
+    status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
 }
