@@ -122,7 +122,6 @@ pub(crate) enum Color {
 }
 
 #[derive(Clone, Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "a process has only one")]
 pub(crate) enum Command {
     Send(Send),
     Recv(Recv),

@@ -82,7 +82,7 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files and subdirectories.
+    /// the order of their names, without hidden files, lock files of Office (~$a.xlsx) and subdirectories.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
@@ -95,7 +95,8 @@ pub(crate) struct Send {
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
     /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
     /// empty the log, lines are repeated if it happens while this command is down. A line is sent
-    /// as soon as it has its newline. Only append to FILE: after an edit all its lines are sent again. worker-1.log is no rotation of worker.log: to follow it, name it too.
+    /// as soon as it has its newline. Only append to FILE: after an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
+    /// sent again, and other edits may go unnoticed. To follow worker-1.log beside worker.log, name it too, or give a pattern or the directory.
     ///
     /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated
     /// file in xz, bzip2 or zstd is left out with a warning.

@@ -28,11 +28,12 @@ Examples:
 /// Run a node that serves this machine's channels over the network
 ///
 /// Other machines can connect only with --listen and an address that they can reach, such as 0.0.0.0:4747. Programs on
-/// this machine need no such node. SIGHUP reads the files with tokens again.
+/// this machine need no such node. SIGHUP reads the grants and the files with tokens again.
 ///
 /// While serve is down, a running `send` takes its place, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
-/// the limits hold then too, put them into the configuration file (`netchan config --example`). Senders notice when a token's file changes; to
-/// end a grant for them, delete its file.
+/// the limits hold then too, put them into the configuration file (`netchan config --example`).
+///
+/// To end a grant, remove it from the configuration file, or replace the token in its file, and send SIGHUP. Senders notice both by themselves.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
 pub(crate) struct Serve {

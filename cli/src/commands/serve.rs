@@ -11,7 +11,8 @@ use tokio::time::sleep;
 use crate::args;
 use crate::exit::Exit;
 use crate::metrics;
-use crate::settings::{node, tokens};
+use crate::settings::node;
+use crate::settings::reload::reload;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::status::Status;
 
@@ -74,10 +75,9 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Reads the files with tokens again. If that fails, the tokens from before remain.
+/// Reads the grants and the files with tokens again. If that fails, the tokens from before remain.
 fn reload_tokens(args: &args::Serve, node: &Node, status: Status) {
-    let tokens = tokens::accepted(&args.home, &args.listen.grant);
-    match tokens.and_then(|tokens| Ok(node.set_tokens(tokens)?)) {
+    match reload(node, &args.home, |warning| status.warn(warning)) {
         Ok(()) => {
             status.tell("SIGHUP: the tokens were read again; connections whose token is gone are closed")
         }

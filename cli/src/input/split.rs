@@ -20,7 +20,7 @@ pub(crate) const MAX_MEASURED: u64 = 64;
 const MAX_MULTILINE: usize = 1 << 20;
 
 /// So many lines without a match at the start of an input suggest a wrong pattern.
-const MIN_UNMATCHED: usize = 8;
+const MIN_UNMATCHED: usize = 3;
 
 /// How the input is split.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@
 pub(crate) mod address;
 pub(crate) mod file;
 pub(crate) mod node;
+pub(crate) mod reload;
 pub(crate) mod tokens;
 
 use std::collections::BTreeMap;

@@ -7,12 +7,11 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use netchan::{Node, Tokens};
+use netchan::Tokens;
 
 use crate::args::{Grant, Home};
 
@@ -22,9 +21,6 @@ const MADE: &str = "netchan_";
 const RANDOM: usize = 32;
 /// Bytes of a file with tokens: more than as many tokens as a node accepts can have.
 const MAX_FILE: u64 = 32 << 10;
-
-/// How often a sender looks whether the files have changed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A new token that nobody can guess.
 ///
@@ -64,7 +60,7 @@ fn split(contents: &[u8]) -> Vec<&[u8]> {
 }
 
 /// The contents of a file with tokens, which may be a pipe.
-fn contents(path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     File::open(path)?.take(MAX_FILE + 1).read_to_end(&mut contents)?;
     if contents.len() as u64 > MAX_FILE {
@@ -122,9 +118,9 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
     for (index, token) in own.iter().enumerate() {
         tokens = if index == 0 { tokens.main(token) } else { tokens.grant(token, netchan::Permissions::ALL) };
     }
-    for Grant { may, channels, file } in grants {
+    for grant @ Grant { may, channels, file } in grants {
         let what =
-            || format!("cannot read the file of --grant {may}=FILE; FILE must be a file with the token");
+            || format!("cannot read the file of {}, which must be a file with the token", describe(grant));
         for token in read(file).map_err(|error| anyhow!("{}: {}", what(), error.root_cause()))? {
             tokens = match channels {
                 Some(channels) => tokens.grant_on(token, *may, channels.as_str()),
@@ -135,26 +131,29 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
     Ok(tokens)
 }
 
-/// Gives the node the tokens again whenever their files change. Nobody sends SIGHUP to a sender, which is the node while `serve` is down.
-/// A grant whose file cannot be read ends.
-pub(crate) async fn keep_current(node: Node, home: Home, grants: Vec<Grant>) {
-    let files: Vec<_> = home.token_file.iter().chain(grants.iter().map(|grant| &grant.file)).collect();
-    // A pipe can be read only once.
-    if files.is_empty() || !files.iter().all(|file| file.is_file()) {
-        return;
+/// Leaves out the grants whose files were deleted or emptied, with a warning. If no token would be left, all stay, and fail to be read: the
+/// node would let everybody in.
+pub(crate) fn without_ended(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
+    let is_ended = |grant: &Grant| match grant.file.metadata() {
+        Ok(file) => file.is_file() && contents(&grant.file).is_ok_and(|contents| split(&contents).is_empty()),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    };
+    let (ended, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(is_ended);
+    if left.is_empty() && home.token.is_none() && home.token_file.is_none() {
+        return ended;
     }
-    let mut last = Vec::new();
-    loop {
-        let now: Vec<_> = files.iter().map(|file| contents(file).ok()).collect();
-        if now != last {
-            let readable: Vec<_> = grants.iter().filter(|grant| read(&grant.file).is_ok()).cloned().collect();
-            if let Err(error) = accepted(&home, &readable).and_then(|tokens| Ok(node.set_tokens(tokens)?)) {
-                tracing::warn!("the tokens from before remain valid: {error:#}");
-            }
-            last = now;
-        }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+    for grant in ended {
+        warn(format!("{} is not in effect: the file is missing or empty", describe(&grant)));
     }
+    left
+}
+
+/// Names a grant in messages, with its file unless that may be a token that was typed in its place.
+fn describe(Grant { may, file, .. }: &Grant) -> String {
+    let is_path = file.exists()
+        || file.parent().is_some_and(Path::is_dir)
+        || file.extension().is_some_and(|end| end == "token");
+    format!("the grant {may}={}", if is_path { file.as_path() } else { Path::new("FILE") }.display())
 }
 
 #[cfg(test)]

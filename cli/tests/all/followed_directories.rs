@@ -68,12 +68,12 @@ fn a_pattern_selects_the_logs_and_each_names_its_lines() {
     let mut sender = follow(&dir, "logs/*.log --file-header file");
     wait_for(&dir, "x", "a");
     append(&dir, "other.txt", "no\n");
-    append(&dir, "web.log", "b\n");
+    append(&dir, "worker-1.log", "b\n");
     wait_for(&dir, "x", "a b");
     let files = dir.run("recv x --from earliest --no-follow --format %h{file}").success().lines();
-    assert!(files.len() == 2 && files[1].ends_with("/logs/web.log"), "{files:?}");
+    assert!(files.len() == 2 && files[1].ends_with("/logs/worker-1.log"), "{files:?}");
     sender.signal("USR1");
-    sender.wait_for_line("web.log: ");
+    sender.wait_for_line("worker-1.log: ");
     assert!(dir.run("send x --follow logs/**/a.log").code(1).stderr.contains("a pattern for each depth"));
 }
 
@@ -147,4 +147,39 @@ fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
     let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "1 2 3 4");
     assert_eq!(sender.kill().stderr, "");
+}
+
+#[test]
+fn logs_that_come_move_and_go_while_the_node_is_down_are_sent_once() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let channel = format!("{address}/x");
+    let serve = || dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    let node = serve();
+    append(&dir, "n.log", "n1\n");
+    let mut sender = dir.spawn(&format!("-v send {channel} --follow logs"));
+    wait_for(&dir, &channel, "n1");
+    node.kill();
+    append(&dir, "k.log", "k1\n");
+    append(&dir, "m.log", "m1\n");
+    // Its first place is saved, beside that of the other two and the directory's list.
+    let saved = || {
+        fs::read_dir(dir.path("data/followed"))
+            .unwrap()
+            .flatten()
+            .filter(|file| file.path().extension().is_none())
+            .count()
+    };
+    crate::program::wait_until("the new logs to be found", || (saved() == 4).then_some(()));
+    sender.signal("USR1");
+    sender.wait_for_line("m.log: up to 3 B");
+    rename(&dir, "n.log", "o.log");
+    sender.wait_for_line("was moved to");
+    fs::remove_file(dir.path("logs/m.log")).unwrap();
+    append(&dir, "o.log", "n2\n");
+    append(&dir, "n.log", "q1\n");
+    let _node = serve();
+    wait_for(&dir, &channel, "k1 m1 n1 n2 q1");
+    append(&dir, "n.log", "q2\n");
+    wait_for(&dir, &channel, "k1 m1 n1 n2 q1 q2");
 }

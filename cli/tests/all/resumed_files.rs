@@ -294,3 +294,17 @@ fn a_delimiter_of_windows_warns_of_utf16_and_of_other_line_ends() {
         }
     }
 }
+
+#[test]
+fn an_edit_in_the_middle_that_keeps_the_length_gives_a_notice() {
+    let dir = TestDir::new();
+    let text: String = (10_000..14_000).map(|number| format!("{number}\n")).collect();
+    let send = || dir.run("send x e.csv --resume --quiet --listen none").success();
+    std::fs::write(dir.path("e.csv"), &text).unwrap();
+    send();
+    assert_eq!(dir.run("send x e.csv --resume --listen none").success().stderr, "");
+    std::fs::write(dir.path("e.csv"), text.replace("12000", "92000")).unwrap();
+    let stderr = dir.run("send x e.csv --resume --listen none").success().stderr;
+    assert!(stderr.contains("was modified, but has not grown"), "{stderr}");
+    assert_eq!(send().stderr, "");
+}

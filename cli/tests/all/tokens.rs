@@ -197,3 +197,23 @@ fn a_missing_right_to_cursors_is_reported_once_for_a_pattern() {
         dir.run(&format!("recv {address}/* --token-file reader --cursor c --no-follow")).code(1).stderr;
     assert_eq!(stderr.matches("PERMISSION").count(), 1, "{stderr}");
 }
+
+#[test]
+fn a_grant_ends_with_its_file_or_its_line_in_the_configuration() {
+    let dir = TestDir::new();
+    let write = |name: &str, text: &str| fs::write(dir.path(name), text).unwrap();
+    write("a.token", "token-of-a");
+    write("b.token", "token-of-b");
+    write("c.toml", "[defaults]\ngrant = ['read=a.token', 'read=b.token']\n");
+    let (mut node, at) = serve(&dir, "--config c.toml --token token-of-owner");
+    let is_accepted = |token: &str| dir.run(&format!("ls {at} --token token-of-{token}")).status.success();
+    assert!(is_accepted("a") && is_accepted("b"));
+    fs::remove_file(dir.path("a.token")).unwrap();
+    write("c.toml", "[defaults]\ngrant = 'read=a.token'\n");
+    node.signal("HUP");
+    node.wait_for_line("a.token is not in effect");
+    node.wait_for_line("read again");
+    assert!(!is_accepted("a") && !is_accepted("b") && is_accepted("owner"));
+    dir.run_with_stdin("--config c.toml send x --token token-of-owner", b"1\n").success();
+    assert!(dir.run("--config c.toml serve --listen none").code(1).stderr.contains("a.token"));
+}

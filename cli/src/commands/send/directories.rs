@@ -8,16 +8,18 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc as thread_channel};
 
 use anyhow::{Result, anyhow, ensure};
 use netchan::Target;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::continuing::{Continuing, MAX_TAILS};
 use super::logs::{Given, TailInput, group, resolved, saved_place, written};
 use super::message::{Message, Out};
 use crate::args;
+use crate::input::content::Content;
 use crate::input::files;
 use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTERVAL, Tail, Watcher};
 use crate::input::split::on_a_thread;
@@ -26,17 +28,23 @@ use crate::terminal::status::Status;
 /// What the scanning thread has found.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// A new log, and all that are followed.
-    New(Box<TailInput>, Arc<[PathBuf]>),
+    New(Box<TailInput>),
     Gone(PathBuf),
 }
 
-pub(super) type Changes = mpsc::Receiver<Result<Found>>;
+/// The paths of all logs that are followed, or will be.
+pub(super) type Paths = watch::Receiver<Arc<[PathBuf]>>;
+
+/// What changes in followed directories.
+#[derive(Debug)]
+pub(super) struct Changes {
+    pub(super) found: mpsc::Receiver<Result<Found>>,
+    pub(super) paths: Paths,
+}
 
 /// What the reading thread is to do with the file of a sender.
 pub(super) enum Order {
-    /// Reads it from now on. The paths are those of all logs.
-    Read(usize, Box<Tail>, Arc<[PathBuf]>),
+    Read(usize, Box<Tail>),
     /// Reads it to its end. The last value is dropped when its records are durable.
     Close(usize, oneshot::Sender<()>),
 }
@@ -94,6 +102,8 @@ pub(super) fn followed(
     let mut scanner = Scanner {
         directories,
         watcher: Watcher::start()?,
+        paths: watch::Sender::new(Arc::default()),
+        is_left: BTreeMap::new(),
         args: args.clone(),
         target: target.clone(),
         status,
@@ -106,7 +116,7 @@ pub(super) fn followed(
         tails.push(scanner.look(without_rotated(&log, was_followed, status), known_as, &others)?);
     }
     tails.extend(found.into_iter().filter_map(|found| match found {
-        Found::New(input, _) => Some(*input),
+        Found::New(input) => Some(*input),
         Found::Gone(_) => None,
     }));
     if tails.is_empty() {
@@ -115,8 +125,12 @@ pub(super) fn followed(
         ));
     }
     scanner.args.from_start = false;
-    let changes = (!all.is_empty()).then(|| on_a_thread(2 * MAX_TAILS, move |out| scanner.run(&out)));
-    Ok((tails, changes.transpose()?))
+    if all.is_empty() {
+        return Ok((tails, None));
+    }
+    let paths = scanner.paths.subscribe();
+    let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(&out))?;
+    Ok((tails, Some(Changes { found, paths })))
 }
 
 /// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that
@@ -134,6 +148,9 @@ fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
 struct Scanner {
     directories: Directories,
     watcher: Watcher,
+    paths: watch::Sender<Arc<[PathBuf]>>,
+    /// The flag of each log, which reaches its reader also while the channel holds up all messages.
+    is_left: BTreeMap<PathBuf, Arc<AtomicBool>>,
     args: args::Send,
     target: Target,
     status: Status,
@@ -153,13 +170,23 @@ impl Scanner {
     fn scan(&mut self) -> Result<Vec<Found>> {
         let changes = self.directories.scan()?;
         let logs: Arc<[PathBuf]> = self.directories.logs().into();
-        let look = |change| match change {
-            Change::Gone(log) => Ok(Found::Gone(log)),
-            Change::New(log, known_as) => {
-                Ok(Found::New(Box::new(self.look(log, known_as, &logs)?), Arc::clone(&logs)))
-            }
-        };
-        let found = changes.into_iter().map(look).collect::<Result<_>>()?;
+        self.paths.send_replace(Arc::clone(&logs));
+        let mut found = Vec::new();
+        for change in changes {
+            let is_left = matches!(change, Change::Left(_));
+            found.push(match change {
+                Change::Gone(log) | Change::Left(log) => {
+                    self.is_left.remove(&log).inspect(|flag| flag.store(is_left, Ordering::Relaxed));
+                    Found::Gone(log)
+                }
+                Change::New(log, known_as) => {
+                    let mut input = self.look(log, known_as, &logs)?;
+                    input.beginning.file = Content::open(&input.log.path, true).ok();
+                    self.is_left.insert(input.log.path.clone(), Arc::clone(&input.beginning.is_left));
+                    Found::New(Box::new(input))
+                }
+            });
+        }
         self.directories.save();
         Ok(found)
     }
@@ -173,7 +200,7 @@ impl Scanner {
 
 /// Opens a sender for each new log.
 pub(super) struct Opener<'a> {
-    pub(super) found: Changes,
+    pub(super) changes: Changes,
     pub(super) continuing: Continuing<'a>,
     /// The number of each log's sender, and that of the next one.
     pub(super) numbers: BTreeMap<PathBuf, usize>,
@@ -186,9 +213,9 @@ impl Opener<'_> {
     /// Runs until a log cannot be opened.
     pub(super) async fn run(opener: Option<Self>) -> Result<Infallible> {
         let Some(mut opener) = opener else { return pending().await };
-        while let Some(found) = opener.found.recv().await {
+        while let Some(found) = opener.changes.found.recv().await {
             match found? {
-                Found::New(input, logs) => opener.open(*input, logs).await?,
+                Found::New(input) => opener.open(*input).await?,
                 Found::Gone(log) => {
                     let Some(at) = opener.numbers.remove(&log) else { continue };
                     let (done, closed) = oneshot::channel();
@@ -201,12 +228,15 @@ impl Opener<'_> {
         Err(anyhow!("the directories are not watched any more"))
     }
 
-    async fn open(&mut self, input: TailInput, logs: Arc<[PathBuf]>) -> Result<()> {
-        let Opener { continuing, next, .. } = self;
+    async fn open(&mut self, input: TailInput) -> Result<()> {
+        let Opener { continuing, next, changes, .. } = self;
         let TailInput { log, known_as, beginning, saved, unreached, .. } = input;
-        (continuing.options.files, continuing.from_start) = (Arc::clone(&logs), false);
         let mut sender = continuing.sender(&known_as, 0).await?;
         let mut known = continuing.known(&mut sender, &known_as).await?;
+        if beginning.is_left.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        (continuing.options.files, continuing.from_start) = (Arc::clone(&changes.paths.borrow()), false);
         if known.note.is_empty()
             && let Some(before) = continuing.before_gzip(&log.path).await?
         {
@@ -218,7 +248,7 @@ impl Opener<'_> {
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);
         // If one of the two has ended, sending returns its error.
         let _ = self.out.send(Ok(Message::Open(*next, Box::new((sender, begin))))).await;
-        let _ = self.orders.send(Order::Read(*next, Box::new(tail), logs));
+        let _ = self.orders.send(Order::Read(*next, Box::new(tail)));
         self.numbers.insert(log.path, *next);
         *next += 1;
         Ok(())

@@ -8,7 +8,7 @@ use netchan::Target;
 use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
-use super::directories::{Changes, Opener, Order, followed};
+use super::directories::{Changes, Opener, Order, Paths, followed};
 use super::logs::{TailInput, resumed, split, written};
 use super::message::{Message, Out, Steps};
 use super::sender::{Channel, ChannelSender};
@@ -71,6 +71,12 @@ impl Input {
         }
     }
 
+    /// The logs of followed directories, as they change.
+    pub(super) fn paths(&self) -> Option<Paths> {
+        let Input::Tails(_, Some(changes)) = self else { return None };
+        Some(changes.paths.clone())
+    }
+
     /// A progress bar over the files, if a person watches and their length is known.
     pub(super) fn progress(&self, args: &args::Send, status: Status) -> Progress {
         let total: Option<u64> = match self {
@@ -101,7 +107,7 @@ impl Input {
         let args = channel.args;
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
         let skips = args.skip_invalid.is_some();
-        let (inputs, found) = match self {
+        let (inputs, changes) = match self {
             Input::Once(sources) => {
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
@@ -113,10 +119,11 @@ impl Input {
                 })?;
                 return Ok((vec![Begin::default()], steps, None));
             }
-            Input::Tails(inputs, found) => (inputs, found),
+            Input::Tails(inputs, changes) => (inputs, changes),
         };
         let (follows, seals) = (args.follow, args.seal);
-        let pauses = Pauses::default();
+        let paths = changes.as_ref().map(|changes| changes.paths.clone());
+        let pauses = if changes.is_some() { Pauses::default().with_scans() } else { Pauses::default() };
         let files = inputs.iter().map(|input| input.log.path.clone()).collect();
         let options = follow::Options {
             split,
@@ -137,7 +144,10 @@ impl Input {
             from_start: args.from_start,
         };
         let inputs = continuing.regroup(inputs, senders).await?;
-        continuing.options.files = inputs.iter().map(|(_, input)| input.log.path.clone()).collect();
+        continuing.options.files = match &paths {
+            Some(paths) => paths.borrow().clone(),
+            None => inputs.iter().map(|(_, input)| input.log.path.clone()).collect(),
+        };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new) = (Vec::new(), Vec::new());
         for (mut at, TailInput { log: Log { path, .. }, known_as, link, beginning, saved, unreached, .. }) in
@@ -172,7 +182,11 @@ impl Input {
             let _ = opened.send(out.clone());
             let reported = lost.into_iter().try_for_each(|text| give(&out, 0, Step::Lost(text)));
             let read = reported.and_then(|()| {
-                if follows { follow_all(tails, &ordered, &out) } else { read_all(tails, &out, status) }
+                if follows {
+                    follow_all(tails, paths.as_ref(), &ordered, &out)
+                } else {
+                    read_all(tails, &out, status)
+                }
             });
             if let Err(error) = read {
                 let _ = out.blocking_send(Err(error));
@@ -182,7 +196,7 @@ impl Input {
         let numbers =
             begins.iter().enumerate().filter_map(|(at, begin)| Some((begin.log.clone()?, at))).collect();
         let opener =
-            found.map(|found| Opener { found, continuing, numbers, next: senders.len(), out, orders });
+            changes.map(|changes| Opener { changes, continuing, numbers, next: senders.len(), out, orders });
         Ok((begins, steps, opener))
     }
 }
@@ -196,13 +210,17 @@ fn send(out: &Out, message: Message) -> Result<()> {
 }
 
 /// Reads the files as they grow, for ever.
-fn follow_all(tails: Vec<(usize, Tail)>, orders: &thread_channel::Receiver<Order>, out: &Out) -> Result<()> {
+fn follow_all(
+    tails: Vec<(usize, Tail)>,
+    paths: Option<&Paths>,
+    orders: &thread_channel::Receiver<Order>,
+    out: &Out,
+) -> Result<()> {
     let mut tails = BTreeMap::from_iter(tails);
     while !out.is_closed() {
         let mut closed = None;
         match orders.try_recv() {
-            Ok(Order::Read(sender, tail, logs)) => {
-                tails.values_mut().for_each(|tail| tail.set_files(&logs));
+            Ok(Order::Read(sender, tail)) => {
                 tails.insert(sender, *tail);
                 continue;
             }
@@ -210,6 +228,7 @@ fn follow_all(tails: Vec<(usize, Tail)>, orders: &thread_channel::Receiver<Order
             Err(_) => {}
         }
         for (sender, tail) in &mut tails {
+            paths.iter().for_each(|paths| tail.set_files(&paths.borrow()));
             tail.read(&mut |step| give(out, *sender, step))?;
         }
         match closed {

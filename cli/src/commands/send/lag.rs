@@ -13,6 +13,7 @@ use netchan::AckFuture;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::continuing::Begin;
+use super::directories::Paths;
 use super::logs::TailInput;
 use crate::input::follow::Place;
 use crate::terminal::status::Status;
@@ -42,7 +43,11 @@ impl Lag {
     ///
     /// # Errors
     /// The signal cannot be handled.
-    pub(super) fn report_on_signal(tails: Option<&[TailInput]>, status: Status) -> Result<Lag> {
+    pub(super) fn report_on_signal(
+        tails: Option<&[TailInput]>,
+        all: Option<Paths>,
+        status: Status,
+    ) -> Result<Lag> {
         let Some(tails) = tails else { return Ok(Lag(Arc::default())) };
         let files = tails.iter().map(|tail| File::new(tail.log.path.clone(), tail.place.clone()));
         let lag = Lag(Arc::new(Mutex::new(files.enumerate().collect())));
@@ -50,7 +55,8 @@ impl Lag {
         let reported = lag.clone();
         tokio::spawn(async move {
             while asked.recv().await.is_some() {
-                reported.report(status);
+                let all = all.as_ref().map(|all| all.borrow().clone());
+                reported.report(&all.unwrap_or_default(), status);
             }
         });
         Ok(lag)
@@ -93,10 +99,20 @@ impl Lag {
         file.pending.push_back((durable, sent, count as u64 + merged.map_or(0, |(.., count)| count)));
     }
 
-    fn report(&self, status: Status) {
+    /// `all` are the logs of followed directories, of which some may have no sender yet.
+    fn report(&self, all: &[PathBuf], status: Status) {
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
-        if files.is_empty() {
+        for log in all.iter().filter(|log| !paths.contains(log)) {
+            if let Ok(left) = Place::bytes_after(None, log, all) {
+                status.warn(format_args!(
+                    "{}: up to {} are not in the channel: it waits to be opened",
+                    log.display(),
+                    bytes(left)
+                ));
+            }
+        }
+        if files.is_empty() && all.is_empty() {
             status.warn("there are no files to send yet");
         }
         for file in files.values_mut() {

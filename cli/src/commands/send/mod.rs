@@ -49,7 +49,7 @@ use crate::commands::kept_settings;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::metrics;
-use crate::settings::{node, tokens};
+use crate::settings::{node, reload, tokens};
 use crate::stop::Stop;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
@@ -79,12 +79,12 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let input = Input::open(&args, &target, status)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
-    let lag = Lag::report_on_signal(input.tails(), status)?;
+    let lag = Lag::report_on_signal(input.tails(), input.paths(), status)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
     if target.remote.is_none() && args.via.is_none() {
-        spawn(tokens::keep_current(node.clone(), args.home.clone(), args.listen.grant.clone()));
+        spawn(reload::keep_current(node.clone(), args.home.clone(), status));
     }
     let namesake = Search::begin(&node, &args, &target, status).await;
     let progress = input.progress(&args, status);
@@ -231,7 +231,11 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
         (Some(_), _) => node::via().await,
         (None, Some(_)) => args.home.reach(target).await,
         (None, None) => {
-            let node = node::start(&args.home, &args.listen, &args.cluster).await?;
+            // Records are not held up by a grant that is meant for `serve`.
+            let grant =
+                tokens::without_ended(&args.home, args.listen.grant.clone(), |warning| status.tell(warning));
+            let node = node::start(&args.home, &args::Listen { grant, ..args.listen.clone() }, &args.cluster)
+                .await?;
             if args.serve {
                 node.hold().await.map_err(node::listen_error)?;
             } else if let Some(address) =

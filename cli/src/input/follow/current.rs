@@ -11,7 +11,7 @@ use super::chunk_start::ChunkStart;
 use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
-use super::{Options, Out};
+use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
@@ -214,6 +214,23 @@ impl Current {
         if end == End::Waiting {
             let is_due = is_seen && self.rest_due.is_some_and(|due| due <= Instant::now());
             end = if is_due { End::Lines } else { End::Open };
+        }
+        // Only its first and last bytes were compared.
+        if self.is_log
+            && version.len == self.offset
+            && version.modified > self.modified
+            && self.offset > 2 * WINDOW as u64
+        {
+            // A write sets the time before the length.
+            if options.follows && version.age() < POLL_INTERVAL {
+                return Ok(());
+            }
+            options.status.tell(format_args!(
+                "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, give it \
+                 alone and add --from-start",
+                self.path.display()
+            ));
+            self.modified = version.modified;
         }
         let is_unchanged = is_seen || end != End::Last && self.only_rest_grew(version, options)?;
         if is_unchanged && (end == End::Open || self.rest.is_none()) {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 use super::identity::Identity;
 use super::registry::{self, Entry};
-use super::rotation::{self, Name};
+use super::rotation::{self, Name, Neighbour};
 use super::{Directory, Log, SavedPlace, is_compressed_twin, packed};
 use crate::input::content::{Content, FileId, Version};
 use crate::terminal::status::Status;
@@ -28,8 +28,10 @@ const COPY_TIME: Duration = Duration::from_secs(10);
 pub(crate) enum Change {
     /// A log is followed from now on. If the channel does not know it by the second path, its rotated files are sent first.
     New(Log, PathBuf),
-    /// A log and its rotated files are gone, or have another path.
+    /// A log and its rotated files are gone.
     Gone(PathBuf),
+    /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
+    Left(PathBuf),
 }
 
 /// Which logs one command can follow.
@@ -70,6 +72,20 @@ struct LeftOut {
     doubt: Option<(PathBuf, Instant, u64)>,
 }
 
+/// A log that is not followed yet, as it was in the last scan.
+#[derive(Debug)]
+struct Waiting {
+    version: Option<Version>,
+    obstacle: Option<Obstacle>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Obstacle {
+    Growing,
+    Damaged,
+    Other(String),
+}
+
 /// Directories and patterns, and which of their files are followed.
 #[derive(Debug)]
 pub(crate) struct Directories {
@@ -78,8 +94,9 @@ pub(crate) struct Directories {
     rules: Rules,
     logs: BTreeMap<PathBuf, Followed>,
     left_out: BTreeMap<PathBuf, LeftOut>,
-    /// Logs that are not followed yet, as they were last, and whether a warning has said why.
-    waiting: BTreeMap<PathBuf, (Option<Version>, bool)>,
+    waiting: BTreeMap<PathBuf, Waiting>,
+    /// The new logs of the last scan, whether they wait or not.
+    candidates: Vec<PathBuf>,
     /// Directories that a pattern matches, and that could not be read.
     unread: Vec<PathBuf>,
     is_first_scan: bool,
@@ -106,13 +123,14 @@ impl Directories {
             logs.extend(registry::decode(saved.as_deref().unwrap_or_default()).into_iter().map(followed));
         }
         logs.retain(|path, _| !rules.named.contains(path));
-        let (left_out, waiting, unread) = Default::default();
+        let (left_out, waiting, candidates, unread) = Default::default();
         Directories {
             all,
             rules,
             logs,
             left_out,
             waiting,
+            candidates,
             unread,
             is_first_scan: true,
             gone_time: GONE_TIME,
@@ -122,7 +140,8 @@ impl Directories {
 
     /// The logs that are followed, or will be, with the named ones.
     pub(crate) fn logs(&self) -> Vec<PathBuf> {
-        self.rules.named.iter().chain(self.logs.keys()).cloned().collect()
+        let new = self.candidates.iter().filter(|log| !self.logs.contains_key(*log));
+        self.rules.named.iter().chain(self.logs.keys()).chain(new).cloned().collect()
     }
 
     /// Reads the directories, and returns what has changed. Blocks.
@@ -133,7 +152,8 @@ impl Directories {
         let files = self.list()?;
         let earlier: Vec<Identity> = self.left_out.values().map(|left_out| left_out.file).collect();
         self.left_out.retain(|path, left_out| files.get(path).is_some_and(|now| now.file == left_out.file));
-        let mut changes = self.follow_moves(&files);
+        let mut changes = self.close_overwritten(&files);
+        changes.extend(self.follow_moves(&files));
         changes.extend(self.close_gone(&files));
         for (path, listed) in self.unknown(&files) {
             if self.is_other_name(&path, listed.file, &files) {
@@ -141,7 +161,10 @@ impl Directories {
             }
         }
         let mut waiting = std::mem::take(&mut self.waiting);
-        for (log, of) in self.group(&files, &earlier) {
+        self.candidates.clear();
+        let to_open = self.group(&files, &earlier);
+        self.candidates = to_open.iter().map(|(log, _)| log.path.clone()).collect();
+        for (log, of) in to_open {
             let before = waiting.remove(&log.path);
             if self.may_open(&log.path, before) {
                 changes.push(self.open(log, of, &files));
@@ -208,6 +231,19 @@ impl Directories {
             .collect()
     }
 
+    /// Forgets the logs over which the file of another log was moved, as by `mv latest.log previous.log`.
+    fn close_overwritten(&mut self, files: &BTreeMap<PathBuf, Listed>) -> Vec<Change> {
+        let is_overwritten = |(path, log): &(&PathBuf, &Followed)| {
+            let new =
+                files.get(*path).filter(|now| !log.entry.files.contains(&now.file) && !path.is_symlink());
+            new.is_some_and(|now| self.logs.values().any(|other| other.entry.files.contains(&now.file)))
+        };
+        let paths: Vec<PathBuf> =
+            self.logs.iter().filter(is_overwritten).map(|(path, _)| path.clone()).collect();
+        let close = |path| self.logs.remove(&path)?.is_open.then_some(Change::Left(path));
+        paths.into_iter().filter_map(close).collect()
+    }
+
     /// Finds the logs that are missing because they or their directories were renamed. They are opened again under their new paths.
     fn follow_moves(&mut self, files: &BTreeMap<PathBuf, Listed>) -> Vec<Change> {
         let (mut unknown, mut closed) = (self.unknown(files), Vec::new());
@@ -231,7 +267,7 @@ impl Directories {
                 continue;
             };
             self.status.say(format_args!("{} was moved to {}", old.display(), path.display()));
-            closed.extend(log.is_open.then_some(Change::Gone(old)));
+            closed.extend(log.is_open.then_some(Change::Left(old)));
             self.logs.insert(path, Followed { of, is_open: false, missing_since: None, ..log });
         }
         closed
@@ -255,7 +291,12 @@ impl Directories {
                 || !rotation::rotated(path, &[]).is_ok_and(|rotated| rotated.is_empty());
             let since = *log.missing_since.get_or_insert_with(Instant::now);
             log.missing_since.take_if(|_| is_there);
-            let is_gone = !is_there && (!log.is_open || since.elapsed() >= self.gone_time);
+            // A directory without any file may be a volume that is not mounted yet.
+            let is_due = match log.is_open {
+                true => since.elapsed() >= self.gone_time,
+                false => files.values().any(|listed| listed.of == log.of),
+            };
+            let is_gone = !is_there && is_due;
             closed.extend((is_gone && log.is_open).then(|| Change::Gone(path.clone())));
             !is_gone
         });
@@ -266,9 +307,19 @@ impl Directories {
     fn is_other_name(&self, path: &Path, file: Identity, files: &BTreeMap<PathBuf, Listed>) -> bool {
         if let Some(plain) = rotation::unpacked(path) {
             let is_followed = self.logs.contains_key(&plain) || self.rules.named.contains(&plain);
-            if is_followed && !plain.exists()
-                || files.contains_key(&plain) && is_compressed_twin(path, &[plain])
-            {
+            let is_twin =
+                files.contains_key(&plain) && is_compressed_twin(path, std::slice::from_ref(&plain));
+            if is_twin || is_followed && !plain.exists() {
+                return true;
+            }
+            let is_complete =
+                || Content::open(path, true).is_ok_and(|file| packed::damage(&file, path).is_none());
+            if is_followed && is_complete() {
+                self.status.warn(format_args!(
+                    "{} is not followed: it counts as an earlier file of {}, whose lines are sent as those of that log",
+                    path.display(),
+                    plain.display()
+                ));
                 return true;
             }
         }
@@ -288,7 +339,7 @@ impl Directories {
     /// Leaves out the new files that are rotations of open logs. Returns the logs to open, those of earlier runs first, each with the
     /// number of its directory. `earlier` are the files that were left out before, under any name.
     fn group(&mut self, files: &BTreeMap<PathBuf, Listed>, earlier: &[Identity]) -> Vec<(Log, usize)> {
-        let closed = self.logs.iter().filter(|(_, log)| !log.is_open);
+        let closed = self.logs.iter().filter(|(_, log)| !log.is_open && log.missing_since.is_none());
         let mut to_open: Vec<_> = closed.map(|(path, log)| (Log::alone(path.clone()), log.of)).collect();
         let unknown: Vec<PathBuf> = self.unknown(files).into_iter().map(|(path, _)| path).collect();
         if unknown.is_empty() {
@@ -302,10 +353,14 @@ impl Directories {
         let missing = Log::missing(unknown.iter().map(PathBuf::as_path)).into_iter().filter(will_be_renamed);
         // A log under another name may have brought its rotated files along.
         let others = self.left_out.keys().filter(|path| rotation::log_of(path).is_none()).cloned();
-        let logs: Vec<PathBuf> = self.logs().into_iter().chain(others).collect();
+        // And it may have left them behind.
+        let left = self.logs.values().map(|log| log.entry.known_as.clone()).filter(|path| !path.exists());
+        let logs: Vec<PathBuf> = self.logs().into_iter().chain(others).chain(left).collect();
         let paths: BTreeSet<PathBuf> =
             missing.map(|log| log.path).chain(logs.clone()).chain(unknown.clone()).collect();
-        for mut log in Log::group(paths.into_iter().collect(), &logs) {
+        let is_sibling = |file: &&PathBuf| paths.iter().any(|log| self.is_sibling(file, log, files));
+        let own: Vec<PathBuf> = unknown.iter().filter(is_sibling).chain(&logs).cloned().collect();
+        for mut log in Log::group(paths.into_iter().collect(), &own) {
             log.rotated.retain(|file| unknown.contains(file));
             if logs.contains(&log.path) {
                 self.leave_out_rotated(&log, files, earlier);
@@ -316,6 +371,24 @@ impl Directories {
             }
         }
         to_open
+    }
+
+    /// Returns whether `file` is a log of its own beside `log`, as `worker-1.log` beside `worker.log`: no file shows that `log` is rotated
+    /// to such names.
+    fn is_sibling(&self, file: &Path, log: &Path, files: &BTreeMap<PathBuf, Listed>) -> bool {
+        let is_numbered = |file: &Path| {
+            rotation::is_rotated(file, log)
+                && !rotation::excludes_numbers(file, log)
+                && !Log::alone(log.to_owned()).has_usual_name(file)
+        };
+        let was_log =
+            |file: &Listed| self.logs.get(log).is_some_and(|log| log.entry.files.contains(&file.file));
+        let is_rotation = |(other, listed): (&PathBuf, &Listed)| is_numbered(other) && was_log(listed);
+        let is_packed =
+            |other: &Neighbour| is_numbered(&other.path) && rotation::unpacked(&other.path).is_some();
+        is_numbered(file)
+            && !files.iter().any(is_rotation)
+            && !rotation::rotated(log, &[]).is_ok_and(|rotated| rotated.iter().any(is_packed))
     }
 
     fn leave_out_rotated(&mut self, log: &Log, files: &BTreeMap<PathBuf, Listed>, earlier: &[Identity]) {
@@ -333,56 +406,71 @@ impl Directories {
     }
 
     /// Returns whether a log can be followed now. Otherwise it waits. `before` is what it was in the last scan.
-    fn may_open(&mut self, log: &Path, before: Option<(Option<Version>, bool)>) -> bool {
+    fn may_open(&mut self, log: &Path, before: Option<Waiting>) -> bool {
         let version = log.metadata().ok().map(|metadata| Version::of(&metadata));
-        let (is_unchanged, is_reported) =
-            before.map_or((false, false), |(last, is_reported)| (last == version, is_reported));
-        let known_as = self.logs.get(log).map_or(log, |log| &log.entry.known_as);
+        let Some(Waiting { version: last, obstacle: reported }) =
+            before.or(self.is_first_scan.then_some(Waiting { version, obstacle: None }))
+        else {
+            self.waiting.insert(log.to_owned(), Waiting { version, obstacle: None });
+            return false;
+        };
+        let known_as = self.known_as(log);
         let open = self.logs.values().filter(|log| log.is_open).map(|log| &log.entry.known_as);
         let open: Vec<&PathBuf> = open.chain(&self.rules.named).collect();
         let namesake =
             open.iter().find(|other| self.rules.is_by_name && other.file_name() == known_as.file_name());
-        let waits = |why: String| Some(Some(format!("{} is not followed yet: {why}", log.display())));
         let obstacle = match (Content::open(log, true), namesake) {
-            _ if before.is_none() && !self.is_first_scan => Some(None),
             _ if open.len() >= self.rules.max_logs => {
-                waits(format!("one command takes {} files", self.rules.max_logs))
+                Some(Obstacle::Other(format!("one command takes {} files", self.rules.max_logs)))
             }
-            (_, Some(other)) => waits(format!(
+            (_, Some(other)) => Some(Obstacle::Other(format!(
                 "{} has the same file name, and --source knows a file by that",
                 other.display()
-            )),
-            (Err(error), _) => version.and_then(|_| waits(error.to_string())),
+            ))),
+            (Err(error), _) => version.map(|_| Obstacle::Other(error.to_string())),
             // A compressed file is read only when it is complete.
-            (Ok(content), _) if content.is_gzip && !self.is_first_scan && (!is_unchanged || is_reported) => {
-                self.waiting.insert(log.to_owned(), (version, is_unchanged));
-                return false;
-            }
-            (Ok(content), _) => packed::damage(&content, log).map(Some),
+            (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
+            (Ok(_), _) if last == version && reported == Some(Obstacle::Damaged) => Some(Obstacle::Damaged),
+            (Ok(content), _) => packed::damage(&content, log).map(|_| Obstacle::Damaged),
         };
-        let Some(warning) = obstacle else { return true };
-        warning.iter().filter(|_| !is_reported).for_each(|warning| self.status.warn(warning));
-        self.waiting.insert(log.to_owned(), (version, warning.is_some()));
+        let why = match &obstacle {
+            None => return true,
+            Some(Obstacle::Growing) => None,
+            Some(Obstacle::Damaged) => Some("it is incomplete or damaged"),
+            Some(Obstacle::Other(why)) => Some(&**why),
+        };
+        if let Some(why) = why.filter(|_| obstacle != reported) {
+            self.status.warn(format_args!("{} is not followed yet: {why}", log.display()));
+        }
+        self.waiting.insert(log.to_owned(), Waiting { version, obstacle });
         false
     }
 
+    /// The path by which the channel knows a log, or will. A log that was moved away keeps its first one.
+    fn known_as(&self, log: &Path) -> PathBuf {
+        if let Some(known) = self.logs.get(log) {
+            return known.entry.known_as.clone();
+        }
+        let mut known_as = log.to_owned();
+        while self.logs.values().any(|other| other.entry.known_as == known_as) {
+            known_as.as_mut_os_string().push("~");
+        }
+        known_as
+    }
+
     fn open(&mut self, log: Log, of: usize, files: &BTreeMap<PathBuf, Listed>) -> Change {
+        let known_as = self.known_as(&log.path);
         if let Some(known) = self.logs.get_mut(&log.path) {
             known.is_open = true;
-            return Change::New(log, known.entry.known_as.clone());
+            return Change::New(log, known_as);
         }
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
         self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
-        // Any other log has appeared since the first run, and so have all its lines.
-        if self.all.get(of).is_some_and(|(.., saved)| saved.is_none()) {
+        // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
+        if self.all.get(of).is_some_and(|(.., saved)| saved.is_none()) || known_as != log.path {
             log.not_followed().inspect(|warning| self.status.warn(warning));
             log.rotated.clear();
-        }
-        // A log that was moved away keeps the path by which the channel knows it.
-        let mut known_as = log.path.clone();
-        while self.logs.values().any(|other| other.entry.known_as == known_as) {
-            known_as.as_mut_os_string().push("~");
         }
         let file = files.get(&log.path).map(|listed| listed.file);
         let entry =

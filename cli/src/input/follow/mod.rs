@@ -40,6 +40,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -128,6 +129,13 @@ pub(crate) struct Pauses {
     late: Duration,
 }
 
+impl Pauses {
+    /// For logs of followed directories. A new file at a log's path is read only after a scan, which may find that it is another log.
+    pub(crate) fn with_scans(self) -> Pauses {
+        Pauses { reopen: self.reopen + 2 * SCAN_INTERVAL, ..self }
+    }
+}
+
 impl Default for Pauses {
     fn default() -> Pauses {
         Pauses {
@@ -213,6 +221,9 @@ pub(crate) struct Tail {
     /// The channel has no place to go on from. The next run needs one even if nothing is sent, since the log may be rotated until then.
     is_first_run: bool,
     history: History,
+    /// See [`Beginning::is_left`] and [`Beginning::file`].
+    is_left: Arc<AtomicBool>,
+    first_file: Option<Content>,
     /// What to tell the user first.
     lost: Option<String>,
     /// Since when the new file after a rotation has content.
@@ -259,7 +270,7 @@ impl Tail {
                 Start::default()
             }
             note => {
-                (tail.rotated_after, tail.is_first_run) = (None, known.is_local);
+                (tail.rotated_after, tail.is_first_run, tail.first_file) = (None, known.is_local, None);
                 let start = tail.go_to(note.parse()?, known.sequence)?;
                 if let Some(current) = tail.current.as_mut().filter(|_| known.is_local) {
                     // The channel needs a place before its first record.
@@ -293,7 +304,7 @@ impl Tail {
 
     /// Begins with the first line of the file as it was when the command began, whatever was sent before.
     pub(crate) fn from_start(path: PathBuf, options: Options, beginning: Beginning) -> Tail {
-        let Beginning { past, time, history, .. } = beginning;
+        let Beginning { past, time, history, is_left, file, .. } = beginning;
         Tail {
             path,
             options,
@@ -305,6 +316,8 @@ impl Tail {
             begins_late: false,
             is_first_run: true,
             history,
+            is_left,
+            first_file: file,
             lost: None,
             next_since: None,
             unreadable: None,
@@ -470,13 +483,17 @@ impl Tail {
 
     /// Opens the first file. Returns whether there is one.
     fn begin(&mut self, out: Out<'_>) -> Result<bool> {
+        if self.is_left.load(Ordering::Relaxed) {
+            return Ok(false);
+        }
+        let deleted = self.first_file.take().filter(Content::is_deleted);
         let rotated = match self.rotated_after {
             Some(time) => self.first_rotated(time, None, out)?,
             None => None,
         };
         let found = match rotated {
             Some(found) => Some(found),
-            None => self.open_log()?,
+            None => self.open_log()?.or_else(|| Some((deleted?, self.path.clone()))),
         };
         let Some((content, path)) = found else {
             return Ok(false);
@@ -577,7 +594,7 @@ impl Tail {
         let Some(current) = &mut self.current else { return Ok(Next::None) };
         let log = fs::metadata(&self.path).ok();
         current.is_log = log.as_ref().is_some_and(|log| FileId::of(log) == current.content.id);
-        if current.is_log {
+        if current.is_log || self.is_left.load(Ordering::Relaxed) {
             return Ok(Next::None);
         }
         let log_created = log.as_ref().and_then(|log| log.created().ok());

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::history::History;
 use super::identity::Identity;
@@ -163,6 +165,10 @@ pub(crate) struct Beginning {
     pub(crate) history: History,
     /// Bytes of the rotated files that the first run sends.
     pub(crate) rotated_len: u64,
+    /// Set when the path means something else: the log is read to the end of its open file, and no further.
+    pub(crate) is_left: Arc<AtomicBool>,
+    /// The file that the log was, in case it is deleted before it is read.
+    pub(crate) file: Option<Content>,
 }
 
 impl Beginning {
@@ -183,7 +189,14 @@ impl Beginning {
             Ok(metadata) if rotated.is_empty() => Version::of(&metadata).modified.saturating_sub(1),
             _ => i64::MIN,
         };
-        Ok(Beginning { past, time, history: History::default(), rotated_len: rotated.iter().map(len).sum() })
+        Ok(Beginning {
+            past,
+            time,
+            history: History::default(),
+            rotated_len: rotated.iter().map(len).sum(),
+            is_left: Arc::default(),
+            file: None,
+        })
     }
 
     /// The place where the first run begins: that of the first line, of a log that may be missing.

@@ -44,7 +44,7 @@ impl Followed {
         let mut changes = Vec::new();
         for _ in 0..3 {
             changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
-                Change::Gone(log) => format!("-{}", name(&log)),
+                Change::Gone(log) | Change::Left(log) => format!("-{}", name(&log)),
                 Change::New(log, known_as) => {
                     let rotated: String = log.rotated.iter().map(|file| format!("<{}", name(file))).collect();
                     let known_as =
@@ -123,4 +123,31 @@ fn a_file_that_cannot_be_followed_waits_in_each_run() {
     assert_eq!(dir.after("touch a/x; seq 99 | gzip | head -c 30 >a/z.gz"), "");
     assert_eq!(dir.restarted_after(""), "+b/x");
     assert_eq!(dir.after("seq 99 | gzip >a/z.gz; rm b/x"), "-b/x +a/x +a/z.gz");
+}
+
+#[test]
+fn numbered_logs_are_their_own_until_a_rotation_takes_such_a_name() {
+    let mut dir = Followed::new("*.log");
+    assert_eq!(dir.after(""), "");
+    assert_eq!(dir.after("touch w.log w-1.log"), "+w-1.log +w.log");
+    assert_eq!(dir.after("touch .new; mv w.log w-1.log; mv .new w.log"), "-w-1.log");
+    assert_eq!(dir.restarted_after("touch w-2.log"), "+w.log");
+}
+
+#[test]
+fn what_a_log_leaves_behind_is_not_sent_again() {
+    let mut dir = Followed::new("");
+    assert_eq!(dir.after("echo 1 | tee a.log a.log.1 >b.log"), "+a.log +b.log");
+    assert_eq!(dir.after("mv a.log crash.log; gzip b.log; echo 2 >b.log"), "-a.log +crash.log=a.log");
+    assert_eq!(dir.restarted_after(""), "+b.log +crash.log=a.log");
+    assert_eq!(dir.after("touch a.log"), "+a.log=a.log~");
+}
+
+#[test]
+fn the_logs_of_a_volume_that_is_mounted_late_are_remembered() {
+    let mut dir = Followed::new("");
+    assert_eq!(dir.after("touch a"), "+a");
+    assert_eq!(dir.after("mv a b"), "-a +b=a");
+    assert_eq!(dir.restarted_after("mv b .."), "");
+    assert_eq!(dir.after("mv ../b ."), "+b=a");
 }

@@ -1,0 +1,67 @@
+//! Gives a running node its tokens again, from the grants and the files as they are now.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use netchan::Node;
+
+use super::{Settled, settle, tokens};
+use crate::args::{self, Command, Grant, Home};
+use crate::terminal::status::Status;
+
+/// How often a sender looks whether the files have changed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The grants of this command now, and its configuration file.
+fn grants() -> Result<(Vec<Grant>, Option<PathBuf>)> {
+    let words: Vec<_> = std::env::args_os().collect();
+    let Settled { cli, config, trouble, .. } = settle(&words, |name| std::env::var_os(name))?;
+    trouble.map_or(Ok(()), Err)?;
+    match cli.command {
+        Command::Serve(args::Serve { listen, .. }) | Command::Send(args::Send { listen, .. }) => {
+            Ok((listen.grant, config.path))
+        }
+        _ => Ok((Vec::new(), config.path)),
+    }
+}
+
+/// Reads the grants and all files with tokens again.
+///
+/// # Errors
+/// One is invalid. The tokens from before remain then.
+pub(crate) fn reload(node: &Node, home: &Home, warn: impl Fn(String)) -> Result<()> {
+    let grants = tokens::without_ended(home, grants()?.0, warn);
+    Ok(node.set_tokens(tokens::accepted(home, &grants)?)?)
+}
+
+/// Reloads whenever one of the files changes. Nobody sends SIGHUP to a sender, which is the node while `serve` is down.
+pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
+    // A short command does not get here.
+    tokio::time::sleep(CHECK_INTERVAL).await;
+    let mut files = Vec::new();
+    loop {
+        // While the configuration file is invalid, the same files are watched.
+        if let Ok((grants, config)) = grants() {
+            files = grants
+                .into_iter()
+                .map(|grant| grant.file)
+                .chain(home.token_file.clone())
+                .chain(config)
+                .collect();
+        }
+        // A pipe can be read only once.
+        if files.is_empty() || files.iter().any(|file| file.exists() && !file.is_file()) {
+            return;
+        }
+        let read = || files.iter().map(|file| tokens::contents(file).ok()).collect::<Vec<_>>();
+        let before = read();
+        // A sender warns of ended grants at its start, and `serve` whenever it is asked to reload.
+        if let Err(error) = reload(&node, &home, |_| {}) {
+            status.warn(format_args!("the tokens from before remain valid: {error:#}"));
+        }
+        while read() == before {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
