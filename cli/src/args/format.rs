@@ -20,9 +20,6 @@ pub(crate) enum Part {
     /// A field of the record, or nothing where the record has none.
     Field(Field, Encoding),
     Headers,
-    Channel,
-    Offset,
-    Size,
     Time(TimeOf, TimeFormat),
 }
 
@@ -30,6 +27,9 @@ pub(crate) enum Part {
 pub(crate) enum Field {
     Payload,
     Key,
+    Channel,
+    Offset,
+    Size,
     Header(String),
     /// The field at this path, of a payload that is a JSON object.
     Json(Vec<String>),
@@ -130,9 +130,9 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
             }
             None => return Err("%j needs the name of a JSON field, as in %j{user.id}".into()),
         },
-        'c' => Part::Channel,
-        'o' => Part::Offset,
-        'S' => Part::Size,
+        'c' => Part::Field(Field::Channel, known_encoding(rest)),
+        'o' => Part::Field(Field::Offset, known_encoding(rest)),
+        'S' => Part::Field(Field::Size, known_encoding(rest)),
         't' => Part::Time(TimeOf::Log, time_format(rest)?),
         'e' => Part::Time(TimeOf::Event, time_format(rest)?),
         other => {
@@ -162,6 +162,12 @@ fn encoding(rest: &mut &str) -> Result<Encoding, String> {
             Err(format!("unknown encoding {{{other}}}; there are {{base64}}, {{hex}}, {{json}} and {{csv}}"))
         }
     }
+}
+
+/// The encoding that follows, if one does. Other braces are text.
+fn known_encoding(rest: &mut &str) -> Encoding {
+    let mut after = *rest;
+    encoding(&mut after).inspect(|_| *rest = after).unwrap_or(Encoding::Plain)
 }
 
 fn time_format(rest: &mut &str) -> Result<TimeFormat, String> {

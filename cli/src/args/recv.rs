@@ -53,10 +53,10 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
-  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if the record has none
+  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if there is none, or no valid JSON
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
-  %s, %k, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
+  %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
   %t and %e print RFC 3339 in UTC; {s}, {ms}, {us} or {ns} after them print a number since 1970, and a strftime format \
 prints local time: %t{%H:%M:%S}.
 

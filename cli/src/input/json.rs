@@ -9,10 +9,12 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::io::Write;
+use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME};
 use netchan_proto::{AsRecord, ChannelName, NewRecord, Position, Record, Timestamp};
+use regex::bytes::{Captures, Regex};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -251,6 +253,21 @@ pub(crate) fn event_time(record: &Record) -> Timestamp {
 /// # Errors
 /// `line` is not a JSON object.
 pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+    at_path_of_valid(line, path)
+        .or_else(|error| at_path_of_valid(&without_nan(line), path).map_err(|_| error))
+}
+
+/// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes.
+fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
+    static WORDS: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r#"(?-u)("(?:[^"\\]|\\.)*")|NaN|-?Infinity"#).ok());
+    let string_or_null =
+        |found: &Captures<'_>| found.get(1).map_or(&b"null"[..], |text| text.as_bytes()).to_vec();
+    let words = WORDS.as_ref().filter(|_| line.trim_ascii_start().starts_with(b"{"));
+    words.map_or(Cow::Borrowed(line), |words| words.replace_all(line, string_or_null))
+}
+
+fn at_path_of_valid(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
     let mut value: &RawValue = serde_json::from_slice(line).map_err(|error| message(&error))?;
     if !value.get().starts_with('{') {
         return Err("it is JSON, but not an object".into());

@@ -111,7 +111,7 @@ impl LineTimes {
         if is_first || self.last.is_some() && self.run == MANY {
             let missing = match &self.place {
                 Place::InText { format, .. } => format!("no time in the format '{}'", format.text()),
-                Place::Field { path, .. } => format!("no field '{}'", path.join(".")),
+                Place::Field { path, .. } => format!("no field '{}' (or no valid JSON)", path.join(".")),
             };
             self.warning = Some(match is_first {
                 true => format!("{missing}: {effect}"),

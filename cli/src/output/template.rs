@@ -24,15 +24,24 @@ pub(crate) fn push(
     for part in &format.0 {
         match part {
             Part::Literal(text) => out.extend_from_slice(text),
-            Part::Channel => escape.push(out, channel.as_str().as_bytes()),
-            Part::Offset => drop(write!(out, "{}", record.offset)),
-            Part::Size => drop(write!(out, "{}", record.payload.len())),
+            Part::Field(Field::Offset, Encoding::Plain) => drop(write!(out, "{}", record.offset)),
+            Part::Field(Field::Size, Encoding::Plain) => drop(write!(out, "{}", record.payload.len())),
             Part::Field(field, encoding) => {
                 let found;
                 let bytes = match field {
                     Field::Payload => Some(&record.payload[..]),
                     Field::Key => record.key().map(|key| &key[..]),
                     Field::Header(name) => record.headers().get(name),
+                    Field::Channel => Some(channel.as_str().as_bytes()),
+                    Field::Offset | Field::Size => {
+                        let number = if *field == Field::Offset {
+                            record.offset.0
+                        } else {
+                            record.payload.len() as u64
+                        };
+                        found = Some(number.to_string().into_bytes());
+                        found.as_deref()
+                    }
                     Field::Json(path) => {
                         found = json::at_path(&record.payload, path).ok().flatten();
                         found.as_deref()

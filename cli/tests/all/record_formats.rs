@@ -411,10 +411,17 @@ fn an_empty_file_is_sent_whole_once_and_again_when_it_has_content() {
 #[test]
 fn fields_of_json_payloads_are_printed_as_csv() {
     let dir = TestDir::new();
-    let lines = [r#"{"user":{"id":7},"note":"a, \"b\""}"#, r#"{"note":"plain"}"#, "no JSON\n"].join("\n");
+    let lines = [
+        r#"{"user":{"id":7},"note":"a, \"b\""}"#,
+        r#"{"h":NaN,"note":"NaN","user":{"id":-Infinity}}"#,
+        "no JSON\n",
+    ]
+    .join("\n");
     dir.run_with_stdin("send x --listen none", lines.as_bytes()).success();
     let rows =
         dir.run("recv x --from earliest --no-follow --format %j{user.id},%j{note}{csv}").success().lines();
-    assert_eq!(rows, [r#"7,"a, ""b""""#, ",plain", ","]);
+    assert_eq!(rows, [r#"7,"a, ""b""""#, ",NaN", ","]);
+    let row = dir.run("recv x --from earliest --count 1 --format %c{json},%o{csv},%o{%c}").success().lines();
+    assert_eq!(row, [r#""x",0,0{x}"#]);
     dir.run("recv x --format %j").code(2);
 }
