@@ -130,7 +130,7 @@ pub(crate) struct Send {
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
     /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds. If the line does grow later, its rest
-    /// becomes another record.
+    /// becomes another record, with a warning.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again

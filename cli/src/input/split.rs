@@ -76,6 +76,15 @@ impl Split {
                     "the lines of {name} end without a carriage return, so --delimiter '\\r\\n' makes one record of them: leave it out"
                 ));
             }
+            Split::At(delimiter)
+                if delimiter == b"\n"
+                    && !start.contains(&b'\n')
+                    && start.iter().filter(|byte| **byte == b'\r').count() >= MIN_UNMATCHED =>
+            {
+                return Some(format!(
+                    "{name} has carriage returns but no newline, and becomes one record: if they end its lines, add --delimiter '\\r'"
+                ));
+            }
             _ => return None,
         };
         let mut lines = start.split(|byte| *byte == b'\n');

@@ -183,3 +183,47 @@ fn logs_that_come_move_and_go_while_the_node_is_down_are_sent_once() {
     append(&dir, "n.log", "q2\n");
     wait_for(&dir, &channel, "k1 m1 n1 n2 q1 q2");
 }
+
+#[test]
+fn logs_of_a_pattern_that_are_compressed_between_two_runs_are_finished() {
+    let dir = with_directory();
+    let gzip = |name: &str| {
+        assert!(
+            std::process::Command::new("gzip").arg(dir.path("logs").join(name)).status().unwrap().success()
+        )
+    };
+    append(&dir, "a-2026-12-23.log", "old\n");
+    gzip("a-2026-12-23.log");
+    append(&dir, "a-2026-12-24.log", "1\n");
+    let sender = follow(&dir, "logs/*.log");
+    wait_for(&dir, "x", "1");
+    sender.kill();
+    for (day, line) in [("24", "2\n"), ("25", "3\n")] {
+        append(&dir, &format!("a-2026-12-{day}.log"), line);
+        gzip(&format!("a-2026-12-{day}.log"));
+    }
+    for (line, expected) in [("4\n", "1 2 3 4"), ("5\n", "1 2 3 4 5")] {
+        append(&dir, "a-2026-12-26.log", line);
+        let _sender = follow(&dir, "logs/*.log");
+        wait_for(&dir, "x", expected);
+    }
+}
+
+#[test]
+fn a_dated_export_is_a_file_of_its_own_unless_it_was_copied_from_the_one_without_a_date() {
+    let dir = with_directory();
+    append(&dir, "orders.csv", "id\n1\n");
+    let mut sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1 id");
+    append(&dir, "orders-2026-12-24.csv", "id\n2\n");
+    wait_for(&dir, "x", "1 2 id id");
+    assert_eq!(sender.kill().stderr, "");
+    append(&dir, "orders.csv", "3\n");
+    fs::copy(dir.path("logs/orders.csv"), dir.path("logs/orders-2026-12-25.csv")).unwrap();
+    fs::write(dir.path("logs/orders.csv"), "id\n4\n").unwrap();
+    sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1 2 3 4 id id id");
+    append(&dir, "last.csv", "5\n");
+    wait_for(&dir, "x", "1 2 3 4 5 id id id");
+    sender.kill();
+}

@@ -308,3 +308,31 @@ fn an_edit_in_the_middle_that_keeps_the_length_gives_a_notice() {
     assert!(stderr.contains("was modified, but has not grown"), "{stderr}");
     assert_eq!(send().stderr, "");
 }
+
+#[test]
+fn an_export_that_lay_beside_a_file_when_that_was_sent_from_its_start_is_sent_later() {
+    let dir = TestDir::new();
+    let write = |name: &str, text: &str| std::fs::write(dir.path(name), text).unwrap();
+    let send = |words: &str| dir.run(&format!("send x {words} --resume --listen none")).success();
+    write("orders.csv", "1\n");
+    send("orders.csv");
+    write("orders-2026-12-24.csv", "2\n");
+    write("orders.csv", "3\n");
+    send("orders.csv --from-start");
+    for _ in 0..2 {
+        send("orders.csv orders-2026-12-24.csv");
+    }
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "3", "2"]);
+}
+
+#[test]
+fn a_last_line_that_grows_after_it_was_sent_as_complete_gives_a_warning() {
+    let dir = TestDir::new();
+    let sent = ["2,1", "2,15"].map(|text| {
+        std::fs::write(dir.path("e.csv"), text).unwrap();
+        dir.run("send x e.csv --resume --complete --listen none").success().stderr
+    });
+    assert!(sent[1].contains("has grown since it was sent"), "{sent:?}");
+    std::fs::write(dir.path("mac.csv"), "1\r2\r3\r4").unwrap();
+    assert!(dir.run("send x mac.csv --listen none").success().stderr.contains(r"--delimiter '\r'"));
+}

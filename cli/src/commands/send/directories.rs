@@ -95,10 +95,12 @@ pub(super) fn followed(
         written: files::ids(&written(args)),
         max_logs: MAX_TAILS,
         is_by_name: args.source.is_some(),
+        place_of: {
+            let (args, target) = (args.clone(), target.clone());
+            Box::new(move |path| saved_place(path, &args, &target))
+        },
     };
-    let with_registry =
-        |dir: &Directory| (dir.clone(), saved_place(&dir.path.join(&dir.pattern), args, target));
-    let directories = Directories::new(all.iter().map(with_registry).collect(), rules, status);
+    let directories = Directories::new(all.clone(), rules, status);
     let mut scanner = Scanner {
         directories,
         watcher: Watcher::start()?,

@@ -409,6 +409,13 @@ impl Current {
         }
         let next = self.content.bytes(self.offset, 2)?;
         let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
+        if end.is_none() && !b"\r\n".starts_with(&next) && self.rest.is_none() && self.line > 0 {
+            options.status.warn(format_args!(
+                "line {} of {} has grown since it was sent as complete: the channel has the shorter line, and gets the rest as another record",
+                self.line,
+                self.path.display()
+            ));
+        }
         end.map_or(Ok(()), |end| self.advance(end, end.len() as u64, 0))
     }
 

@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 
 use super::identity::Identity;
 use super::registry::{self, Entry};
-use super::rotation::{self, Name, Neighbour};
-use super::{Directory, Log, SavedPlace, is_compressed_twin, packed};
+use super::rotation::{self, Name};
+use super::{Directory, Log, SavedPlace, is_compressed_twin, packed, roles};
 use crate::input::content::{Content, FileId, Version};
 use crate::terminal::status::Status;
 
@@ -35,7 +35,6 @@ pub(crate) enum Change {
 }
 
 /// Which logs one command can follow.
-#[derive(Clone, Debug)]
 pub(crate) struct Rules {
     /// The logs that the command line names. They are followed whatever happens.
     pub(crate) named: Vec<PathBuf>,
@@ -44,6 +43,21 @@ pub(crate) struct Rules {
     pub(crate) max_logs: usize,
     /// The channel knows logs by their file names alone.
     pub(crate) is_by_name: bool,
+    pub(crate) place_of: PlaceOf,
+}
+
+/// Tells where this machine saves the place of a log, or the registry of a directory.
+pub(crate) type PlaceOf = Box<dyn Fn(&Path) -> Option<SavedPlace> + Send>;
+
+/// A directory or pattern, with its registry.
+#[derive(Debug)]
+struct Watched {
+    dir: Directory,
+    place: Option<SavedPlace>,
+    /// The registry's bytes. `None` in the first run.
+    saved: Option<Vec<u8>>,
+    /// When an earlier run changed them last, in nanoseconds since 1970.
+    last_change: i64,
 }
 
 /// A file in a directory.
@@ -87,10 +101,8 @@ enum Obstacle {
 }
 
 /// Directories and patterns, and which of their files are followed.
-#[derive(Debug)]
 pub(crate) struct Directories {
-    /// Each with the place of its registry, and what that has: `None` in its first run.
-    all: Vec<(Directory, Option<SavedPlace>, Option<Vec<u8>>)>,
+    all: Vec<Watched>,
     rules: Rules,
     logs: BTreeMap<PathBuf, Followed>,
     left_out: BTreeMap<PathBuf, LeftOut>,
@@ -105,19 +117,16 @@ pub(crate) struct Directories {
 }
 
 impl Directories {
-    /// Nothing is followed before the first scan. Each directory comes with the place of its registry.
-    pub(crate) fn new(
-        all: Vec<(Directory, Option<SavedPlace>)>,
-        rules: Rules,
-        status: Status,
-    ) -> Directories {
-        let load = |(dir, place): (Directory, Option<SavedPlace>)| {
-            let saved = place.as_ref().and_then(SavedPlace::read);
-            (dir, place, saved)
+    /// Nothing is followed before the first scan.
+    pub(crate) fn new(all: Vec<Directory>, rules: Rules, status: Status) -> Directories {
+        let load = |dir: Directory| {
+            let place = (rules.place_of)(&dir.path.join(&dir.pattern));
+            let (saved, last_change) = place.as_ref().and_then(SavedPlace::read).unzip();
+            Watched { dir, place, saved, last_change: last_change.unwrap_or(i64::MAX) }
         };
         let all: Vec<_> = all.into_iter().map(load).collect();
         let mut logs = BTreeMap::new();
-        for (of, (.., saved)) in all.iter().enumerate() {
+        for (of, Watched { saved, .. }) in all.iter().enumerate() {
             let followed =
                 |(path, entry)| (path, Followed { of, entry, is_open: false, missing_since: None });
             logs.extend(registry::decode(saved.as_deref().unwrap_or_default()).into_iter().map(followed));
@@ -177,7 +186,7 @@ impl Directories {
 
     /// Saves the registries that have changed. To be called when the first places of new logs are saved. Blocks.
     pub(crate) fn save(&mut self) {
-        for (of, (_, place, saved)) in self.all.iter_mut().enumerate() {
+        for (of, Watched { place, saved, .. }) in self.all.iter_mut().enumerate() {
             let logs = self.logs.iter().filter(|(_, log)| log.of == of);
             let bytes = registry::encode(logs.map(|(path, log)| (&**path, &log.entry)));
             if saved.as_ref() != Some(&bytes) {
@@ -191,12 +200,17 @@ impl Directories {
     /// The files that there are now, without those that this command writes, and without links to others of them.
     fn list(&mut self) -> Result<BTreeMap<PathBuf, Listed>> {
         let (mut files, mut unread) = (BTreeMap::new(), Vec::new());
-        for (of, (dir, ..)) in self.all.iter().enumerate() {
+        for (of, Watched { dir, last_change, .. }) in self.all.iter().enumerate() {
             let cannot = || format!("the directory {} cannot be read", dir.path.display());
             for path in dir.list(&mut unread).with_context(cannot)? {
                 let Ok(metadata) = path.metadata() else { continue };
                 let (id, version) = (FileId::of(&metadata), Version::of(&metadata));
-                if !self.rules.written.contains(&id) {
+                // Only one that was compressed while nothing ran can have lines that are still to be sent.
+                let is_archive = dir.matched_before_gzip(&path)
+                    && version.modified <= *last_change
+                    && !self.logs.contains_key(&path)
+                    && rotation::unpacked(&path).is_none_or(|plain| !self.logs.contains_key(&plain));
+                if !is_archive && !self.rules.written.contains(&id) {
                     let file = Identity::new(id.inode, metadata.created().ok());
                     files.entry(path).or_insert(Listed { of, file, version });
                 }
@@ -360,7 +374,7 @@ impl Directories {
             missing.map(|log| log.path).chain(logs.clone()).chain(unknown.clone()).collect();
         let is_sibling = |file: &&PathBuf| paths.iter().any(|log| self.is_sibling(file, log, files));
         let own: Vec<PathBuf> = unknown.iter().filter(is_sibling).chain(&logs).cloned().collect();
-        for mut log in Log::group(paths.into_iter().collect(), &own) {
+        for mut log in Log::group_around(paths.into_iter().collect(), &[], &own) {
             log.rotated.retain(|file| unknown.contains(file));
             if logs.contains(&log.path) {
                 self.leave_out_rotated(&log, files, earlier);
@@ -373,22 +387,29 @@ impl Directories {
         to_open
     }
 
-    /// Returns whether `file` is a log of its own beside `log`, as `worker-1.log` beside `worker.log`: no file shows that `log` is rotated
-    /// to such names.
+    /// Returns whether `file` is a log of its own, though a rotation of `log` could have its name: `worker-1.log` beside `worker.log`, or
+    /// `orders-20260101.csv` beside `orders.csv`. It is unless some file shows that `log` is rotated to such names.
     fn is_sibling(&self, file: &Path, log: &Path, files: &BTreeMap<PathBuf, Listed>) -> bool {
-        let is_numbered = |file: &Path| {
-            rotation::is_rotated(file, log)
-                && !rotation::excludes_numbers(file, log)
-                && !Log::alone(log.to_owned()).has_usual_name(file)
+        let is_doubtful =
+            |file: &Path| rotation::is_rotated(file, log) && !Log::alone(log.to_owned()).has_usual_name(file);
+        if !is_doubtful(file) {
+            return false;
+        }
+        let known = self.logs.get(log).map(|log| &log.entry);
+        let known_as = known.map_or(log, |known| &known.known_as);
+        let place = (self.rules.place_of)(known_as).and_then(|saved| saved.load()).map(|saved| saved.place);
+        let was_log = |path: &Path, listed: &Listed| {
+            let has_sent_lines =
+                |file: Content| place.as_ref().is_some_and(|place| place.names_start_of(&file));
+            known.is_some_and(|known| known.files.contains(&listed.file))
+                || Content::open(path, true).is_ok_and(has_sent_lines)
+                || roles::is_copy_of(path, log)
         };
-        let was_log =
-            |file: &Listed| self.logs.get(log).is_some_and(|log| log.entry.files.contains(&file.file));
-        let is_rotation = |(other, listed): (&PathBuf, &Listed)| is_numbered(other) && was_log(listed);
+        // Logs of their own are not compressed under a short number.
         let is_packed =
-            |other: &Neighbour| is_numbered(&other.path) && rotation::unpacked(&other.path).is_some();
-        is_numbered(file)
-            && !files.iter().any(is_rotation)
-            && !rotation::rotated(log, &[]).is_ok_and(|rotated| rotated.iter().any(is_packed))
+            |path: &Path| rotation::unpacked(path).is_some() && !rotation::excludes_numbers(path, log);
+        let mut others = files.iter().filter(|(path, _)| is_doubtful(path) && !self.logs.contains_key(*path));
+        !others.any(|(path, listed)| was_log(path, listed) || is_packed(path))
     }
 
     fn leave_out_rotated(&mut self, log: &Log, files: &BTreeMap<PathBuf, Listed>, earlier: &[Identity]) {
@@ -468,7 +489,7 @@ impl Directories {
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
         self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
         // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
-        if self.all.get(of).is_some_and(|(.., saved)| saved.is_none()) || known_as != log.path {
+        if self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path {
             log.not_followed().inspect(|warning| self.status.warn(warning));
             log.rotated.clear();
         }

@@ -21,7 +21,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Its files, and links to files, by name. A missing directory has none. Directories below it that cannot be read are added to `unread`.
+    /// Its files, and links to files, by name; also those that gzip has made of files that match. A missing directory has none. Directories below it that cannot be read are added to `unread`.
     pub(super) fn list(&self, unread: &mut Vec<(PathBuf, io::Error)>) -> io::Result<Vec<PathBuf>> {
         let mut names: Vec<&[u8]> = self.pattern.iter().map(OsStrExt::as_bytes).collect();
         let Some(last) = names.pop() else {
@@ -32,10 +32,10 @@ impl Directory {
             };
             return entries(&self.path, is_final, Path::is_file);
         };
-        let mut below = |dirs: Vec<PathBuf>, pattern, is_kind: fn(&Path) -> bool| {
+        let mut below = |dirs: Vec<PathBuf>, has_name: &dyn Fn(&[u8]) -> bool, is_kind: fn(&Path) -> bool| {
             let mut found = Vec::new();
             for dir in dirs {
-                match entries(&dir, |name| matches(pattern, name), is_kind) {
+                match entries(&dir, has_name, is_kind) {
                     Ok(entries) => found.extend(entries),
                     Err(error) if dir == self.path => return Err(error),
                     Err(error) => unread.push((dir, error)),
@@ -45,10 +45,23 @@ impl Directory {
         };
         let mut dirs = vec![self.path.clone()];
         for name in names {
-            dirs =
-                below(dirs, name, Path::is_dir)?.iter().filter_map(|dir| dir.canonicalize().ok()).collect();
+            dirs = below(dirs, &|dir| matches(name, dir), Path::is_dir)?
+                .iter()
+                .filter_map(|dir| dir.canonicalize().ok())
+                .collect();
         }
-        below(dirs, last, Path::is_file)
+        below(
+            dirs,
+            &|file| {
+                matches(last, file) || file.strip_suffix(b".gz").is_some_and(|plain| matches(last, plain))
+            },
+            Path::is_file,
+        )
+    }
+
+    /// Returns whether one of its files matches only by the name that it had before gzip.
+    pub(super) fn matched_before_gzip(&self, file: &Path) -> bool {
+        self.pattern.file_name().is_some_and(|pattern| !matches(pattern.as_bytes(), rotation::name(file)))
     }
 
     /// A warning if it has directories that are not followed.

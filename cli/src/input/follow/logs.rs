@@ -48,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. Lines from before its first run are not sent: to add them, give \
-             those files to `netchan send` without --follow. Follow files of their own with another command",
+            "{} not followed: such names count as rotations of {}. Only lines that it has had since its first run are sent. To add \
+             other lines, give those files to `netchan send` without --follow",
             self.rotated_in_words()?,
             self.path.display()
         ))
@@ -68,6 +68,11 @@ impl Log {
     /// Assigns each rotated file to its log. `named` are the paths that are not from a directory: a numbered file among them, such as
     /// `worker-1.log`, is a log of its own.
     pub(crate) fn group(paths: Vec<PathBuf>, named: &[PathBuf]) -> Vec<Log> {
+        Log::group_around(paths, named, &[])
+    }
+
+    /// The same if some paths are known to be logs of their `own`, whatever their names.
+    pub(super) fn group_around(paths: Vec<PathBuf>, named: &[PathBuf], own: &[PathBuf]) -> Vec<Log> {
         let is_surely_of = |path: &Path, log: &Path| is_rotated(path, log) && !may_be_another(path, log);
         let is_of = |path: &PathBuf, log: &Path| {
             // A log is rotated in one way only.
@@ -77,8 +82,10 @@ impl Log {
             };
             is_surely_of(path, log) || is_rotated(path, log) && may_be()
         };
-        let (rotated, logs): (Vec<_>, Vec<_>) =
-            paths.iter().cloned().partition(|path| paths.iter().any(|log| is_of(path, log)));
+        let (rotated, logs): (Vec<_>, Vec<_>) = paths
+            .iter()
+            .cloned()
+            .partition(|path| !own.contains(path) && paths.iter().any(|log| is_of(path, log)));
         let mut logs: Vec<Log> = logs.into_iter().map(Log::alone).collect();
         for path in rotated {
             match logs.iter_mut().find(|log| is_of(&path, &log.path)) {

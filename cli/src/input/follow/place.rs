@@ -149,6 +149,20 @@ impl Place {
         Ok(self.is_head_of(content)? && Hash::of(&window_before(content, self.offset)?) == self.tail)
     }
 
+    /// Whether `content` begins as the file with the place, or as the one before it, of which more than a header row was sent.
+    pub(super) fn names_start_of(&self, content: &Content) -> bool {
+        let before = self
+            .beside
+            .iter()
+            .filter(|beside| beside.line > 1)
+            .map(|beside| (beside.offset.min(WINDOW as u64), beside.head));
+        let has_rows = |(len, _): &(u64, Hash)| {
+            head_until(content, *len)
+                .is_ok_and(|head| head.len() == WINDOW || head.trim_ascii_end().contains(&b'\n'))
+        };
+        before.chain([self.head]).filter(has_rows).any(|head| begins_with(content, head).unwrap_or(false))
+    }
+
     /// Whether `content` begins as the file with the place.
     fn is_head_of(&self, content: &Content) -> io::Result<bool> {
         begins_with(content, self.head)

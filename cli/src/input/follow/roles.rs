@@ -38,6 +38,10 @@ impl Log {
         let is_rotated = self.is_rotated_since(&place, holder.is_some());
         // Otherwise it only begins like the log, with the same header row.
         let holder = holder.filter(|_| is_rotated);
+        // A file that was there before the first run is named too, though none of its lines was sent.
+        let is_unrotated = |file: &Path| {
+            place.beside.as_ref().is_none_or(|beside| beside.line == 0 && !self.has_usual_name(file))
+        };
         let last = place.beside.as_ref().and_then(|beside| {
             let is_it = |file: &&PathBuf| {
                 open(file).is_some_and(|content| Mark::beside(beside).is_of(&content).unwrap_or(false))
@@ -54,7 +58,7 @@ impl Log {
                 && last.is_some_and(|last| is_created_after(file, last))
         };
         let is_after_rotations = |file: &Path| match (date(file, &self.path), &last_date) {
-            _ if place.beside.is_none() || is_backfill(file) => true,
+            _ if is_unrotated(file) || is_backfill(file) => true,
             (Some(date), Some(last)) => date > *last,
             (Some(_), None) => is_modified_since(file, &place),
             (None, _) => false,
@@ -147,7 +151,7 @@ pub(crate) fn is_compressed_twin(file: &Path, files: &[PathBuf]) -> bool {
     rotation::unpacked(file).is_some_and(|plain| files.contains(&plain) && is_copy_of(file, &plain))
 }
 
-fn is_copy_of(file: &Path, original: &Path) -> bool {
+pub(super) fn is_copy_of(file: &Path, original: &Path) -> bool {
     open(file).zip(open(original)).is_some_and(|(file, original)| backup::is_start_of(&file, &original))
 }
 

@@ -72,9 +72,9 @@ impl SavedPlace {
         let _ = fs::remove_file(&self.path);
     }
 
-    /// The bytes of the file, which for a followed directory are its registry.
-    pub(super) fn read(&self) -> Option<Vec<u8>> {
-        fs::read(&self.path).ok()
+    /// The bytes of the file, which for a followed directory are its registry, and when they were written.
+    pub(super) fn read(&self) -> Option<(Vec<u8>, i64)> {
+        fs::read(&self.path).ok().zip(super::rotation::modified(&self.path))
     }
 
     pub(super) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {

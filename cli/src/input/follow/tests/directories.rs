@@ -8,14 +8,13 @@ use super::*;
 struct Followed {
     dir: tempfile::TempDir,
     pattern: &'static str,
-    rules: Rules,
+    is_by_name: bool,
     run: Option<Directories>,
 }
 
 impl Followed {
     fn new(pattern: &'static str) -> Followed {
-        let rules = Rules { named: Vec::new(), written: Vec::new(), max_logs: 3, is_by_name: false };
-        let followed = Followed { dir: tempfile::tempdir().unwrap(), pattern, rules, run: None };
+        let followed = Followed { dir: tempfile::tempdir().unwrap(), pattern, is_by_name: false, run: None };
         fs::create_dir(followed.logs()).unwrap();
         followed
     }
@@ -36,9 +35,13 @@ impl Followed {
                 .success()
         );
         let run = self.run.get_or_insert_with(|| {
-            let saved = SavedPlace::new(self.dir.path(), "x", ProducerId([0; 16]));
-            let all = vec![(Directory { path: logs.clone(), pattern: self.pattern.into() }, Some(saved))];
-            Directories::new(all, self.rules.clone(), Status::new(false, true)).closing_at_once()
+            let data = self.dir.path().to_owned();
+            let place_of =
+                move |path: &Path| Some(SavedPlace::new(&data, &path.to_string_lossy(), ProducerId([0; 16])));
+            let (named, written, place_of) = (Vec::new(), Vec::new(), Box::new(place_of));
+            let rules = Rules { named, written, max_logs: 3, is_by_name: self.is_by_name, place_of };
+            let all = vec![Directory { path: logs.clone(), pattern: self.pattern.into() }];
+            Directories::new(all, rules, Status::new(false, true)).closing_at_once()
         });
         let name = |path: &Path| path.strip_prefix(&logs).unwrap().display().to_string();
         let mut changes = Vec::new();
@@ -118,7 +121,7 @@ fn a_second_name_of_a_log_is_left_out_until_another_file_takes_it() {
 #[test]
 fn a_file_that_cannot_be_followed_waits_in_each_run() {
     let mut dir = Followed::new("*/*");
-    dir.rules.is_by_name = true;
+    dir.is_by_name = true;
     assert_eq!(dir.after("mkdir a b; touch b/x"), "+b/x");
     assert_eq!(dir.after("touch a/x; seq 99 | gzip | head -c 30 >a/z.gz"), "");
     assert_eq!(dir.restarted_after(""), "+b/x");
