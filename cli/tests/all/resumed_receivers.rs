@@ -129,3 +129,19 @@ fn a_position_is_saved_when_the_wait_for_a_match_times_out() {
         assert_eq!(fs::read(dir.path("out")).unwrap_or(printed), b"open\n");
     }
 }
+
+#[test]
+fn a_run_that_is_killed_at_its_first_record_has_saved_where_it_began() {
+    for target in ["x", "x*"] {
+        let dir = TestDir::new();
+        dir.run_with_stdin("send x --listen none", b"1\n2\n3\n").success();
+        let mut first = dir
+            .spawn_with(&format!("recv {target} --last 2 --position at --on-failure retry --exec"), "false");
+        first.wait_for_line("retrying");
+        first.kill();
+        dir.run_with_stdin("send x --listen none", b"4\n").success();
+        let rest =
+            dir.run(&format!("recv {target} --last 2 --position at --no-follow --format %s")).success();
+        assert_eq!(rest.lines(), ["2", "3", "4"]);
+    }
+}

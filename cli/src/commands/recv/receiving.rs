@@ -162,7 +162,11 @@ impl Receiving {
     /// What ended it, or [`OutputClosed`].
     pub(super) async fn run(&mut self, mut reader_gone: Pin<&mut impl Future<Output = ()>>) -> Result<()> {
         while self.left != Some(0) {
-            match self.next(&mut reader_gone).await? {
+            let next = self.next(&mut reader_gone).await?;
+            if let (Next::Record(Ok(Some(first))), 0) = (&next, self.received) {
+                self.save_start(first.offset)?;
+            }
+            match next {
                 Next::Record(Ok(Some(record))) if self.writer.exec().is_some() => {
                     self.execute(&record).await?;
                 }
@@ -249,6 +253,17 @@ impl Receiving {
             () = commit_is_due => Ok(Next::CommitIsDue),
             error = self.timeout.expired(self.status) => Err(error),
         }
+    }
+
+    /// Saves the position of the first record, which may take long. After a kill, --last and --since would mean another start.
+    fn save_start(&mut self, first: Offset) -> Result<()> {
+        if self.writer.saved_positions().is_none() && self.keeps_place {
+            self.unfinished = Some(first);
+            self.write()?;
+            self.writer.save_now()?;
+            self.unfinished = None;
+        }
+        Ok(())
     }
 
     fn take(&mut self, record: &Record) -> Result<()> {
