@@ -389,3 +389,20 @@ fn a_number_before_the_extension_is_a_rotation_also_beside_compressed_ones() {
     assert_eq!(received(&dir, "a"), ["1", "2", "3"]);
     dir.spawn("send b --follow a.log a.1.log --listen none").wait_for_line("put the pattern in quotes");
 }
+
+#[test]
+fn a_sender_that_is_stopped_during_an_outage_does_not_connect_again() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = serve(&dir, &address);
+    append(&dir, "a.log", "1\n");
+    let mut sender = dir.spawn(&format!("send {address}/a --follow a.log"));
+    wait_for(&dir, &format!("{address}/a"), "1");
+    node.kill();
+    append(&dir, "a.log", "2\n");
+    sender.wait_for_line("retrying");
+    sender.signal("TERM");
+    let _node = serve(&dir, &address);
+    let stderr = sender.wait().code(143).stderr;
+    assert!(stderr.contains("the next run sends the rest"), "{stderr}");
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use netchan::{Event, Sender};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// Events that wait to be handled. More wait in their connections.
 const MAX_EVENTS: usize = 16;
@@ -18,6 +18,7 @@ type Numbered = (usize, Option<Event>);
 pub(super) struct Connections {
     count: Arc<AtomicUsize>,
     events: mpsc::Sender<Numbered>,
+    lost: watch::Receiver<Option<usize>>,
 }
 
 /// The events that stand for all connections: those of one that is lost, or else those of the first.
@@ -25,7 +26,7 @@ pub(super) struct Connections {
 pub(super) struct Events {
     all: mpsc::Receiver<Numbered>,
     /// The connection that is waited for.
-    lost: Option<usize>,
+    lost: watch::Sender<Option<usize>>,
     /// The last event of the others meanwhile.
     passed_over: Option<Event>,
 }
@@ -33,7 +34,13 @@ pub(super) struct Events {
 impl Connections {
     pub(super) fn new() -> (Connections, Events) {
         let (events, all) = mpsc::channel(MAX_EVENTS);
-        (Connections { count: Arc::default(), events }, Events { all, lost: None, passed_over: None })
+        let (lost, seen) = watch::channel(None);
+        (Connections { count: Arc::default(), events, lost: seen }, Events { all, lost, passed_over: None })
+    }
+
+    /// Ready while one of them is lost.
+    pub(super) async fn lost(&self) {
+        let _ = self.lost.clone().wait_for(Option::is_some).await;
     }
 
     /// Takes the events of a sender, if it has a connection, until it ends.
@@ -65,18 +72,19 @@ impl Events {
     }
 
     fn select(&mut self, number: usize, event: Option<Event>) -> Option<Event> {
-        match (&event, self.lost) {
+        let lost = *self.lost.borrow();
+        match (&event, lost) {
             (Some(Event::RolledBack { .. }), _) => event,
             (_, Some(lost)) if lost != number => {
                 self.passed_over = event.or(self.passed_over.take());
                 None
             }
             (Some(Event::Lost { .. }), _) => {
-                self.lost = Some(number);
+                self.lost.send_replace(Some(number));
                 event
             }
             (Some(Event::Opened { .. } | Event::Resumed { .. }) | None, Some(_)) => {
-                self.lost = None;
+                self.lost.send_replace(None);
                 // If it has ended, the others tell whether the node is back.
                 event.or(self.passed_over.take().filter(|event| !matches!(event, Event::Lost { .. })))
             }

@@ -121,7 +121,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
-        end = deliver(&mut sending, steps, &args, &node, &target, &mut stop) => end,
+        end = deliver(&mut sending, steps, channel, &mut stop) => end,
         error = &mut lost => bail!("{error:#}. {}", sending.unconfirmed()),
         Err(error) = Opener::run(opener) => bail!("{error:#}. {}", sending.unconfirmed()),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
@@ -287,14 +287,8 @@ fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Sta
 ///
 /// # Errors
 /// Not all of the input was sent, or not all that was sent is known to be durable. The message says how much.
-async fn deliver(
-    sending: &mut Sending,
-    steps: Steps,
-    args: &args::Send,
-    node: &Node,
-    target: &Target,
-    stop: &mut Stop,
-) -> Result<End> {
+async fn deliver(sending: &mut Sending, steps: Steps, channel: Channel<'_>, stop: &mut Stop) -> Result<End> {
+    let Channel { node, args, target, connections } = channel;
     let closed = failures::closed(sending.logs());
     let sent = tokio::select! {
         sent = sending.send_all(steps) => sent.map(|()| None),
@@ -309,7 +303,11 @@ async fn deliver(
         match sent {
             Ok(None) => stop.wait().await,
             Ok(Some(exit)) => {
-                sleep(CONFIRMATION).await;
+                // The next run sends the rest. It may have begun, and a new connection would take its files away from it.
+                tokio::select! {
+                    () = sleep(CONFIRMATION) => {}
+                    () = connections.lost(), if args.follow || args.resume => {}
+                }
                 exit
             }
             Err(_) => std::future::pending().await,
