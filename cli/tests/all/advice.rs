@@ -35,6 +35,7 @@ fn a_field_that_no_line_has_is_named() {
     let many = "{\"id\":1}\n".repeat(1001);
     fs::write(dir.path("log"), many).unwrap();
     let mut sender = dir.spawn("send x log --follow --key-field idd");
+    sender.wait_for_line("log, line 1: no field idd");
     sender.wait_for_line("none of the first 1000 lines has the field idd: they are sent without a key");
 }
 

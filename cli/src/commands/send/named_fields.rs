@@ -16,6 +16,8 @@ pub(super) struct NamedFields {
     key: Option<String>,
     records: u64,
     missing: u64,
+    /// The input has no end at which to report.
+    follows: bool,
     /// What the input calls a record.
     word: &'static str,
     status: Status,
@@ -32,14 +34,21 @@ impl NamedFields {
             (None, Some(path)) => Some(format!("field {}", path.0.join("."))),
             (None, None) => None,
         };
-        NamedFields { key, records: 0, missing: 0, word, status }
+        NamedFields { key, records: 0, missing: 0, follows: args.follow, word, status }
     }
 
-    /// Counts a record that is sent.
-    pub(super) fn count(&mut self, record: &impl AsRecord) {
+    /// Counts a record that is sent, of this file and line.
+    pub(super) fn count(&mut self, record: &impl AsRecord, file: &str, line: u64) {
         let Some(name) = &self.key else { return };
         self.records += 1;
-        self.missing += u64::from(record.as_record().key.is_none());
+        let is_missing = record.as_record().key.is_none();
+        self.missing += u64::from(is_missing);
+        if self.follows && is_missing && self.missing == 1 {
+            self.status.warn(format_args!(
+                "{file}, {} {line}: no {name}: such records are sent without a key",
+                self.word
+            ));
+        }
         if self.records == EARLY && self.missing == EARLY {
             let first = counted(EARLY, self.word);
             self.status

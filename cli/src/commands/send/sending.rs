@@ -537,7 +537,7 @@ impl Source {
             self.skip -= u64::from(record.as_record().check().is_ok());
             return Ok(None);
         }
-        fields.count(&record);
+        fields.count(&record, &self.name, self.lines);
         Ok(Some(full::send(&self.sender, record, self.wait).await))
     }
 }
