@@ -352,7 +352,8 @@ mod tests {
             ("tcp://host:4747/x", "\"host:4747/x\""),
             ("host:47x/x", "a port is a number from 1 to 65535"),
             ("host:4747", "HOST:PORT/NAME"),
-            ("[::1]/x", "[IPV6]:PORT"),
+            ("[::1]/x", "[::1]:4747"),
+            ("a:b:c/x", "[IPV6]:PORT"),
         ] {
             let error = Target::parse(text).expect_err(text).to_string();
             assert!(error.contains(advice), "{error}");

@@ -81,7 +81,12 @@ pub(crate) async fn exchange<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u6
         };
         if rng.u8(..4) == 0 {
             let most = rng.usize(..20);
-            if let Outcome::Ready(values) =
+            if rng.bool() {
+                let mut values = Vec::new();
+                let count = counts.cut("Typed::recv_many", when, receiver.recv_many(&mut values, most)).await;
+                assert_eq!(count.ready().map_or(0, Result::unwrap), values.len());
+                received.extend(values.into_iter().map(|value| value.unwrap().value.0));
+            } else if let Outcome::Ready(values) =
                 counts.cut("Typed::recv_batch", when, receiver.recv_batch(most)).await
             {
                 received.extend(values.unwrap().into_iter().map(|value| value.unwrap().value.0));
