@@ -48,7 +48,8 @@ Examples:
 /// Limits that are not given stay as they are; `none` removes one. The oldest records are deleted first, and a receiver that still
 /// wanted them reports a gap. Disk space is freed in segments, so a channel can take up to twice its limits, plus a few MiB.
 /// --ceiling is exceeded by one batch of records at most. New limits also apply to the records that the channel has already;
-/// those in a large segment may stay until all of it can be deleted.
+/// those in a large segment may stay until all of it can be deleted. The command counts what it deletes at once;
+/// with --keep-age, more may go shortly after.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SET_HELP, mut_args = without_variable)]
 pub(crate) struct Set {

@@ -22,6 +22,9 @@ Examples:
 ///
 /// The node that holds a channel stores its cursors, so a receiver can continue on another machine. `netchan recv CHANNEL --cursor
 /// CURSOR` continues at the cursor and commits its progress. One receiver has a cursor at a time: the last one that took it.
+///
+/// `recv` of a pattern may add a placeholder such as logs/_. It records that the cursor was used, so that channels which are created later
+/// are read from their first record. Delete it only with the other cursors of its name.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = CURSOR_HELP)]
 pub(crate) struct Cursor {

@@ -194,7 +194,7 @@ pub(crate) struct Send {
     pub(crate) key_delimiter: Option<Delimiter>,
     /// Use this field of each line, which is JSON, as its key: id, user.id
     ///
-    /// The payload stays whole.
+    /// The payload stays whole. A line without the field is sent without a key, with a warning.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", value_parser = path, conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,
     /// Header for all records; can be repeated
@@ -207,7 +207,8 @@ pub(crate) struct Send {
     pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
-    /// FIELD holds RFC 3339 or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'.
+    /// FIELD holds RFC 3339 or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
+    /// field, or is no JSON, gets the time of the line before; one with another value there is invalid.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the zone that follows it (Z, UTC,
     /// +0200), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the

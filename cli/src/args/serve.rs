@@ -30,6 +30,9 @@ Examples:
 /// Other machines can connect only with --listen and an address that they can reach, such as 0.0.0.0:4747. Programs on
 /// this machine need no such node. SIGHUP reads the grants and the files with tokens again.
 ///
+/// To back a node up, stop all programs that use its data directory, and copy that; `netchan verify --data-dir` checks the copy. `netchan copy`
+/// copies the records of a channel while it runs.
+///
 /// Limits of size hold for each channel. To protect the disk as a whole, use --keep-free or --when-full trim-oldest.
 ///
 /// While serve is down, a running `send` takes its place, by default on 127.0.0.1:4747 without a token. To have the token, the grants and

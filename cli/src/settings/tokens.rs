@@ -153,7 +153,7 @@ fn describe(Grant { may, file, .. }: &Grant) -> String {
     let is_path = file.exists()
         || file.parent().is_some_and(Path::is_dir)
         || file.extension().is_some_and(|end| end == "token");
-    format!("the grant {may}={}", if is_path { file.as_path() } else { Path::new("FILE") }.display())
+    format!("--grant {may}={}", if is_path { file.as_path() } else { Path::new("FILE") }.display())
 }
 
 #[cfg(test)]

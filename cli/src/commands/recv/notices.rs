@@ -18,7 +18,7 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
     let compares = |text| Regex::new(r"(^|[\s(])value\s*[<>=!]=?\s*-?\d").is_ok_and(|it| it.is_match(text));
     if text.is_some_and(compares) {
         status.tell(
-            "`value` in the filter is the whole payload; for the field of a JSON record, write json.value, and otherwise payload",
+            "`value` in the filter is the whole payload. Write json.value for a field of JSON records; `payload` avoids this notice",
         );
     }
 }
