@@ -69,6 +69,11 @@ fn main() -> ExitCode {
         if let Some(warning) = cli.command.limits().and_then(Limits::missing_unit) {
             status.warn(warning);
         }
+        if let Command::Send(send) = &cli.command
+            && let Some(warning) = hints::misplaced_value(&words, &send.files)
+        {
+            status.warn(warning);
+        }
         run(cli.command.clone(), &settled, status)
     });
     status::finish();

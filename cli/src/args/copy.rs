@@ -10,7 +10,7 @@ use super::units::duration_or_zero;
 
 const COPY_HELP: &str = "\
 What is copied:
-  Payloads, keys and headers, but no times: a record gets the time at which it is copied. A channel that still has its first record \
+  Payloads, keys, headers and event times. As its own time a record gets the time at which it is copied. A channel that still has its first record \
 gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. Settings are not \
 copied: a new channel gets those of the options, and an existing one keeps its own.
 
@@ -42,7 +42,8 @@ Examples:
 
 /// Copy a channel into another one, each record once, even after a crash
 ///
-/// Copies what FROM has when the command starts, and ends when all of it is durable in TO.
+/// Copies what FROM has when the command starts, and ends when all of it is durable in TO. Records get the time at which they are copied, and
+/// keep their event times: search a copy with `recv --by event-time`.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = COPY_HELP)]
 pub(crate) struct Copy {

@@ -72,6 +72,7 @@ Filter (--filter):
   Write numbers without quotes: '28' is compared as text, and matches no JSON number.
   `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false.
+  JSON is read only up to the field, so a line that is invalid after it can match. NaN and Infinity are no numbers.
 
 Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \

@@ -91,7 +91,8 @@ pub(crate) struct Send {
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
     ///
-    /// The first run begins with the first line of FILE. Each later one continues where the last one ended, even if that was killed.
+    /// The first run begins with the first line of FILE, without the files that were rotated before. To have those too, begin with
+    /// `netchan send CHANNEL app.log* --resume`. Each later run continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
     /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
     /// empty the log, lines are repeated if it happens while this command is down. A line is sent
@@ -101,7 +102,8 @@ pub(crate) struct Send {
     /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated
     /// file in xz, bzip2 or zstd is left out with a warning.
     ///
-    /// It waits while the channel is full, unless you give `--when-full fail` here.
+    /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
+    /// a backup; the next run sends the missing lines that the files still have.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
@@ -130,7 +132,7 @@ pub(crate) struct Send {
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
     /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds. If the line does grow later, its rest
-    /// becomes another record, with a warning.
+    /// becomes another record, with a warning. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
@@ -179,7 +181,7 @@ pub(crate) struct Send {
     /// Read a JSON object for each record, in the form that `recv --json` prints
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "key_delimiter", "key_field"])]
     pub(crate) json: bool,
-    /// Skip invalid lines, and append them to BAD if it is given
+    /// Skip invalid lines; with =BAD, append them to that file
     ///
     /// The command reports them, and how many there were. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]

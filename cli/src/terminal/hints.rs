@@ -3,6 +3,7 @@
 //! The library's messages say what happened. Only the program knows which flag or command helps.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};
 use netchan::{Error, ErrorKind, host_without_port, missing_port};
@@ -39,6 +40,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
         (ErrorKind::Target, _) if text.starts_with("\"/") => format!(
             "{text}; to name a channel of another data directory, use --data-dir DIR, and for the TO of `copy` --to-data-dir DIR"
         ),
+        (ErrorKind::Auth, _) => format!("{text}: give it with --token-file FILE"),
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
         }
@@ -64,6 +66,20 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+/// A warning if one of the `files` to send seems to be meant as the value of `--skip-invalid`, which needs an equals sign.
+pub(crate) fn misplaced_value(words: &[OsString], files: &[PathBuf]) -> Option<String> {
+    let after = &words.windows(2).find(|pair| pair[0] == "--skip-invalid")?[1];
+    let (index, file) = files.iter().enumerate().find(|(_, file)| file.as_os_str() == after)?;
+    let is_pattern = after.as_encoded_bytes().contains(&b'*');
+    let has_input = is_pattern || file.metadata().is_ok_and(|it| !it.is_file() || it.len() > 0);
+    (index > 0 || !has_input).then(|| {
+        format!(
+            "{0} is taken as a file to send. To keep invalid lines in it, write --skip-invalid={0}",
+            file.display()
+        )
+    })
 }
 
 /// The error and its causes, except those that the text already has: the library's errors include theirs.

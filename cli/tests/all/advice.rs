@@ -257,3 +257,23 @@ fn a_command_in_a_hint_names_the_place_that_was_given() {
         &["netchan ls @a lists"],
     );
 }
+
+#[test]
+fn a_file_after_skip_invalid_is_not_taken_as_input_in_silence() {
+    let dir = TestDir::new();
+    fs::write(dir.path("in"), "1\n").unwrap();
+    fs::write(dir.path("bad"), "").unwrap();
+    assert_says(&dir.run("send x in --skip-invalid bad").success().stderr, &["--skip-invalid=bad"]);
+    assert_says(&dir.run("send x --skip-invalid new in").code(1).stderr, &["--skip-invalid=new"]);
+    assert_eq!(dir.run("send x --skip-invalid in").success().stderr, "");
+}
+
+#[test]
+fn a_time_before_all_records_points_to_event_times() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time 2020-01-01T12:00:00Z", b"1\n").success();
+    let range = "recv x --since 2020-01-01T00:00:00Z --until 2020-01-02T00:00:00Z";
+    assert_says(&dir.run(range).success().stderr, &["after --until; --by event-time"]);
+    let found = dir.run(&format!("{range} --by event-time")).success();
+    assert_eq!((found.lines().len(), found.stderr.as_str()), (1, ""));
+}

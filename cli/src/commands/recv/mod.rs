@@ -348,7 +348,11 @@ fn how_to_start_again(args: &args::Recv) -> String {
     match (&args.cursor, &args.position) {
         (Some(cursor), _) => {
             let quote = if Pattern::is_meant(&args.target) { "'" } else { "" };
-            format!("run `netchan cursor reset {quote}{}{quote} {cursor} --from earliest`", args.target)
+            format!(
+                "run `netchan cursor reset {quote}{}{quote} {cursor} --from earliest`{}",
+                args.target,
+                if is_named_alone(args).unwrap_or(true) { "" } else { " with the same token" }
+            )
         }
         (None, Some(file)) => format!("delete {}", file.display()),
         (None, None) => String::new(),

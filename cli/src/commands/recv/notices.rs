@@ -47,7 +47,9 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
     let is_cut =
         |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);
     let mut cut = channels.iter().filter(is_cut);
-    let Some(LogInfo { name, first, next, first_time, .. }) = cut.next() else { return };
+    let Some(LogInfo { name, first, next, first_time, .. }) = cut.next() else {
+        return mention_later(&channels, args, status);
+    };
     let others = match cut.count() {
         0 => String::new(),
         count => format!(" (and so in {count} more of the channels)"),
@@ -57,4 +59,18 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
         false => format!("begins at {}, later than the time that is asked for", time::rfc3339(*first_time)),
     };
     status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
+}
+
+/// Says so if all records were stored after `--until`, as those of a copy or of an old file are.
+fn mention_later(channels: &[LogInfo], args: &args::Recv, status: Status) {
+    let first = channels.iter().filter(|info| info.first < info.next).map(|info| info.first_time).min();
+    if let Some((first, until)) = first.zip(args.until)
+        && until.at(time::now()) < first
+    {
+        status.tell(format_args!(
+            "{}: the first record was stored at {}, after --until; --by event-time goes by the times of the events",
+            args.target,
+            time::rfc3339(first)
+        ));
+    }
 }

@@ -32,6 +32,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a commit may take before a warning is printed.
 const SLOW_COMMIT: Duration = Duration::from_secs(3);
 
+/// The same for the last commit, while a user waits for the command to end.
+const SLOW_LAST_COMMIT: Duration = Duration::from_secs(2);
+
 /// How often to look whether the cursor was moved, while a record waits to be retried.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -462,7 +465,20 @@ impl Receiving {
         let Some(positions) = schedule.uncommitted() else { return Ok(()) };
         self.writer.sync()?;
         let limit = limit.unwrap_or(COMMIT_TIMEOUT).max(COMMIT_TIMEOUT);
-        match timeout(limit, self.source.commit(positions)).await {
+        let report = async {
+            sleep(SLOW_LAST_COMMIT).await;
+            self.status.tell(format_args!(
+                "{}: the node does not answer: trying to commit the cursor for {} s in all before exiting",
+                self.target,
+                limit.as_secs()
+            ));
+            std::future::pending().await
+        };
+        let committed = tokio::select! {
+            committed = timeout(limit, self.source.commit(positions)) => committed,
+            never = report => never,
+        };
+        match committed {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) if error.kind() == ErrorKind::CursorMoved => {
                 self.status.warn_often("moved", error);

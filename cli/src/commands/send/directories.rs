@@ -122,8 +122,10 @@ pub(super) fn followed(
         Found::Gone(_) => None,
     }));
     if tails.is_empty() {
+        let given: Vec<_> = args.files.iter().map(|file| file.to_string_lossy()).collect();
         status.tell(format_args!(
-            "there are no files yet: waiting for them, to send them to the channel {target}"
+            "{}: there are no files yet: waiting for them, to send them to the channel {target}",
+            given.join(", ")
         ));
     }
     scanner.args.from_start = false;

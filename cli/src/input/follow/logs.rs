@@ -48,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. Only lines that it has had since its first run are sent. To add \
-             other lines, give those files to `netchan send` without --follow",
+            "{} not followed: such names count as rotations of {}. Only lines that it has had since its first run are sent. To have \
+             older lines first, run `netchan send --resume` with all these files before the first --follow",
             self.rotated_in_words()?,
             self.path.display()
         ))

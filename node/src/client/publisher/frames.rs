@@ -91,7 +91,7 @@ impl PublisherCore {
         if self.can_resume && reported < first_kept && !is_forgotten {
             let text = format!(
                 "{name}: the node has lost {} records of this sender that it had acknowledged, because it lost power or a backup was \
-                 restored: start the sender again, which continues with the first of them",
+                 restored: start the sender again, which sends them again as far as its input still has them",
                 first_kept - reported
             );
             return self.finish(Error::new(ErrorKind::Config, text));

@@ -353,7 +353,7 @@ impl ChannelSubscription {
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
                     "{}: the channel was rolled back to offset {end}: records after it were lost in a crash, or an older copy \
-                     of the data was restored; discard the records of epoch {} and earlier ones from offset {end} on; receiving continues there",
+                     of the data was restored; discard the records with epoch <= {} and offset >= {end}; receiving continues there",
                     self.name(),
                     epoch.0
                 );
