@@ -96,7 +96,8 @@ pub(crate) struct Send {
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
     /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
     /// empty the log, lines are repeated if it happens while this command is down. A line is sent
-    /// as soon as it has its newline. Only append to FILE: after an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
+    /// as soon as it has its newline, or up to 6 seconds after a rotation. Only append to FILE, or, if it is never rotated, rename a longer
+    /// version over it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
     /// sent again, and other edits may go unnoticed. To follow worker-1.log beside worker.log, name it too, or give a pattern or the directory.
     ///
     /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated

@@ -89,6 +89,14 @@ impl Content {
         self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
+    /// Whether the file was deleted when `other` existed already, as by a rename of that one over it.
+    pub(crate) fn was_deleted_after(&self, other: &Content) -> bool {
+        let Some((metadata, created)) = self.file.metadata().ok().zip(other.created) else { return false };
+        let changed = i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec());
+        let created = created.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+        metadata.nlink() == 0 && u128::try_from(changed).is_ok_and(|changed| created <= changed)
+    }
+
     pub(crate) fn version(&self) -> io::Result<Version> {
         self.file.metadata().map(|metadata| Version::of(&metadata))
     }

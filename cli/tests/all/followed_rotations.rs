@@ -406,3 +406,23 @@ fn a_sender_that_is_stopped_during_an_outage_does_not_connect_again() {
     let stderr = sender.wait().code(143).stderr;
     assert!(stderr.contains("the next run sends the rest"), "{stderr}");
 }
+
+#[test]
+fn an_export_that_is_replaced_by_a_later_version_is_continued() {
+    let dir = TestDir::new();
+    append(&dir, "orders", "1\n");
+    let start = || dir.spawn("send x --follow orders --listen none");
+    let export = |lines: &str| {
+        append(&dir, "new", lines);
+        rename(&dir, "new", "orders");
+        wait_for(&dir, "x", &lines.split_whitespace().collect::<Vec<_>>().join(" "));
+    };
+    let sender = start();
+    wait_for(&dir, "x", "1");
+    export("1\n2\n");
+    export("1\n2\n3\n");
+    assert_eq!(sender.kill().stderr, "");
+    let sender = start();
+    export("1\n2\n3\n4\n");
+    assert_eq!(sender.kill().stderr, "");
+}

@@ -21,7 +21,7 @@ pub(super) enum Truncation {
     Truncated,
     /// It still has all that was copied.
     Copied,
-    /// The other file was copied over it.
+    /// The other file was copied over it, or a file with all its lines has replaced it.
     Overwritten,
     /// The copy was made a moment ago: the log may be truncated next.
     Soon,
@@ -52,6 +52,9 @@ impl Tail {
             self.options.status.warn(backup::not_sent(path, &current.path));
             return Ok(Truncation::Overwritten);
         }
+        if path == self.path && self.is_replaced_by(current, next)? {
+            return Ok(Truncation::Overwritten);
+        }
         let truncation = if path == self.path && !self.history.is_new(path) {
             current.compare_with(next, &self.options)?
         } else {
@@ -62,6 +65,18 @@ impl Tail {
             return Ok(Truncation::Copied);
         }
         Ok(truncation)
+    }
+
+    /// Whether `log` is a later version of the `current` file, renamed over it as exports and rsync do. A log that has rotated files may
+    /// have the same lines as new ones.
+    fn is_replaced_by(&self, current: &Current, log: &Content) -> io::Result<bool> {
+        let is_plain = current.packed.is_none() && !current.content.is_gzip && !log.is_gzip;
+        Ok(is_plain
+            && current.path == self.path
+            && current.offset > 0
+            && current.content.was_deleted_after(log)
+            && current.place(&self.options).is_in(log)?
+            && rotation::rotated(&self.path, &self.options.files)?.is_empty())
     }
 
     /// Returns true if the current file was truncated, also if it has the same lines again.

@@ -356,7 +356,8 @@ impl Tail {
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             let is_quiet = current.is_quiet(&self.options)?;
-            if is_quiet && self.options.follows && !self.options.is_complete && !self.has_mentioned_rest {
+            let waits = self.options.follows && !self.options.is_complete && matches!(next, Next::None);
+            if is_quiet && waits && !self.has_mentioned_rest {
                 self.has_mentioned_rest = true;
                 self.options.status.tell(format_args!(
                     "the last line of {} has no newline yet, and waits for it. If such files are complete, add --complete",
