@@ -72,7 +72,8 @@ Channel names:
   app --join ADDR   this machine's channel if it exists, otherwise the one in the cluster of ADDR
 
 Exit codes:
-  0  success; for recv: the channel is sealed, or all requested records have arrived
+  0  success; for recv: the channel is sealed, all requested records have arrived,
+     or the reader of stdout has left, as `head` does
   1  an error, described on stderr
   2  the command line, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, work: done, but some records had been deleted before they were received (a gap)

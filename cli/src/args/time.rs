@@ -213,6 +213,11 @@ fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
         .ok_or_else(|| "the year must be between 1677 and 2262".into())
 }
 
+/// A time that the user gave, in the local zone.
+pub(crate) fn in_message(time: Timestamp) -> String {
+    strftime(time, "%F %T%.f %Z").unwrap_or_default()
+}
+
 /// Checks that `--since` is not later than `--until`.
 ///
 /// # Errors
@@ -222,7 +227,7 @@ pub(crate) fn check_range(since: When, until: When, now: Timestamp) -> Result<()
         return Ok(());
     }
     let local = |when: When, form| strftime(when.at(now), form).unwrap_or_default();
-    let shown = |when| local(when, if matches!(when, When::At(_)) { "%F %T%.f %Z" } else { "%F %T %Z" });
+    let shown = |when| if let When::At(time) = when { in_message(time) } else { local(when, "%F %T %Z") };
     let is_today = |when| local(when, "%F") == local(When::At(now), "%F");
     let text =
         format!("--since {} is later than --until {}: no record can match", shown(since), shown(until));

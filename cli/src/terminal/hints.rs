@@ -48,7 +48,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
     }
 }
 
-/// Replaces clap's tip if the command line `words` gives `recv` an option of kcat.
+/// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl.
 pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
     if error.kind() != clap::error::ErrorKind::UnknownArgument || !words.iter().any(|word| word == "recv") {
@@ -62,6 +62,7 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
     let tip = match last {
         Some(count) => format!("kcat's -o -{count} is --last {count} here"),
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
+        None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
         None => return error,
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));

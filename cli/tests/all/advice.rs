@@ -277,3 +277,14 @@ fn a_time_before_all_records_points_to_event_times() {
     let found = dir.run(&format!("{range} --by event-time")).success();
     assert_eq!((found.lines().len(), found.stderr.as_str()), (1, ""));
 }
+
+#[test]
+fn options_that_select_other_records_than_they_seem_to_are_explained() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"{\"value\":95}\n").success();
+    let recv = |words: &str| dir.run(&format!("recv x --no-follow --last 1 {words}")).success().stderr;
+    assert_says(&recv("--filter json.valeu>90"), &["no record matched", "check its fields"]);
+    assert_says(&recv("--each"), &["--each has no effect"]);
+    assert_eq!(recv("--filter json.value>90"), "");
+    assert_eq!(recv("--filter json.value>99 --position at"), "");
+}

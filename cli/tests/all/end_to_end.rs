@@ -183,7 +183,7 @@ fn ctrl_c_stops_cleanly_and_reports_where_to_continue() {
     assert!(sender.is_running());
     sender.signal("TERM");
     let done = sender.wait().code(143);
-    assert!(done.stderr.contains("after 2 lines: durable"), "{}", done.stderr);
+    assert!(done.stderr.contains("after 2 lines, all safely"), "{}", done.stderr);
 }
 
 #[test]

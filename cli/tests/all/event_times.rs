@@ -143,7 +143,7 @@ fn a_start_in_the_future_is_told_because_event_times_may_be_later() {
     let recv = "recv plans --by event-time --since 2100-01-01";
     let done = dir.run(&format!("{recv} --no-follow")).success();
     assert_eq!(done.lines(), ["early"]);
-    assert!(done.stderr.contains("--since 2100-01-01T00:00:00"), "{}", done.stderr);
+    assert!(done.stderr.contains("--since 2100-01-01 "), "{}", done.stderr);
     assert!(done.stderr.contains("is in the future"), "{}", done.stderr);
     let mut running = dir.spawn(recv);
     running.wait_for_line("is in the future: waiting for records with such event times");

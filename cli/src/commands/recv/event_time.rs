@@ -42,7 +42,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
             true => "only records with such event times are received",
             false => "waiting for records with such event times",
         };
-        status.warn(format_args!("--since {} is in the future: {next}", time::rfc3339(since)));
+        status.warn(format_args!("--since {} is in the future: {next}", time::in_message(since)));
     }
     args.filter = Some(filter(since, until, args.filter.as_ref())?);
     args.by = By::Time;

@@ -88,7 +88,7 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
             Some(advice) => bail!("there is no channel {}; {advice}", args.target),
             None => Err(error),
         },
-        done => done,
+        done => done.inspect(|_| notices::mention_each(&args, status)),
     }
 }
 

@@ -23,6 +23,33 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
     }
 }
 
+/// What may be wrong with the filter, if no record matches it.
+pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
+    let filter = args.filter.as_ref()?;
+    if let Some(condition) = filter.anywhere_in_payload() {
+        return Some(format!(
+            "~ compares its pattern with the whole payload. To find it anywhere in the payload, write {condition}"
+        ));
+    }
+    // A job that asks again and again expects to find nothing.
+    let asks_once = args.cursor.is_none() && args.position.is_none();
+    let text = filter.text().replace("header.event-time", "");
+    (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
+        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, and a number in quotes is text"
+            .to_owned()
+    })
+}
+
+/// `--each` counts by channel, which is easily taken for by key.
+pub(super) fn mention_each(args: &args::Recv, status: Status) {
+    if args.each {
+        status.tell(format_args!(
+            "{} is one channel, so --each has no effect: it does not go by keys",
+            args.target
+        ));
+    }
+}
+
 /// The time from which records are wanted, if that is given: that of `--since`, or else one before `--until`.
 pub(super) fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
     let has_other_start =

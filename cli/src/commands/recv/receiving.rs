@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Filter, Offset, Pattern, Position,
-    Record, parse_names,
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Offset, Pattern, Position, Record,
+    parse_names,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -85,10 +85,10 @@ pub(super) struct Receiving {
     target: String,
     /// The next run continues where this one ends, whatever --from says.
     keeps_place: bool,
-    /// Where it began.
+    /// Where it began. Empty if `--last` has looked through the earlier records too.
     first: ChannelPositions,
-    /// The condition that may have been meant, if the filter compares whole payloads with a pattern.
-    anywhere: Option<String>,
+    /// What may be wrong with the filter, if no record matches it.
+    filter_advice: Option<String>,
 }
 
 impl Receiving {
@@ -107,8 +107,13 @@ impl Receiving {
             timeout: args.wait.or(args.no_follow.then_some(COMMIT_TIMEOUT)),
         });
         Receiving {
-            first: source.positions(),
-            anywhere: args.filter.as_ref().and_then(Filter::anywhere_in_payload),
+            first: if args.start.last.is_some() && writer.saved_positions().is_none() && args.cursor.is_none()
+            {
+                ChannelPositions::default()
+            } else {
+                source.positions()
+            },
+            filter_advice: super::notices::filter_advice(args),
             source,
             writer,
             cursor,
@@ -131,16 +136,13 @@ impl Receiving {
     /// Says what the filter may have been meant to be, if none of the records matched.
     pub(super) fn explain_nothing(&self) {
         let has_passed = |(channel, position): (&ChannelName, &Position)| {
-            self.first.get(channel).is_none_or(|first| first.offset < position.offset)
+            self.first.get(channel).map_or(Offset::ZERO, |first| first.offset) < position.offset
         };
-        if let Some(condition) = &self.anywhere
+        if let Some(advice) = &self.filter_advice
             && self.received == 0
             && self.source.positions().iter().any(has_passed)
         {
-            self.status.warn(format_args!(
-                "no record matched the filter: ~ compares its pattern with the whole payload. To find it anywhere in the \
-                 payload, write {condition}"
-            ));
+            self.status.warn(format_args!("no record matched the filter: {advice}"));
         }
     }
 

@@ -48,7 +48,7 @@ fn check_times(args: &args::Recv) -> Result<()> {
     }
     let since = since.at(now);
     if is_future(since, now) {
-        bail!("--since {} is in the future: there are no such records yet", time::rfc3339(since));
+        bail!("--since {} is in the future: there are no such records yet", time::in_message(since));
     }
     Ok(())
 }

@@ -140,7 +140,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             complete(&mut sending, &args, &target, lost.as_mut(), &mut stop, status).await
         }
         Ok(End::Stopped(exit)) => {
-            status.tell(format_args!("stopped after {}: durable", sending.sent()));
+            let next = if args.follow || args.resume { "; the next run sends whatever is left" } else { "" };
+            status.tell(format_args!("stopped after {}, all safely in the channel{next}", sending.sent()));
             Ok(exit)
         }
         Ok(End::Unconfirmed(exit)) => {
