@@ -82,11 +82,12 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files, lock files of Office (~$a.xlsx) and subdirectories.
+    /// the order of their names, without hidden files, lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
+    /// .part wait for their final names.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
-    /// is moved goes on where it was. Files that end in .tmp or .part wait for their final names.
+    /// is moved goes on where it was.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations

@@ -135,6 +135,11 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
                     "the directory {} is not sent: name it to send the files in it",
                     entry.path().display()
                 ));
+            } else if is_temporary(name.as_encoded_bytes()) {
+                status.warn(format_args!(
+                    "{} is not sent before it has its final name: name it to send it as it is",
+                    entry.path().display()
+                ));
             } else {
                 inside.push(entry.path());
             }
@@ -146,6 +151,13 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
         files.append(&mut inside);
     }
     Ok(files)
+}
+
+/// Returns whether a file of this name gets another one when it is complete.
+pub(crate) fn is_temporary(name: &[u8]) -> bool {
+    [".tmp", ".part", ".partial", ".filepart", ".crdownload"]
+        .iter()
+        .any(|ending| name.ends_with(ending.as_bytes()))
 }
 
 /// Returns whether Microsoft Office has made a file of this name beside a document that is open.

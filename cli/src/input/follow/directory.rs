@@ -6,10 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::rotation;
-use crate::input::files::is_lock_file;
-
-/// Endings of files that get another name when they are complete.
-const TEMPORARY: [&[u8]; 5] = [b".tmp", b".part", b".partial", b".filepart", b".crdownload"];
+use crate::input::files::{is_lock_file, is_temporary};
 
 /// A directory, or the files below it that match a pattern.
 #[derive(Clone, Debug)]
@@ -25,11 +22,7 @@ impl Directory {
     pub(super) fn list(&self, unread: &mut Vec<(PathBuf, io::Error)>) -> io::Result<Vec<PathBuf>> {
         let mut names: Vec<&[u8]> = self.pattern.iter().map(OsStrExt::as_bytes).collect();
         let Some(last) = names.pop() else {
-            let is_final = |name: &[u8]| {
-                matches(b"*", name)
-                    && !is_lock_file(name)
-                    && !TEMPORARY.iter().any(|ending| name.ends_with(ending))
-            };
+            let is_final = |name: &[u8]| matches(b"*", name) && !is_lock_file(name) && !is_temporary(name);
             return entries(&self.path, is_final, Path::is_file);
         };
         let mut below = |dirs: Vec<PathBuf>, has_name: &dyn Fn(&[u8]) -> bool, is_kind: fn(&Path) -> bool| {
