@@ -187,7 +187,7 @@ pub(crate) struct Recv {
     /// Add epoch and position to each JSON object
     ///
     /// If a node loses records (a restored backup, a power failure before a sync), new ones reuse their offsets in a higher epoch.
-    /// Epoch and offset together are always unique. `--from POSITION` continues after the record,
+    /// Epoch and offset together are always unique. A position names the place after its record: don't take an offset from it. `--from POSITION` continues after the record,
     /// and warns if the node has lost that record since (exit code 4).
     // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.
     #[arg(long, help_heading = OUTPUT, requires = "json", conflicts_with_all = ["format", "time", "null", "delimiter"], hide_short_help = true)]
@@ -215,7 +215,8 @@ pub(crate) struct Recv {
     pub(crate) files: bool,
     /// Run this shell command for each record, with the record on its stdin
     ///
-    /// stdin gets the payload, or the text of --format, without a newline; with --json, one line of JSON.
+    /// stdin gets the payload, or the text of --format, without a newline; with --json, one line of JSON. In a shell, take it with $(cat):
+    /// `read` needs --format '%s\n'.
     #[arg(long, help_heading = OUTPUT, value_name = "COMMAND", conflicts_with_all = ["output", "null", "delimiter", "raw"])]
     pub(crate) exec: Option<String>,
     /// Next step after a command of --exec failed [default: stop]

@@ -5,7 +5,8 @@ use clap::{Arg, Args};
 use super::options::{Cluster, Home, Keeping, Listen, UNLESS_NODE, joins};
 
 /// Heading of the options for channels that others create.
-const DEFAULTS: &str = "Settings of new channels, unless those who create them choose others";
+const DEFAULTS: &str =
+    "Settings of channels that are created while it runs, unless their creators choose others";
 
 const SERVE_HELP: &str = "\
 Examples:

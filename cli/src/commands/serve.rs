@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{ErrorKind, LogOptions, Node, Side};
+use netchan::{ErrorKind, LogOptions, Node, Retention, Side};
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::args;
+use crate::commands::channel_settings::retention;
 use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
@@ -20,6 +22,8 @@ use crate::terminal::status::Status;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// With `--stdio`, how often to try a directory whose owner is just starting or stopping.
 const MAX_TRIES: u32 = 50;
+/// Channels whose limits are looked at on start. That opens their logs.
+const MAX_CHECKED: usize = 256;
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
 
@@ -64,15 +68,32 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         Some(addr) => status.tell(format_args!("serving {} on {addr}", dir.display())),
         None => status.tell(format_args!("serving {} to this machine", dir.display())),
     }
+    let has_limits = created(&args).retention != Retention::default();
+    let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     loop {
         tokio::select! {
             () = hangup.wait() => reload_tokens(&args, &node, status),
             _ = stop.wait() => break,
         }
     }
+    notice.inspect(JoinHandle::abort);
     status.say("stopping");
     node.shutdown(SHUTDOWN).await?;
     Ok(Exit::Done)
+}
+
+/// Names a channel that keeps everything: one that `send` created while no `serve` ran has none of its limits.
+async fn mention_unlimited(node: Node, status: Status) {
+    for info in node.channels("**").await.unwrap_or_default().iter().take(MAX_CHECKED) {
+        let Ok(described) = node.settings(info.name.as_str()).await else { continue };
+        if retention(&described.settings) == Retention::default() {
+            return status.tell(format_args!(
+                "{} keeps everything, and others may too: the limits of serve hold for channels that are created while it runs. \
+                 `netchan set` limits existing ones, and [defaults] in the configuration file all new ones",
+                info.name
+            ));
+        }
+    }
 }
 
 /// Reads the grants and the files with tokens again. If that fails, the tokens from before remain.

@@ -288,3 +288,41 @@ fn options_that_select_other_records_than_they_seem_to_are_explained() {
     assert_eq!(recv("--filter json.value>90"), "");
     assert_eq!(recv("--filter json.value>99 --position at"), "");
 }
+
+#[test]
+fn an_unfinished_file_of_a_directory_is_sent_once_under_its_final_name() {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("in")).unwrap();
+    fs::write(dir.path("in/a"), "1\n").unwrap();
+    fs::write(dir.path("in/b.tmp"), "2\n").unwrap();
+    assert_says(&dir.run("send x in --resume").success().stderr, &["b.tmp is not sent before"]);
+    fs::rename(dir.path("in/b.tmp"), dir.path("in/b")).unwrap();
+    dir.run("send x in --resume").success();
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "2"]);
+}
+
+#[test]
+fn a_start_that_has_no_effect_is_explained() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n2\n").success();
+    let recv = |words: &str| dir.run(&format!("recv x --no-follow {words}")).success().stderr;
+    assert_eq!(recv("--from 1 --position at"), "");
+    assert_says(&recv("--from 1 --position at"), &["overrides --from"]);
+    dir.run("truncate x --before 2 --yes").success();
+    assert_says(&recv("--last 1"), &["x is empty: its earlier records were deleted"]);
+}
+
+#[test]
+fn a_command_that_waits_for_a_newline_is_warned_of() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let receiver = dir.spawn_with("recv x --last 1 --no-follow --exec", "while read v; do echo $v; done");
+    assert_says(&receiver.wait().success().stderr, &["--format '%s\\n'"]);
+}
+
+#[test]
+fn a_node_with_limits_names_a_channel_that_has_none() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send early --listen none", b"1\n").success();
+    dir.spawn("serve --listen none --keep-size 1M").wait_for_line("early keeps everything");
+}

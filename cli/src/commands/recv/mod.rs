@@ -55,6 +55,7 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
         status.tell("writing to the file beginning; kcat's -o beginning is --from earliest here");
     }
     notices::mention_value(&args, status);
+    notices::mention_read(&args, status);
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
@@ -168,6 +169,13 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         && args.start.place().is_some()
         && args.via.is_none()
         && (writer.saved_positions().is_some() || has_cursor(&node, args).await);
+    if notices::has_exact_start(args)
+        && args.via.is_none()
+        && (writer.saved_positions().is_some() || has_cursor(&node, args).await)
+    {
+        status
+            .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
+    }
     if let Some(since) = args.wanted_from
         && writer.saved_positions().is_none()
         && !has_cursor(&node, args).await

@@ -23,6 +23,20 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
     }
 }
 
+/// The shell's `read` fails at a line without a newline, and a loop over it does nothing.
+pub(super) fn mention_read(args: &args::Recv, status: Status) {
+    let reads =
+        |command| Regex::new(r"(^|;|&&|\bwhile)\s*(IFS=\S*\s+)?read\s").is_ok_and(|it| it.is_match(command));
+    if args.format.is_none() && !args.json && args.exec.as_deref().is_some_and(reads) {
+        status.warn("`read` fails, since the record has no newline: add --format '%s\\n', or use $(cat)");
+    }
+}
+
+/// A saved position overrides `--from`. That is the purpose with `earliest`, but an offset is given to go somewhere else.
+pub(super) fn has_exact_start(args: &args::Recv) -> bool {
+    matches!(args.start.from, Some(From::Offset(1..) | From::Position(_)))
+}
+
 /// What may be wrong with the filter, if no record matches it.
 pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     let filter = args.filter.as_ref()?;
@@ -50,13 +64,14 @@ pub(super) fn mention_each(args: &args::Recv, status: Status) {
     }
 }
 
-/// The time from which records are wanted, if that is given: that of `--since`, or else one before `--until`.
+/// The time from which records are wanted, if that is given: that of `--since`, or else one before `--until`. `--last` is content with any time.
 pub(super) fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
     let has_other_start =
         args.start.from.is_some_and(|from| from != From::Earliest) || args.start.last.is_some();
     let now = time::now();
     let until = args.until.map(|until| until.at(now)).filter(|until| *until <= now).map(|_| Timestamp::MIN);
-    args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start))
+    let last = args.start.last.filter(|count| *count > 0).map(|_| Timestamp(i64::MAX));
+    args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start)).or(last)
 }
 
 /// Names the channels whose records from this time on may have been deleted. A gap cannot tell that: a deleted record has no time.

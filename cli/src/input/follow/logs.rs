@@ -48,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. Only lines that it has had since its first run are sent. To have \
-             older lines first, run `netchan send --resume` with all these files before the first --follow",
+            "{} not followed: such names count as rotations of {}. Lines from before the first --follow are left out. To have \
+             them, a channel must begin with `netchan send --resume` of all these files",
             self.rotated_in_words()?,
             self.path.display()
         ))
