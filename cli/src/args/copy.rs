@@ -42,8 +42,8 @@ Examples:
 
 /// Copy a channel into another one, each record once, even after a crash
 ///
-/// Copies what FROM has when the command starts, and ends when all of it is durable in TO. Records get the time at which they are copied, and
-/// keep their event times: search a copy with `recv --by event-time`.
+/// Copies what FROM has when the command starts, and ends when all of it is durable in TO. Records get the time at which they are copied.
+/// To search a copy by their earlier times, send them with --event-time (`now` will do), and use `recv --by event-time`.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = COPY_HELP)]
 pub(crate) struct Copy {

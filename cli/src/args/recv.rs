@@ -187,6 +187,7 @@ pub(crate) struct Recv {
     /// Add epoch and position to each JSON object
     ///
     /// If a node loses records (a restored backup, a power failure before a sync), new ones reuse their offsets in a higher epoch.
+    /// Epochs also grow at a restart, in large steps: store them as 64-bit numbers.
     /// Epoch and offset together are always unique. A position names the place after its record: don't take an offset from it. `--from POSITION` continues after the record,
     /// and warns if the node has lost that record since (exit code 4).
     // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.

@@ -37,7 +37,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let dir = args.home.data_dir()?;
     let node = node::start_with(&args.home, &args.listen, &args.cluster, Some(created(&args))).await?;
     let _metrics = metrics.serve(&node, status);
-    if !node.hold().await.map_err(node::listen_error)? {
+    let is_holder = node.hold().await.map_err(node::listen_error)?;
+    let has_limits = created(&args).retention != Retention::default();
+    let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
+    if !is_holder {
         match node.local_addr() {
             Some(addr) => status.tell(format_args!(
                 "another program is this machine's node; serving {} on {addr} through it, and replacing it when it ends",
@@ -68,8 +71,6 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         Some(addr) => status.tell(format_args!("serving {} on {addr}", dir.display())),
         None => status.tell(format_args!("serving {} to this machine", dir.display())),
     }
-    let has_limits = created(&args).retention != Retention::default();
-    let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     loop {
         tokio::select! {
             () = hangup.wait() => reload_tokens(&args, &node, status),

@@ -325,4 +325,10 @@ fn a_node_with_limits_names_a_channel_that_has_none() {
     let dir = TestDir::new();
     dir.run_with_stdin("send early --listen none", b"1\n").success();
     dir.spawn("serve --listen none --keep-size 1M").wait_for_line("early keeps everything");
+
+    let dir = TestDir::new();
+    fs::write(dir.path("log"), "1\n").unwrap();
+    let _sender = dir.spawn("send running --follow log --listen none");
+    dir.run("recv running --from earliest --count 1").success();
+    dir.spawn("serve --listen none --keep-size 1M").wait_for_line("running keeps everything");
 }

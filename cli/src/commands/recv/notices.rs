@@ -34,7 +34,7 @@ pub(super) fn mention_read(args: &args::Recv, status: Status) {
 
 /// A saved position overrides `--from`. That is the purpose with `earliest`, but an offset is given to go somewhere else.
 pub(super) fn has_exact_start(args: &args::Recv) -> bool {
-    matches!(args.start.from, Some(From::Offset(1..) | From::Position(_)))
+    matches!(args.start.from, Some(From::Offset(_) | From::Position(_)))
 }
 
 /// What may be wrong with the filter, if no record matches it.
@@ -49,7 +49,7 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     let asks_once = args.cursor.is_none() && args.position.is_none();
     let text = filter.text().replace("header.event-time", "");
     (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
-        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, and a number in quotes is text"
+        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, and a number that the filter has in quotes is text"
             .to_owned()
     })
 }

@@ -48,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. Lines from before the first --follow are left out. To have \
-             them, a channel must begin with `netchan send --resume` of all these files",
+            "{} not followed: such names count as rotations of {}. If earlier runs have sent their lines, nothing is missing. A \
+             first run leaves them out, unless it is `netchan send --resume` of all these files",
             self.rotated_in_words()?,
             self.path.display()
         ))
