@@ -131,7 +131,7 @@ pub(crate) struct Limits {
     pub(crate) keep_size: Option<Limit<u64>>,
     /// Delete the oldest records beyond this number, or `none`
     ///
-    /// Records are deleted in segments, so the channel can keep up to twice as many, or a few MiB.
+    /// Records are deleted in segments, so the channel can keep up to twice as many, or a few MiB, and more for some seconds after a burst.
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_KEEP_RECORDS", value_parser = count_limit)]
     pub(crate) keep_records: Option<Limit<u64>>,
     /// Delete the oldest records while the volume has less free space than this, or `none`

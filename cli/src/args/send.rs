@@ -107,6 +107,9 @@ pub(crate) struct Send {
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
+    /// Never run two senders for one file and channel, not even for a trial: the later one takes over, and the earlier one ends with an error
+    /// at its next line.
+    ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
     pub(crate) follow: bool,
@@ -147,7 +150,6 @@ pub(crate) struct Send {
     /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that
     /// was moved is sent again from its first line. Give each machine its own NAME, the same from the first run on:
     /// adding or changing it sends FILE again too. Use it when different files share a path.
-    /// Never run two senders for one file.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,
     /// Seal the channel at the end: receivers end, later sends are refused

@@ -28,7 +28,7 @@ pub(super) fn mention_read(args: &args::Recv, status: Status) {
     let reads =
         |command| Regex::new(r"(^|;|&&|\bwhile)\s*(IFS=\S*\s+)?read\s").is_ok_and(|it| it.is_match(command));
     if args.format.is_none() && !args.json && args.exec.as_deref().is_some_and(reads) {
-        status.warn("`read` fails, since the record has no newline: add --format '%s\\n', or use $(cat)");
+        status.warn("`read` will fail, since a record has no newline: add --format '%s\\n', or use $(cat)");
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
     };
     let others = match cut.count() {
         0 => String::new(),
-        count => format!(" (and so in {count} more of the channels)"),
+        count => format!(". Records of that time may also have been deleted in {count} more of the channels"),
     };
     let what = match first == next {
         true => "is empty".to_owned(),
