@@ -415,7 +415,7 @@ fn from(text: &str) -> Result<From, String> {
             Err(format!("for the last records use --last {}", &text[1..]))
         }
         _ => text.parse().map(From::Offset).or_else(|_| text.parse().map(From::Position)).map_err(|_| {
-            "expected earliest, latest, an offset, or a position of --json --epoch (--since takes a time)"
+            "expected earliest, latest, an offset, or a position of --json --epoch (--since takes a time, and --position a file)"
                 .into()
         }),
     }

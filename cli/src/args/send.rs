@@ -107,7 +107,7 @@ pub(crate) struct Send {
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
-    /// Never run two senders for one file and channel, not even for a trial: the later one takes over, and the earlier one ends with an error
+    /// Never run two senders for one file and channel, not even for a trial: the later one takes over, and the earlier one may end with an error
     /// at its next line.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.

@@ -426,3 +426,20 @@ fn an_export_that_is_replaced_by_a_later_version_is_continued() {
     export("1\n2\n3\n4\n");
     assert_eq!(sender.kill().stderr, "");
 }
+
+#[test]
+fn a_second_sender_of_a_file_says_that_it_takes_over() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", "1\n");
+    let start = || dir.spawn("send x --follow a.log --listen none");
+    let first = start();
+    wait_for(&dir, "x", "1");
+    let mut second = start();
+    second.wait_for_line("already. This one takes over");
+    second.kill();
+    first.kill();
+    let alone = start();
+    append(&dir, "a.log", "2\n");
+    wait_for(&dir, "x", "1 2");
+    assert_eq!(alone.kill().stderr, "");
+}

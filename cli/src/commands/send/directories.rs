@@ -128,6 +128,7 @@ pub(super) fn followed(
             given.join(", ")
         ));
     }
+    mention_other_sender(args, target, status);
     scanner.args.from_start = false;
     if all.is_empty() {
         return Ok((tails, None));
@@ -135,6 +136,20 @@ pub(super) fn followed(
     let paths = scanner.paths.subscribe();
     let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(&out))?;
     Ok((tails, Some(Changes { found, paths })))
+}
+
+/// Warns if the same command runs already. It would notice only at its next line, perhaps when this one is long gone.
+fn mention_other_sender(args: &args::Send, target: &Target, status: Status) {
+    let Some(file) = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).min() else {
+        return;
+    };
+    if saved_place(&file, args, target).is_some_and(|saved| saved.claim().unwrap_or(false)) {
+        status.warn(format_args!(
+            "another command sends {} to {target} already. This one takes over, and the other may end with an error at its next line: \
+             restart it when you stop this one",
+            file.display()
+        ));
+    }
 }
 
 /// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that

@@ -1,6 +1,6 @@
 //! The last place of a file, kept on this machine as well: while the channel is out of reach, nothing else tells where to go on.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -67,6 +67,21 @@ impl SavedPlace {
         self.write(format!("{note}\n").as_bytes(), false)
     }
 
+    /// Marks the file as followed until this process ends. Returns whether another process has done so too.
+    ///
+    /// # Errors
+    /// The data directory cannot be written, or has no locks.
+    pub(crate) fn claim(&self) -> io::Result<bool> {
+        self.create_dir()?;
+        let path = self.path.with_extension("lock");
+        let file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
+        let is_shared = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+        // Shared, so that a third process notices this one after the first has ended.
+        file.try_lock_shared()?;
+        std::mem::forget(file);
+        Ok(is_shared)
+    }
+
     /// Forgets the place of a log that is gone.
     pub(crate) fn remove(&self) {
         let _ = fs::remove_file(&self.path);
@@ -77,9 +92,14 @@ impl SavedPlace {
         fs::read(&self.path).ok().zip(super::rotation::modified(&self.path))
     }
 
-    pub(super) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {
+    fn create_dir(&self) -> io::Result<&Path> {
         let dir = self.path.parent().unwrap_or(Path::new("/"));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        Ok(dir)
+    }
+
+    pub(super) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {
+        let dir = self.create_dir()?;
         let new = self.path.with_extension(format!("new{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(bytes)?;
