@@ -286,6 +286,8 @@ fn options_that_select_other_records_than_they_seem_to_are_explained() {
     assert_says(&recv("--filter json.valeu>90"), &["no record matched", "check its fields"]);
     assert_says(&recv("--each"), &["--each has no effect"]);
     assert_eq!(recv("--filter json.value>90"), "");
+    let failed = dir.run("recv x --no-follow --last 1 --filter json.value>90 --exec false").code(5).stderr;
+    assert!(!failed.contains("no record matched"), "{failed}");
     assert_eq!(recv("--filter json.value>99 --position at"), "");
 }
 

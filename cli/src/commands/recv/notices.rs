@@ -98,7 +98,10 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
     };
     let what = match first == next {
         true => "is empty".to_owned(),
-        false => format!("begins at {}, later than the time that is asked for", time::rfc3339(*first_time)),
+        false => format!(
+            "begins at {}, when its first record was stored, and may lack some that are asked for",
+            time::rfc3339(*first_time)
+        ),
     };
     status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
 }

@@ -140,6 +140,7 @@ impl Receiving {
         };
         if let Some(advice) = &self.filter_advice
             && self.received == 0
+            && self.unfinished.is_none()
             && self.source.positions().iter().any(has_passed)
         {
             self.status.warn(format_args!("no record matched the filter: {advice}"));
