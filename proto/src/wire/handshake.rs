@@ -313,15 +313,12 @@ impl Relayed {
         if usize::from(count) > MAX_TOKENS {
             return invalid("tokens");
         }
-        // Each token has at least four bytes.
-        let mut tokens = Vec::with_capacity(usize::from(count).min(input.len() / 4));
+        // A first pass, so that a false count allocates nothing.
+        (0..count).try_fold(input, |rest, _| relayed_token(rest).map(|(rest, _)| rest))?;
+        let mut tokens = Vec::with_capacity(usize::from(count));
         for _ in 0..count {
             let (may, key);
-            (input, may) = le_u16(input)?;
-            (input, key) = bytes8(input)?;
-            if key.is_empty() || key.len() > MAX_HMAC_KEY {
-                return invalid("key");
-            }
+            (input, (may, key)) = relayed_token(input)?;
             tokens.push(RelayedToken { may: Permissions::from_bits(may), key: key.into() });
         }
         let (input, RelayedParams { rights, binding, address }) = relayed_params(input, tokens.len())?;
@@ -338,4 +335,14 @@ impl Relayed {
         put_relayed_params(&self.by_channel, self.binding.as_ref(), out);
         put_relayed_address(self.address.as_deref(), out);
     }
+}
+
+/// The permissions and the key of a token in RELAYED.
+fn relayed_token(input: &[u8]) -> Parsed<'_, (u16, &[u8])> {
+    let (input, may) = le_u16(input)?;
+    let (input, key) = bytes8(input)?;
+    if key.is_empty() || key.len() > MAX_HMAC_KEY {
+        return invalid("key");
+    }
+    Ok((input, (may, key)))
 }
