@@ -164,22 +164,17 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
     let begins_at_end = args.start.place().is_none() && default_start(args) == Start::Latest;
-    let is_first_run = begins_at_end && writer.saved_positions().is_none() && !has_cursor(&node, args).await;
-    let ignores_start = status.is_verbose()
-        && args.start.place().is_some()
-        && args.via.is_none()
+    let explains_start = status.is_verbose() && args.start.place().is_some() && args.via.is_none();
+    let has_exact_start = notices::has_exact_start(args) && args.via.is_none();
+    // The node is asked for the cursor only if a message depends on it.
+    let continues = (begins_at_end || explains_start || has_exact_start || args.wanted_from.is_some())
         && (writer.saved_positions().is_some() || has_cursor(&node, args).await);
-    if notices::has_exact_start(args)
-        && args.via.is_none()
-        && (writer.saved_positions().is_some() || has_cursor(&node, args).await)
-    {
+    let (is_first_run, ignores_start) = (begins_at_end && !continues, explains_start && continues);
+    if has_exact_start && continues {
         status
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
     }
-    if let Some(since) = args.wanted_from
-        && writer.saved_positions().is_none()
-        && !has_cursor(&node, args).await
-    {
+    if let Some(since) = args.wanted_from.filter(|_| !continues) {
         notices::mention_deleted(&node, args, since, status).await;
     }
     let mut timeout = connect_timeout(args, is_remote, &node)?;

@@ -37,7 +37,7 @@ pub(super) fn has_exact_start(args: &args::Recv) -> bool {
     matches!(args.start.from, Some(From::Offset(_) | From::Position(_)))
 }
 
-/// What may be wrong with the filter, if no record matches it.
+/// Advice for a filter that matches no record.
 pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     let filter = args.filter.as_ref()?;
     if let Some(condition) = filter.anywhere_in_payload() {

@@ -87,7 +87,7 @@ pub(super) struct Receiving {
     keeps_place: bool,
     /// Where it began. Empty if `--last` has looked through the earlier records too.
     first: ChannelPositions,
-    /// What may be wrong with the filter, if no record matches it.
+    /// Advice for a filter that matches no record.
     filter_advice: Option<String>,
 }
 
@@ -352,7 +352,7 @@ impl Receiving {
         Ok(())
     }
 
-    /// What a user can do about a record that is retried.
+    /// Advice on how to skip a record that is retried.
     fn how_to_skip(&self, channel: &ChannelName, offset: Offset) -> String {
         let others = if Pattern::is_meant(&self.target) { ". The other channels wait meanwhile" } else { "" };
         let Some(Cursor { name, .. }) = &self.cursor else { return others.to_owned() };

@@ -25,7 +25,7 @@ use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTE
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
 
-/// What the scanning thread has found.
+/// A result of the scanning thread.
 #[derive(Debug)]
 pub(super) enum Found {
     New(Box<TailInput>),
@@ -35,7 +35,7 @@ pub(super) enum Found {
 /// The paths of all logs that are followed, or will be.
 pub(super) type Paths = watch::Receiver<Arc<[PathBuf]>>;
 
-/// What changes in followed directories.
+/// The logs that appear and disappear in followed directories.
 #[derive(Debug)]
 pub(super) struct Changes {
     pub(super) found: mpsc::Receiver<Result<Found>>,
