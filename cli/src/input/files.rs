@@ -97,11 +97,7 @@ pub(crate) fn sources(paths: &[PathBuf]) -> Result<Vec<Source>> {
             continue;
         }
         let name = path.display().to_string();
-        let cannot = || {
-            let advice =
-                if path.exists() { "" } else { " (an argument is a file: pipe a text, as with echo)" };
-            format!("{name} cannot be read{advice}")
-        };
+        let cannot = || cannot_read(&path);
         let file = File::open(&path).with_context(cannot)?;
         let metadata = file.metadata().with_context(cannot)?;
         let input =
@@ -140,6 +136,11 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
                     "{} is not sent before it has its final name: name it to send it as it is",
                     entry.path().display()
                 ));
+            } else if is_backup(name.as_encoded_bytes()) {
+                status.warn(format_args!(
+                    "{} is not sent, since it is a backup: name it to send it",
+                    entry.path().display()
+                ));
             } else {
                 inside.push(entry.path());
             }
@@ -158,6 +159,23 @@ pub(crate) fn is_temporary(name: &[u8]) -> bool {
     [".tmp", ".part", ".partial", ".filepart", ".crdownload"]
         .iter()
         .any(|ending| name.ends_with(ending.as_bytes()))
+}
+
+/// Returns whether editors and people give such a name to the copy of a file.
+pub(crate) fn is_backup(name: &[u8]) -> bool {
+    ["~", ".bak", ".orig"].iter().any(|ending| name.ends_with(ending.as_bytes()))
+}
+
+/// Says that a file cannot be read, and what may have been meant.
+pub(crate) fn cannot_read(path: &Path) -> String {
+    let advice = match path.exists() {
+        false if path.as_os_str().as_encoded_bytes().contains(&b'*') => {
+            " (a pattern in quotes needs --follow; without quotes, the shell found no such file)"
+        }
+        false => " (an argument is a file: pipe a text, as with echo)",
+        true => "",
+    };
+    format!("{} cannot be read{advice}", path.display())
 }
 
 /// Returns whether Microsoft Office has made a file of this name beside a document that is open.

@@ -227,3 +227,51 @@ fn a_dated_export_is_a_file_of_its_own_unless_it_was_copied_from_the_one_without
     wait_for(&dir, "x", "1 2 3 4 5 id id id");
     sender.kill();
 }
+
+#[test]
+fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
+    let dir = with_directory();
+    append(&dir, "orders.csv", "id\n1\n");
+    let mut sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1 id");
+    fs::copy(dir.path("logs/orders.csv"), dir.path("logs/orders.csv.bak")).unwrap();
+    sender.wait_for_line("orders.csv.bak is not followed");
+    fs::create_dir(dir.path("logs/2027")).unwrap();
+    sender.wait_for_line("2027 is not followed");
+    // As wget names a second download.
+    append(&dir, "download.tmp", "id\n2\n");
+    rename(&dir, "download.tmp", "orders.csv.1");
+    sender.wait_for_line("orders.csv.1 is not followed");
+    fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
+    sender.wait_for_line("copy.csv has the same lines as");
+    wait_for(&dir, "x", "1 1 id id");
+    assert_eq!(sender.kill().stderr.lines().count(), 4);
+    assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));
+}
+
+#[test]
+fn rotations_that_resume_has_sent_are_not_called_missing() {
+    let dir = with_directory();
+    append(&dir, "a.log.1", "a1\n");
+    append(&dir, "a.log", "a2\n");
+    dir.run("send x logs/a.log logs/a.log.1 --resume").success();
+    let sender = follow(&dir, "logs");
+    append(&dir, "a.log", "a3\n");
+    wait_for(&dir, "x", "a1 a2 a3");
+    assert_eq!(sender.kill().stderr, "");
+}
+
+#[test]
+fn an_export_with_the_same_header_is_not_called_a_repetition() {
+    let dir = with_directory();
+    append(&dir, "today.csv", "id\n1\n");
+    let mut sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1 id");
+    append(&dir, "new.tmp", "id\n2\n3\n");
+    rename(&dir, "new.tmp", "today.csv");
+    wait_for(&dir, "x", "1 2 3 id id");
+    assert_eq!(sender.stderr(), "");
+    append(&dir, "new.tmp", "id\n2\n4\n");
+    rename(&dir, "new.tmp", "today.csv");
+    sender.wait_for_line("has lines that were sent before");
+}

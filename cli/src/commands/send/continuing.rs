@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::follow::{
-    Beginning, EarlierTarget, Known, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
+    Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
     name_before_gzip,
 };
 
@@ -165,6 +165,13 @@ impl Continuing<'_> {
         let mut sender = self.sender(&before, 0).await?;
         let known = self.known(&mut sender, &before).await?;
         Ok(known.is_in(path).then_some((sender, known)))
+    }
+
+    /// Warns of the `skipped` files of a log. If the channel knows the log, those with the usual names are rotations since its first run.
+    pub(super) fn mention_skipped(&self, log: &Path, mut skipped: Vec<PathBuf>, known: &Known) {
+        let log = Log::alone(log.to_owned());
+        skipped.retain(|file| known.note.is_empty() || !log.has_usual_name(file));
+        Log { rotated: skipped, ..log }.not_followed().inspect(|warning| self.options.status.warn(warning));
     }
 
     /// Says which files are `new` to a channel that has records: it cannot tell whether they were sent under another name.

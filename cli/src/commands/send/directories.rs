@@ -84,7 +84,6 @@ pub(super) fn followed(
             None => files.push(file.clone()),
         }
     }
-    all.iter().filter_map(Directory::mention_subdirectories).for_each(|warning| status.warn(warning));
     let Given { paths, named, .. } = Given::new(&files, args, status)?;
     let (logs, named) = group(paths, &named, args)?;
     logs.iter()
@@ -112,10 +111,8 @@ pub(super) fn followed(
     };
     let found = scanner.scan()?;
     let (mut tails, others) = (Vec::new(), scanner.directories.logs());
-    for log in logs {
-        let was_followed = saved_place(&log.path, args, target).is_some_and(|saved| saved.load().is_some());
-        let known_as = log.path.clone();
-        tails.push(scanner.look(without_rotated(&log, was_followed, status), known_as, &others)?);
+    for Log { path, rotated: skipped } in logs {
+        tails.push(TailInput { skipped, ..scanner.look(Log::alone(path.clone()), path, &others)? });
     }
     tails.extend(found.into_iter().filter_map(|found| match found {
         Found::New(input) => Some(*input),
@@ -150,17 +147,6 @@ fn mention_other_sender(args: &args::Send, target: &Target, status: Status) {
             file.display()
         ));
     }
-}
-
-/// Leaves out the given files that are named like rotations of a followed log, with a warning: they may be files of their own. A log that
-/// `was_followed` has got its usual rotations since.
-fn without_rotated(log: &Log, was_followed: bool, status: Status) -> Log {
-    let rotated =
-        log.rotated.iter().filter(|file| !was_followed || !log.has_usual_name(file)).cloned().collect();
-    if let Some(warning) = (Log { path: log.path.clone(), rotated }).not_followed() {
-        status.warn(warning);
-    }
-    Log::alone(log.path.clone())
 }
 
 /// Reads the directories, and looks at their new logs. Blocks.
@@ -198,8 +184,8 @@ impl Scanner {
                     self.is_left.remove(&log).inspect(|flag| flag.store(is_left, Ordering::Relaxed));
                     Found::Gone(log)
                 }
-                Change::New(log, known_as) => {
-                    let mut input = self.look(log, known_as, &logs)?;
+                Change::New { log, known_as, skipped } => {
+                    let mut input = TailInput { skipped, ..self.look(log, known_as, &logs)? };
                     input.beginning.file = Content::open(&input.log.path, true).ok();
                     self.is_left.insert(input.log.path.clone(), Arc::clone(&input.beginning.is_left));
                     Found::New(Box::new(input))
@@ -249,12 +235,13 @@ impl Opener<'_> {
 
     async fn open(&mut self, input: TailInput) -> Result<()> {
         let Opener { continuing, next, changes, .. } = self;
-        let TailInput { log, known_as, beginning, saved, unreached, .. } = input;
+        let TailInput { log, known_as, beginning, saved, unreached, skipped, .. } = input;
         let mut sender = continuing.sender(&known_as, 0).await?;
         let mut known = continuing.known(&mut sender, &known_as).await?;
         if beginning.is_left.load(Ordering::Relaxed) {
             return Ok(());
         }
+        continuing.mention_skipped(&log.path, skipped, &known);
         (continuing.options.files, continuing.from_start) = (Arc::clone(&changes.paths.borrow()), false);
         if known.note.is_empty()
             && let Some(before) = continuing.before_gzip(&log.path).await?

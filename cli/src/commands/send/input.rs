@@ -150,10 +150,13 @@ impl Input {
         };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new) = (Vec::new(), Vec::new());
-        for (mut at, TailInput { log: Log { path, .. }, known_as, link, beginning, saved, unreached, .. }) in
-            inputs
+        for (
+            mut at,
+            TailInput { log: Log { path, .. }, known_as, link, beginning, saved, unreached, skipped, .. },
+        ) in inputs
         {
             let mut known = continuing.known(&mut senders[at], &known_as).await?;
+            continuing.mention_skipped(&path, skipped, &known);
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
                     continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?

@@ -30,6 +30,8 @@ pub(super) struct TailInput {
     pub(super) place: Option<Place>,
     /// The last run was killed before it reached the channel: where it began.
     pub(super) unreached: Option<String>,
+    /// Files named like its rotations, which `--follow` does not begin with.
+    pub(super) skipped: Vec<PathBuf>,
 }
 
 impl TailInput {
@@ -44,8 +46,16 @@ impl TailInput {
     ) -> Result<TailInput> {
         let what = || format!("the directory of {} cannot be read", log.path.display());
         let beginning = Beginning::look(&log, others).with_context(what)?;
-        let mut tail =
-            TailInput { log, known_as, link: None, beginning, saved: None, place: None, unreached: None };
+        let mut tail = TailInput {
+            log,
+            known_as,
+            link: None,
+            beginning,
+            saved: None,
+            place: None,
+            unreached: None,
+            skipped: Vec::new(),
+        };
         // A run that is given the rotated files finds them without that.
         let is_remote = target.remote.is_some() || args.via.is_some();
         let saves = args.follow || is_remote && tail.log.rotated.is_empty();
@@ -176,7 +186,7 @@ pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Opt
 /// The path by which a file is known in all runs.
 fn tail_path(path: &Path, args: &args::Send, flag: &str, status: Status) -> Result<PathBuf> {
     let follows = args.follow;
-    let cannot = || format!("{} cannot be read", path.display());
+    let cannot = || files::cannot_read(path);
     let metadata = match path.metadata() {
         Err(error) if follows && error.kind() == ErrorKind::NotFound => None,
         metadata => Some(metadata.with_context(cannot)?),

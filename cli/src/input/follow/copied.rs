@@ -145,7 +145,7 @@ impl Tail {
         } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
-                 files can be missed without a message. {KEEP_ROTATED}",
+                 files can be missed without a message: {KEEP_ROTATED}",
                 self.path.display()
             ));
         }
@@ -185,11 +185,16 @@ impl Current {
         })
     }
 
-    /// Whether `log` has the first or the last line that was sent of this file.
+    /// Whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
-        let first = line_end(&self.head).map_or(&self.head[..], |end| &self.head[..end]);
+        let is_table = self
+            .path
+            .extension()
+            .is_some_and(|ending| ["csv", "tsv"].iter().any(|table| ending.eq_ignore_ascii_case(table)));
+        let header = line_end(&self.head).filter(|_| is_table).unwrap_or(0);
+        let first = line_end(&self.head[header..]).map_or(&self.head[..], |end| &self.head[..header + end]);
         if log.bytes(0, first.len())? == first {
             return Ok(true);
         }

@@ -26,8 +26,8 @@ const COPY_TIME: Duration = Duration::from_secs(10);
 /// A change in the logs to follow.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A log is followed from now on. If the channel does not know it by the second path, its rotated files are sent first.
-    New(Log, PathBuf),
+    /// A log is followed from now on. If the channel does not know it as `known_as`, its rotated files are sent first, but not the `skipped` ones.
+    New { log: Log, known_as: PathBuf, skipped: Vec<PathBuf> },
     /// A log and its rotated files are gone.
     Gone(PathBuf),
     /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
@@ -58,6 +58,8 @@ struct Watched {
     saved: Option<Vec<u8>>,
     /// When an earlier run changed them last, in nanoseconds since 1970.
     last_change: i64,
+    /// Its entries that are not followed, and were reported.
+    skipped: Vec<PathBuf>,
 }
 
 /// A file in a directory.
@@ -122,7 +124,7 @@ impl Directories {
         let load = |dir: Directory| {
             let place = (rules.place_of)(&dir.path.join(&dir.pattern));
             let (saved, last_change) = place.as_ref().and_then(SavedPlace::read).unzip();
-            Watched { dir, place, saved, last_change: last_change.unwrap_or(i64::MAX) }
+            Watched { dir, place, saved, last_change: last_change.unwrap_or(i64::MAX), skipped: Vec::new() }
         };
         let all: Vec<_> = all.into_iter().map(load).collect();
         let mut logs = BTreeMap::new();
@@ -159,6 +161,9 @@ impl Directories {
     /// One cannot be read.
     pub(crate) fn scan(&mut self) -> Result<Vec<Change>> {
         let files = self.list()?;
+        for Watched { dir, skipped, .. } in &mut self.all {
+            dir.mention_skipped(skipped).into_iter().for_each(|warning| self.status.warn(warning));
+        }
         let earlier: Vec<Identity> = self.left_out.values().map(|left_out| left_out.file).collect();
         self.left_out.retain(|path, left_out| files.get(path).is_some_and(|now| now.file == left_out.file));
         let mut changes = self.close_overwritten(&files);
@@ -418,7 +423,10 @@ impl Directories {
             let is_new = !earlier.contains(&listed.file) && rotation::unpacked(path).is_none();
             let mut doubt = (is_new && !log.path.is_symlink())
                 .then(|| (log.path.clone(), Instant::now(), listed.version.len));
-            if doubt.take_if(|_| !log.has_usual_name(path)).is_some() {
+            if doubt
+                .take_if(|_| !log.has_usual_name(path) || roles::is_no_rotation(path, &log.path))
+                .is_some()
+            {
                 doubtful.rotated.push(path.clone());
             }
             self.left_out.insert(path.clone(), LeftOut { file: listed.file, doubt });
@@ -483,21 +491,32 @@ impl Directories {
         let known_as = self.known_as(&log.path);
         if let Some(known) = self.logs.get_mut(&log.path) {
             known.is_open = true;
-            return Change::New(log, known_as);
+            return Change::New { log, known_as, skipped: Vec::new() };
         }
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
         self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
         // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
-        if self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path {
-            log.not_followed().inspect(|warning| self.status.warn(warning));
-            log.rotated.clear();
-        }
+        let skips = self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path;
+        let skipped = if skips { std::mem::take(&mut log.rotated) } else { Vec::new() };
+        self.warn_of_copy(&log.path, files);
         let file = files.get(&log.path).map(|listed| listed.file);
         let entry =
             Entry { known_as: known_as.clone(), dir: directory_of(&log.path), files: Vec::from_iter(file) };
         self.logs.insert(log.path.clone(), Followed { of, entry, is_open: true, missing_since: None });
-        Change::New(log, known_as)
+        Change::New { log, known_as, skipped }
+    }
+
+    /// Warns if a new log has just the lines of another one. Equal content proves no copy, so that it is sent.
+    fn warn_of_copy(&self, new: &Path, files: &BTreeMap<PathBuf, Listed>) {
+        let len = |path: &Path| files.get(path).map(|listed| listed.version.len);
+        if let Some(log) = self.logs.keys().find(|log| len(log) == len(new) && roles::is_copy_of(new, log)) {
+            self.status.warn(format_args!(
+                "{} has the same lines as {}, and they are sent from both: keep copies in another directory",
+                new.display(),
+                log.display()
+            ));
+        }
     }
 
     /// Warns of files that are named like rotations, but are written like logs.

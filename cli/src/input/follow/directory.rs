@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::rotation;
-use crate::input::files::{is_lock_file, is_temporary};
+use crate::input::files::{is_backup, is_lock_file, is_temporary};
 
 /// A directory, or the files below it that match a pattern.
 #[derive(Clone, Debug)]
@@ -22,8 +22,8 @@ impl Directory {
     pub(super) fn list(&self, unread: &mut Vec<(PathBuf, io::Error)>) -> io::Result<Vec<PathBuf>> {
         let mut names: Vec<&[u8]> = self.pattern.iter().map(OsStrExt::as_bytes).collect();
         let Some(last) = names.pop() else {
-            let is_final = |name: &[u8]| matches(b"*", name) && !is_lock_file(name) && !is_temporary(name);
-            return entries(&self.path, is_final, Path::is_file);
+            let is_skipped = |name: &[u8]| is_lock_file(name) || is_temporary(name) || is_backup(name);
+            return entries(&self.path, |name| matches(b"*", name) && !is_skipped(name), Path::is_file);
         };
         let mut below = |dirs: Vec<PathBuf>, has_name: &dyn Fn(&[u8]) -> bool, is_kind: fn(&Path) -> bool| {
             let mut found = Vec::new();
@@ -57,17 +57,29 @@ impl Directory {
         self.pattern.file_name().is_some_and(|pattern| !matches(pattern.as_bytes(), rotation::name(file)))
     }
 
-    /// A warning if it has directories that are not followed.
-    pub(crate) fn mention_subdirectories(&self) -> Option<String> {
-        let found = entries(&self.path, |name| matches(b"*", name), Path::is_dir).ok()?;
-        let first = found.first().filter(|_| self.pattern.as_os_str().is_empty())?;
-        let more =
-            if found.len() > 1 { format!(", nor are {} more", found.len() - 1) } else { String::new() };
-        Some(format!(
-            "the directory {} is not followed{more}: for the logs in all of them, give a pattern such as '{}/*/*.log'",
-            first.display(),
-            self.path.display()
-        ))
+    /// Warnings of the directories and backups in it that are not followed. `mentioned` has those that were there before, and then those of now.
+    pub(super) fn mention_skipped(&self, mentioned: &mut Vec<PathBuf>) -> Vec<String> {
+        if !self.pattern.as_os_str().is_empty() {
+            return Vec::new();
+        }
+        let dirs = entries(&self.path, |name| matches(b"*", name), Path::is_dir).unwrap_or_default();
+        let backups = entries(&self.path, |name| matches(b"*", name) && is_backup(name), Path::is_file)
+            .unwrap_or_default();
+        let new = |found: &[PathBuf]| {
+            let mut new = found.iter().filter(|path| !mentioned.contains(path));
+            let (first, more) = (new.next()?.display(), new.count());
+            Some(format!(
+                "{first} is not followed{}",
+                if more > 0 { format!(", nor are {more} more") } else { String::new() }
+            ))
+        };
+        let path = self.path.display();
+        let warnings = [
+            new(&dirs).map(|new| format!("the directory {new}: for the logs in all of them, give a pattern such as '{path}/*/*.log'")),
+            new(&backups).map(|new| format!("{new}: names that end in ~, .bak or .orig count as backups")),
+        ];
+        *mentioned = [dirs, backups].concat();
+        warnings.into_iter().flatten().collect()
     }
 }
 

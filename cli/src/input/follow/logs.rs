@@ -48,8 +48,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. If earlier runs have sent their lines, nothing is missing. A \
-             first run leaves them out, unless it is `netchan send --resume` of all these files",
+            "{} not followed: such names count as rotations of {}, and only lines that were in that log while it was followed are sent. \
+             To send the others, use `netchan send CHANNEL FILE`",
             self.rotated_in_words()?,
             self.path.display()
         ))

@@ -87,7 +87,7 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 /// How long the last record of a file waits for more lines, if it may have several.
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
-const KEEP_ROTATED: &str = "Keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
+const KEEP_ROTATED: &str = "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
 const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
@@ -451,7 +451,7 @@ impl Tail {
         };
         out(Step::Lost(format!(
             "{}: {files} moved away, compressed other than by gzip, or deleted before {them} could be sent, and {their} lines are \
-             lost to the channel. {KEEP_ROTATED}",
+             lost to the channel; {KEEP_ROTATED}",
             self.path.display()
         )))
     }
@@ -645,17 +645,17 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{} was rotated, emptied or edited after {} of it, and no file beside it has the rest: if it had more lines, they are lost. \
-         All that it has now is sent, so an edit repeats lines. {KEEP_ROTATED}. {SHARED_SOURCE}",
+        "{}: the file of which {} sent is gone. If it had more lines, they are lost; the file that has its name now is sent from \
+         its first line. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
-        counted(lines, "sent line")
+        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") }
     )
 }
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited after {} of it: all that it has now is sent. If it got more lines before that, they are not sent. \
-         {KEEP_ROTATED}",
+        "{} was emptied or edited after {} of it: it is sent from its first line again. If it had more lines before that, they are not \
+         sent. Only append to a file that is followed",
         path.display(),
         counted(lines, "sent line")
     )

@@ -371,8 +371,8 @@ impl Tail {
 
     fn changed(&self) -> String {
         format!(
-            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now. To send it \
-             as a new file, from its first line, give this file alone and add --from-start, which repeats the lines that were sent. To skip it, \
+            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now. To send \
+             all that it has now, give this file alone and add --from-start; lines that were sent before come twice then. To skip it, \
              leave it out, or move it out of a given directory. {SHARED_SOURCE}",
             self.path.display()
         )

@@ -155,6 +155,16 @@ pub(super) fn is_copy_of(file: &Path, original: &Path) -> bool {
     open(file).zip(open(original)).is_some_and(|(file, original)| backup::is_start_of(&file, &original))
 }
 
+/// Returns whether `file` has other lines than `log`, and was created after the last change of that: no rotation has made it.
+pub(super) fn is_no_rotation(file: &Path, log: &Path) -> bool {
+    // The log's time is read last, since a rotation may be under way.
+    let is_newer = || {
+        let file = file.metadata().ok().filter(|file| file.len() > 0)?;
+        Some(file.created().ok()? > log.metadata().ok()?.modified().ok()?)
+    };
+    is_newer() == Some(true) && !is_copy_of(file, log) && is_newer() == Some(true)
+}
+
 /// An unreadable file proves nothing here. It is reported when it is to be sent.
 fn open(file: &Path) -> Option<Content> {
     Content::open(file, true).ok()

@@ -48,7 +48,7 @@ impl Followed {
         for _ in 0..3 {
             changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
                 Change::Gone(log) | Change::Left(log) => format!("-{}", name(&log)),
-                Change::New(log, known_as) => {
+                Change::New { log, known_as, .. } => {
                     let rotated: String = log.rotated.iter().map(|file| format!("<{}", name(file))).collect();
                     let known_as =
                         if known_as == log.path { String::new() } else { format!("={}", name(&known_as)) };
@@ -113,9 +113,9 @@ fn a_log_that_is_moved_keeps_its_place_and_leaves_its_name_to_a_new_one() {
 fn a_second_name_of_a_log_is_left_out_until_another_file_takes_it() {
     let mut dir = Followed::new("");
     assert_eq!(dir.after("echo a >a; ln -s a latest; gzip -k a"), "+a");
-    assert_eq!(dir.after("rm a.gz; mv a a.bak; touch a"), "");
+    assert_eq!(dir.after("rm a.gz; mv a a.copy; touch a"), "");
     assert_eq!(dir.restarted_after(""), "+a");
-    assert_eq!(dir.after("touch .new; mv .new a.bak"), "+a.bak");
+    assert_eq!(dir.after("touch .new; mv .new a.copy"), "+a.copy");
 }
 
 #[test]
