@@ -68,16 +68,10 @@ impl OutputFile {
     /// Another run does so.
     pub(crate) fn lock(&mut self) -> Result<()> {
         self.is_locked = true;
-        if let Some(path) = &self.path
-            && self.file.metadata()?.is_file()
-        {
-            ensure!(
-                lock(&self.file),
-                "the output {} is in use by another `netchan recv --position`: wait until that has ended, or use another file",
-                path.display()
-            );
+        match &self.path {
+            Some(path) if self.file.metadata()?.is_file() => lock_output(&self.file, path),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Truncates the file as [`truncate_to`] to the length that was saved, and returns whether it ends there.
@@ -195,6 +189,27 @@ pub(crate) fn append(file: &File, bytes: &[u8]) -> io::Result<()> {
         let _ = file.set_len(before.len());
     }
     written
+}
+
+/// Locks an output file whose length is saved with a position, until it is closed.
+///
+/// # Errors
+/// Another run has locked it.
+pub(crate) fn lock_output(file: &File, path: &Path) -> Result<()> {
+    ensure!(
+        lock(file),
+        "the output {} is in use by another `netchan recv --position`: wait until that has ended, or use another output",
+        path.display()
+    );
+    Ok(())
+}
+
+/// The warning for an output that has content, though there is no position file yet: that may have been lost.
+pub(crate) fn has_earlier_content(path: &Path) -> String {
+    format!(
+        "{} is not empty, but no position is saved: appending to it. If an earlier run wrote it, records are in it twice",
+        path.display()
+    )
 }
 
 /// Locks a file until it is closed, and returns whether nobody else has locked it.

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use netchan::{ChannelName, ChannelPositions, Position, Record};
+use netchan::{ChannelName, ChannelPositions, Position, Record, Start};
 use tokio::time::Instant;
 
 use super::source::Source;
@@ -18,7 +18,7 @@ use crate::args::format::Format;
 use crate::output::channel_files::ChannelFiles;
 use crate::output::encoder::{Encoder, Style};
 use crate::output::exec::Exec;
-use crate::output::file::{OutputFile, is_cut_off, saved_length};
+use crate::output::file::{OutputFile, has_earlier_content, is_cut_off, saved_length};
 use crate::output::position::{PositionFile, Saved, Scope};
 use crate::output::record_files::RecordFiles;
 use crate::output::stream::OutputStream;
@@ -341,8 +341,19 @@ fn open(
             cloned(stdout)?,
         )));
     }
+    // Without its position file, a run that begins with stored records repeats them.
+    let may_repeat = args.position.is_some()
+        && saved.is_none()
+        && args.start.place().is_some_and(|start| start != Start::Latest);
     if let Some(dir) = args.folder() {
-        return open_channel_files(dir, scope, saved, encoder(Escape::Off), status);
+        let mut files = ChannelFiles::open(dir, encoder(Escape::Off))?;
+        if args.position.is_some() {
+            continue_files(&mut files, dir, scope, saved, status)?;
+        }
+        if may_repeat {
+            files.expect_empty(status);
+        }
+        return Ok(Output::ChannelFiles(files));
     }
     let saved = saved.map(|saved| {
         saved.files.clear();
@@ -354,6 +365,9 @@ fn open(
             let mut file = OutputFile::open(path)?;
             if args.position.is_some() {
                 file.lock()?;
+            }
+            if may_repeat && file.length() > Some(0) {
+                status.warn(has_earlier_content(path));
             }
             let encoder = encoder(Escape::Off);
             let unterminated = match saved {
@@ -379,23 +393,17 @@ fn cloned(stdout: &OwnedFd) -> Result<OwnedFd> {
     stdout.try_clone().context("stdout cannot be written")
 }
 
-fn open_channel_files(
+fn continue_files(
+    files: &mut ChannelFiles,
     dir: &Path,
     scope: &Scope,
     saved: Option<&mut Saved>,
-    encoder: Encoder,
     status: Status,
-) -> Result<Output> {
-    let mut none = Saved::default();
-    let saved = match saved {
-        Some(saved) => {
-            if let Scope::Channel(_) = scope {
-                saved_length(dir, saved.length)?;
-            }
-            (saved.unterminated, saved.length) = (false, None);
-            saved
-        }
-        None => &mut none,
-    };
-    Ok(Output::ChannelFiles(ChannelFiles::open(dir, encoder, saved, status)?))
+) -> Result<()> {
+    let Some(saved) = saved else { return files.continue_at(&Saved::default(), status) };
+    if let Scope::Channel(_) = scope {
+        saved_length(dir, saved.length)?;
+    }
+    (saved.unterminated, saved.length) = (false, None);
+    files.continue_at(saved, status)
 }

@@ -14,7 +14,10 @@ use netchan_proto::{ChannelName, Position, Record};
 
 use self::confined_dir::ConfinedDir;
 use crate::output::encoder::Encoder;
-use crate::output::file::{Syncs, append, is_cut_off, is_deleted, length_of, sync_file_system, truncate_to};
+use crate::output::file::{
+    Syncs, append, has_earlier_content, is_cut_off, is_deleted, length_of, lock_output, sync_file_system,
+    truncate_to,
+};
 use crate::output::position::{FileEnd, Saved};
 use crate::output::stream::MAX_WRITE;
 use crate::terminal::status::Status;
@@ -38,6 +41,10 @@ pub(crate) struct ChannelFiles {
     /// A file was created since the last sync.
     has_new: bool,
     syncs: Syncs,
+    /// Open files are locked, since their lengths are saved.
+    locks: bool,
+    /// Warns of the first file that has content already.
+    expects_empty: Option<Status>,
 }
 
 /// A channel's file, which may be closed, and its buffer.
@@ -57,27 +64,49 @@ struct ChannelFile {
 }
 
 impl ChannelFiles {
-    /// Writes into files below `dir`, which is created if it is missing. Files with a saved length are truncated as [`truncate_to`].
+    /// Writes into files below `dir`, which is created if it is missing.
     ///
     /// # Errors
-    /// The directory cannot be created, or a file is shorter than its saved length.
-    pub(crate) fn open(dir: &Path, encoder: Encoder, saved: &Saved, status: Status) -> Result<ChannelFiles> {
-        let dir = ConfinedDir::open(dir)?;
-        let mut files = BTreeMap::new();
+    /// The directory cannot be created.
+    pub(crate) fn open(dir: &Path, encoder: Encoder) -> Result<ChannelFiles> {
+        let (files, buffered, syncs) = Default::default();
+        let (dir, has_new, locks, expects_empty) = (ConfinedDir::open(dir)?, false, false, None);
+        Ok(ChannelFiles {
+            dir,
+            encoder,
+            files,
+            buffered,
+            bytes: 0,
+            open: 0,
+            has_new,
+            syncs,
+            locks,
+            expects_empty,
+        })
+    }
+
+    /// Continues at a position: files with a saved length are truncated as [`truncate_to`], and other runs are kept out of open files.
+    ///
+    /// # Errors
+    /// A file is shorter than its saved length, or another run writes it.
+    pub(crate) fn continue_at(&mut self, saved: &Saved, status: Status) -> Result<()> {
+        self.locks = true;
         for (channel, end) in &saved.files {
-            let (file, path) = dir.open_file(channel)?;
-            let length = truncate_to(&file, &path, end.length, saved.is_closed, status)?;
-            let written_unterminated = if length > end.length {
-                is_cut_off(&path, encoder.ending())
-            } else {
-                end.unterminated && length > 0
-            };
-            let file = ChannelFile { length: Some(length), written_unterminated, ..ChannelFile::default() };
-            files.insert(channel.clone(), file);
+            self.open_file(channel)?;
+            let Some(state) = self.files.get_mut(channel) else { continue };
+            let Some((file, path)) = &state.file else { continue };
+            let length = truncate_to(file, path, end.length, saved.is_closed, status)?;
+            if length <= end.length {
+                state.written_unterminated = end.unterminated && length > 0;
+            }
+            state.length = Some(length);
         }
-        let has_new = files.values().any(|file| file.length == Some(0));
-        let (buffered, syncs) = Default::default();
-        Ok(ChannelFiles { dir, encoder, files, buffered, bytes: 0, open: 0, has_new, syncs })
+        Ok(())
+    }
+
+    /// Has it warn of the first file that has content already.
+    pub(crate) fn expect_empty(&mut self, status: Status) {
+        self.expects_empty = Some(status);
     }
 
     /// Appends a record to the buffer of its channel's file. `before` is its position, asked for if the buffer was empty.
@@ -143,6 +172,9 @@ impl ChannelFiles {
                 self.open = 0;
             }
             let file = self.dir.open_file(channel)?;
+            if self.locks {
+                lock_output(&file.0, &file.1)?;
+            }
             if self.files.entry(channel.clone()).or_default().file.replace(file).is_none() {
                 self.open += 1;
             }
@@ -152,6 +184,9 @@ impl ChannelFiles {
         let length = length_of(file, path)?;
         let is_new = state.length != Some(length);
         if is_new {
+            if let Some(status) = self.expects_empty.take_if(|_| length > 0 && state.length.is_none()) {
+                status.warn(has_earlier_content(path));
+            }
             self.has_new |= length == 0;
             state.length = Some(length);
             state.written_unterminated = is_cut_off(path, self.encoder.ending());
@@ -217,7 +252,7 @@ impl ChannelFiles {
     /// As [`sync`](Self::sync).
     pub(crate) fn reopen(&mut self) -> Result<()> {
         self.sync()?;
-        self.open = 0;
+        (self.open, self.expects_empty) = (0, None);
         for file in self.files.values_mut() {
             *file = ChannelFile::default();
         }
@@ -250,7 +285,9 @@ mod tests {
     fn open(dir: &Path, saved: &BTreeMap<ChannelName, FileEnd>) -> Result<ChannelFiles> {
         let encoder = Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off);
         let saved = Saved { files: saved.clone(), ..Saved::default() };
-        ChannelFiles::open(dir, encoder, &saved, Status::new(false, true))
+        let mut files = ChannelFiles::open(dir, encoder)?;
+        files.continue_at(&saved, Status::new(false, true))?;
+        Ok(files)
     }
 
     fn channel(name: &str) -> ChannelName {
@@ -298,6 +335,7 @@ mod tests {
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a.log")).unwrap(), b"one\nmore\n");
         assert_eq!(fs::read(dir.path().join("b.log")).unwrap(), b"from elsewhere\nmore\n");
+        drop(output);
         assert!(open(dir.path(), &saved(10)).unwrap_err().to_string().contains("not the output"));
     }
 
