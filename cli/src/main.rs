@@ -69,10 +69,9 @@ fn main() -> ExitCode {
         if let Some(warning) = cli.command.limits().and_then(Limits::missing_unit) {
             status.warn(warning);
         }
-        if let Command::Send(send) = &cli.command
-            && let Some(warning) = hints::misplaced_value(&words, &send.files)
-        {
-            status.warn(warning);
+        if let Command::Send(send) = &cli.command {
+            hints::misplaced_value(&words, &send.files).inspect(|warning| status.warn(warning));
+            hints::needless_token(&words, send).inspect(|notice| status.tell(notice));
         }
         run(cli.command.clone(), &settled, status)
     });

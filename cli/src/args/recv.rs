@@ -69,7 +69,8 @@ Filter (--filter):
   Also:        FIELD exists; FIELD in (A, B)
   Conditions are joined with `and`, `or`, `not` and parentheses.
   Values:      'text', 5 (also matches the text 5), true, null, a time as for --since (yesterday)
-  Write numbers without quotes: '28' is compared as text, and matches no JSON number.
+  Write numbers without quotes: '28' is compared as text, and matches no JSON number. A number is also compared with text that is one, as in \
+`payload > 30`.
   `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false.
   JSON is read only up to the field, so a line that is invalid after it can match. NaN and Infinity are no numbers.
@@ -79,13 +80,18 @@ Commands (--exec):
 NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY_BASE64 and NETCHAN_HEADERS (JSON).
   The position moves past a record when its command has succeeded, or has failed with --on-failure skip. After a crash, \
 the command runs again for each record after the position that --cursor or --position last saved.
-  To put each record into a database once, store NETCHAN_POSITION with its row in a UNIQUE column, and ignore conflicts (INSERT OR IGNORE). \
-If recv is killed, its running command may still insert a row that the next run inserts too. Start the next run with --from and the position of the row that was inserted last (positions do \
-not sort as text). For a pattern or partitions, keep the UNIQUE column and resume with --cursor.
-  A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. So if your \
-records have an ID of their own, make that the UNIQUE column. Otherwise store NETCHAN_EPOCH and NETCHAN_OFFSET too: the message of a \
-roll-back says by these which rows to delete. Resume with --position then: a --cursor is restored with the backup, so a receiver that \
-was not running sees no roll-back.
+
+Loading a database:
+  Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash. Use the record's own ID if it has \
+one, and otherwise NETCHAN_POSITION:
+    sqlite3 shop.db 'CREATE TABLE orders (position TEXT UNIQUE, body TEXT)'
+    netchan recv orders --from earliest --position orders.at --exec 'sh load.sh'
+  with this in load.sh:
+    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
+      VALUES ('$NETCHAN_POSITION', CAST(readfile('/dev/stdin') AS TEXT))\"
+  A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. To undo \
+such a roll-back, store NETCHAN_EPOCH and NETCHAN_OFFSET too: its message says by these which rows to delete. That needs --position: \
+a --cursor is restored with the backup.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \

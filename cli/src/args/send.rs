@@ -26,8 +26,8 @@ without it, time does. The other fields of `recv --json` are ignored.
 
 Files from Windows and spreadsheets:
   With --json, --key-delimiter, --key-field or --event-time FIELD, a byte-order mark and the carriage return of a CRLF line end \
-are removed, empty lines are skipped, and UTF-16 is converted to UTF-8 (--follow and --resume refuse it). --event-time FORMAT only \
-converts UTF-16. Without these options, lines are sent unchanged.
+are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, or refused under --follow and --resume. --event-time FORMAT \
+treats only UTF-16 so. Without any of these options, lines are always sent unchanged, UTF-16 with a warning.
 
 Settings (--durability, --keep-age and so on):
   They apply to a channel that this command creates. An existing channel keeps its own, and a warning names the options that differ.
@@ -82,7 +82,7 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files, lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
+    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
     /// .part wait for their final names.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such

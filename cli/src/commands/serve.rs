@@ -1,5 +1,6 @@
 //! `netchan serve`: a node for this machine's channels, which runs until it is stopped.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -11,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::args;
 use crate::commands::channel_settings::retention;
+use crate::connect::holder;
 use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
@@ -41,21 +43,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let has_limits = created(&args).retention != Retention::default();
     let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     if !is_holder {
-        match node.local_addr() {
-            Some(addr) => status.tell(format_args!(
-                "another program is this machine's node; serving {} on {addr} through it, and replacing it when it ends",
-                dir.display()
-            )),
-            None if args.cluster.is_given() => status.warn(
-                "another program is this machine's node; replacing it when it ends. Until then this command joins no cluster: to join now, \
-                 give it a free address with --listen",
-            ),
-            None if args.listen.address().is_some() => status.warn(
-                "another program is this machine's node, and the port of --listen is in use; replacing that program when it ends. If it \
-                 has the port, its tokens apply until then, not those of this command: start it with --listen none",
-            ),
-            None => status.tell("another program is this machine's node; replacing it when it ends"),
-        }
+        mention_holder(&node, &args, &dir, status);
         while !node.hold().await.map_err(node::listen_error)? {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
@@ -81,6 +69,25 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     status.say("stopping");
     node.shutdown(SHUTDOWN).await?;
     Ok(Exit::Done)
+}
+
+/// Says what this command can do while another program has the data directory open.
+fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
+    let (holder, dir) = (holder::name(dir), dir.display());
+    let waits = format!("{holder} has {dir} open, and serve takes over when that ends");
+    match node.local_addr() {
+        Some(addr) => status.tell(format_args!(
+            "{holder} has the data directory open: serving {dir} on {addr} through it, and without it when it ends"
+        )),
+        None if args.cluster.is_given() => status.warn(format_args!(
+            "{waits}. Until then it joins no cluster: to join now, give it a free address with --listen"
+        )),
+        None if args.listen.address().is_some() => status.warn(format_args!(
+            "{waits}. The port of --listen is in use: if that program has it, its tokens apply until then, not those of this \
+             command; start it with --listen none"
+        )),
+        None => status.tell(waits),
+    }
 }
 
 /// Names a channel that keeps everything: one that `send` created while no `serve` ran has none of its limits.

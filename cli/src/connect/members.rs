@@ -91,8 +91,12 @@ pub(crate) fn mention_local_only(cluster: &Cluster, names: &str, status: Status)
 
 /// Why a channel may be missing, if this machine's node is a member of a cluster, or the command names one.
 pub(crate) async fn explain_missing(node: &Node, cluster: &Cluster) -> Option<String> {
-    let members = list(node, cluster, None).await.ok().filter(|members| members.len() > 1)?;
+    let members = list(node, cluster, None).await.ok()?;
     let gone = gone(&members);
+    let running = members.iter().filter(|member| member.state.is_running());
+    if gone.is_empty() && running.count() < 2 {
+        return None;
+    }
     let mut text = "netchan ls --all lists the channels of the cluster".to_owned();
     if !gone.is_empty() {
         text.push_str(&format!(", without those of nodes that are gone: {}", gone.join(", ")));
@@ -100,11 +104,13 @@ pub(crate) async fn explain_missing(node: &Node, cluster: &Cluster) -> Option<St
     Some(text)
 }
 
-/// The members that failed or left, for people. One whose address another node has by now is not missed.
+/// The members that failed or left, for people. One without an address, or whose address another node has by now, is not missed.
 pub(crate) fn gone(members: &[MemberInfo]) -> Vec<String> {
     let running = || members.iter().filter(|member| member.state.is_running());
     let is_replaced = |member: &MemberInfo| running().any(|other| address(other) == address(member));
-    let gone = members.iter().filter(|member| !member.state.is_running() && !is_replaced(member));
+    let gone = members
+        .iter()
+        .filter(|member| !member.state.is_running() && !member.addresses.is_empty() && !is_replaced(member));
     // A node that ran several times is there once for each.
     gone.map(label).collect::<BTreeSet<_>>().into_iter().collect()
 }

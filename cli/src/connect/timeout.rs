@@ -9,6 +9,7 @@ use std::time::Duration;
 use netchan::{Error, ErrorKind, Event};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::connect::holder;
 use crate::terminal::events::reason;
 use crate::terminal::status::Status;
 use crate::terminal::units::age;
@@ -18,6 +19,8 @@ pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
 /// The shortest wait for a node on this machine to start: of two programs that start at once in one directory, one may
 /// connect before the other listens.
 const NODE_STARTS: Duration = Duration::from_secs(2);
+/// How long a channel may be missing before that is reported: a script may start its sender just after the receiver.
+const SENDER_STARTS: Duration = Duration::from_secs(1);
 /// How often to say that there is still no connection or no channel.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time without an answer after which a warning is printed. A node on this machine answers within much less.
@@ -125,7 +128,7 @@ impl ConnectTimeout {
                 self.set_missing(why.clone(), now);
             }
             Event::Waiting => {
-                self.report_at.get_or_insert(now + NODE_STARTS);
+                self.report_at.get_or_insert(now + SENDER_STARTS);
                 self.set_missing(Error::new(ErrorKind::NoChannel, "there is no such channel"), now);
             }
             _ => {}
@@ -195,7 +198,8 @@ impl ConnectTimeout {
         self.report_at = Some(Instant::now() + REPORT_INTERVAL);
         if let Some(SilentOwner { dir, .. }) = self.silent_owner.take() {
             status.warn(format_args!(
-                "another program has {} open and does not answer: waiting for it (netchan doctor says which program)",
+                "{} has {} open and does not answer: waiting for it",
+                holder::name(&dir),
                 dir.display()
             ));
         } else if let Some((since, why)) = &self.missing {

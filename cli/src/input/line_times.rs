@@ -11,6 +11,8 @@ use crate::input::json;
 
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
+/// Where a number of seconds ends up that is read as a smaller unit, in nanoseconds.
+const YEAR_1970: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
 /// The length of a time in a header.
 const HEADER_TIME: usize = "2026-01-02T03:04:05.123456789Z".len();
 
@@ -28,6 +30,7 @@ pub(crate) struct LineTimes {
     counts: Counts,
     /// Lines without a time since the last one that had one.
     run: u64,
+    has_had_1970: bool,
     warning: Option<String>,
 }
 
@@ -70,6 +73,7 @@ impl LineTimes {
             text: Vec::new(),
             counts: Counts::default(),
             run: 0,
+            has_had_1970: false,
             warning: None,
         }
     }
@@ -97,6 +101,17 @@ impl LineTimes {
     pub(crate) fn next(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
         if let Some(time) = self.find(line)? {
             self.counts.own += 1;
+            if let Place::Field { path, .. } = &self.place
+                && YEAR_1970.contains(&time.0)
+                && !std::mem::replace(&mut self.has_had_1970, true)
+            {
+                self.warning = Some(format!(
+                    "the event time is {}: if that is wrong, the clock was not set, or the field has another unit. It is seconds \
+                     unless {{ms}}, {{us}} or {{ns}} follows '{}'",
+                    time::rfc3339(time),
+                    path.join(".")
+                ));
+            }
             (self.last, self.run) = (Some(time), 0);
             return Ok(self.last);
         }

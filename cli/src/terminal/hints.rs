@@ -6,7 +6,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue};
-use netchan::{Error, ErrorKind, host_without_port, missing_port};
+use netchan::{Error, ErrorKind, host_without_port, missing_port, parse_names};
+
+use crate::args;
 
 /// The error in one line, with a hint if there is one. `target` is the channel or node that the user named.
 pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
@@ -79,6 +81,19 @@ pub(crate) fn misplaced_value(words: &[OsString], files: &[PathBuf]) -> Option<S
         format!(
             "{0} is taken as a file to send. To keep invalid lines in it, write --skip-invalid={0}",
             file.display()
+        )
+    })
+}
+
+/// A notice if the command line `words` gives a token to a `send` that connects to no other node, and names no port: its address may be missing.
+pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<String> {
+    let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
+    let is_local = matches!(parse_names(&send.target), Ok((None, _))) && send.via.is_none();
+    let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();
+    (has("--token") && is_local && !serves).then(|| {
+        format!(
+            "{0} is a channel of this machine, which takes no token; one of another machine is HOST:PORT/{0}",
+            send.target
         )
     })
 }

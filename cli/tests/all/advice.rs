@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::program::TestDir;
+use crate::program::{TestDir, wait_until};
 
 #[track_caller]
 fn assert_says(stderr: &str, texts: &[&str]) {
@@ -96,11 +96,11 @@ fn after_an_invalid_line_the_advice_sends_no_line_twice() {
     let text = "{\"payload\":1}\n{\"payload\":2}\nno\n{\"payload\":3}\n";
     fs::write(dir.path("in"), text).unwrap();
     let plain = dir.run("send plain in --json").code(1).stderr;
-    assert_says(&plain, &["Before that: 2 lines, durable", "from in, line 3 on", "--skip-invalid"]);
+    assert_says(&plain, &["Sent by this run: 2 lines, durable", "from in, line 3 on", "--skip-invalid"]);
     let resumed = dir.run("send x in --json --resume").code(1).stderr;
     assert_says(
         &resumed,
-        &["Before that: 2 lines, durable", "run the same command again with --skip-invalid"],
+        &["Sent by this run: 2 lines, durable", "run the same command again with --skip-invalid"],
     );
     dir.run("send x in --json --resume --skip-invalid").success();
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().stdout, b"1\n2\n3\n");
@@ -333,4 +333,68 @@ fn a_node_with_limits_names_a_channel_that_has_none() {
     let _sender = dir.spawn("send running --follow log --listen none");
     dir.run("recv running --from earliest --count 1").success();
     dir.spawn("serve --listen none --keep-size 1M").wait_for_line("running keeps everything");
+}
+
+#[test]
+fn an_output_with_content_but_no_position_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    for output in ["out", "files/"] {
+        let recv = format!("recv x --from earliest --no-follow --position at --output {output}");
+        assert_eq!([dir.run(&recv).success().stderr, dir.run(&recv).success().stderr], ["", ""]);
+        fs::remove_file(dir.path("at")).unwrap();
+        assert_says(&dir.run(&recv).success().stderr, &["is not empty, but no position is saved"]);
+        fs::remove_file(dir.path("at")).unwrap();
+    }
+}
+
+#[test]
+fn two_receivers_share_an_output_directory_but_no_file_in_it() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    dir.run_with_stdin("send y", b"b\n").success();
+    let _first = dir.spawn("recv x --from earliest --position first --output files/");
+    wait_until("the record", || fs::read(dir.path("files/x.log")).ok().filter(|text| text == b"a\n"));
+    let second = dir.run("recv x --from earliest --no-follow --position second --output files/").code(1);
+    assert_says(&second.stderr, &["files/x.log is in use"]);
+    dir.run("recv y --from earliest --no-follow --position third --output files/").success();
+    assert_eq!(fs::read(dir.path("files/x.log")).unwrap(), b"a\n");
+}
+
+#[test]
+fn an_event_time_in_1970_is_named_once() {
+    let dir = TestDir::new();
+    let said = dir.run_with_stdin("send x --event-time t{ms}", b"{\"t\":1798000000}\n{\"t\":1798000001}\n");
+    assert_eq!(said.success().stderr.matches("the event time is 1970-01-21").count(), 1);
+}
+
+#[test]
+fn a_name_with_channels_below_it_gets_a_pattern() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send sensors/temp", b"21\n").success();
+    let said = dir.run("recv sensors --last 1 --no-follow").code(1).stderr;
+    assert_says(&said, &["netchan recv 'sensors/**' receives sensors/temp"]);
+}
+
+#[test]
+fn a_token_for_a_channel_of_this_machine_suggests_an_address() {
+    let dir = TestDir::new();
+    dir.run("token --file token").success();
+    assert_says(&dir.run_with_stdin("send x --token-file token", b"a\n").success().stderr, &["HOST:PORT/x"]);
+}
+
+#[test]
+fn a_lone_serve_beside_another_program_is_no_cluster() {
+    let dir = TestDir::new();
+    dir.run("token --file token").success();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let first = dir.spawn("recv x --from earliest");
+    first.wait_for_stdout(2);
+    let mut serve = dir.spawn("serve --listen 127.0.0.1:0 --token-file token");
+    serve.wait_for_line("another program, netchan recv (process ");
+    let plain = "netchan: there is no channel typo; netchan ls lists the existing ones\n";
+    assert_eq!(dir.run("recv typo --no-follow --last 1").code(1).stderr, plain);
+    first.kill();
+    wait_until("serve to take over", || (serve.stderr().matches("serving").count() == 2).then_some(()));
+    assert_eq!(dir.run("recv typo --no-follow --last 1").code(1).stderr, plain);
 }

@@ -229,13 +229,13 @@ fn a_token_allows_its_rights_and_an_error_names_the_missing_one() {
     ] {
         let refused = by(file, &line).code(1);
         assert!(
-            refused.stderr.contains(&format!("the token lacks the right to {lacks}")),
+            refused.stderr.contains(&format!("the token lacks the right `{lacks}`")),
             "{line}: {}",
             refused.stderr
         );
     }
     let refused = elsewhere.run_with_stdin(&format!("send {target} --token-file reader"), b"x\n").code(1);
-    assert!(refused.stderr.contains("the token lacks the right to publish"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("the token lacks the right `publish`"), "{}", refused.stderr);
     elsewhere.run_with_stdin(&format!("send {target} --token-file clerk"), b"x\n").success();
     // On the node's own machine no token is needed.
     assert_eq!((&info(&dir)["next"], &info(&dir)["retention"]["max_records"]), (&1001.into(), &5000.into()));
@@ -264,7 +264,7 @@ fn grants_can_be_set_in_the_configuration_file_and_by_a_variable() {
         std::fs::write(away.path("reader"), "a reader's").unwrap();
         away.run(&format!("info {address}/app --token-file reader")).success();
         let refused = away.run(&format!("seal {address}/app --token-file reader")).code(1);
-        assert!(refused.stderr.contains("right to seal"), "{}", refused.stderr);
+        assert!(refused.stderr.contains("right `seal`"), "{}", refused.stderr);
         away.run(&format!("info {address}/app")).code(1);
         end(node);
     }

@@ -99,7 +99,7 @@ fn a_full_disk_ends_the_sender_and_keeps_all_durable_records() {
             let done = dir.run("send x input --acks --listen none").code(1);
             assert_message(
                 &done,
-                &["x: less than 5 % of the volume is free", "free space", "Before that: ", " line"],
+                &["x: less than 5 % of the volume is free", "free space", "Sent by this run: ", " line"],
             );
             assert_stored(&dir, acknowledged(&done));
             // With more space, sending works again.
@@ -113,7 +113,7 @@ fn a_full_disk_ends_the_sender_and_keeps_all_durable_records() {
         None => {
             let line = "trap '' XFSZ; ulimit -f 4096; exec $N send x input --acks --listen none";
             let done = shell(&dir, line).code(1);
-            assert_message(&done, &["x: ", "Before that: "]);
+            assert_message(&done, &["x: ", "Sent by this run: "]);
             assert_stored(&dir, acknowledged(&done));
             done
         }
@@ -271,10 +271,10 @@ fn a_data_directory_open_in_a_hanging_program_is_reported() {
         waits.wait_for_line("does not answer: waiting for it");
         assert!(waits.is_running(), "{line}");
         let done = waits.kill();
-        assert_message(&done, &["another program has", "data open", "netchan doctor"]);
+        assert_message(&done, &["another program, ", "(process ", "data open"]);
     }
     let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("another program is this machine's node");
+    node.wait_for_line("serve takes over when that ends");
     drop(lock);
     // The waiting node takes over.
     node.wait_for_line("serving");

@@ -352,7 +352,7 @@ fn an_edited_log_is_sent_again_with_a_warning() {
 }
 
 #[test]
-fn a_second_sender_of_the_same_file_is_told_to_stop() {
+fn a_second_sender_of_the_same_file_takes_over() {
     let dir = TestDir::new();
     append(&dir, "app.log", "0\n");
     let mut senders = [(); 2].map(|()| dir.spawn("send x --follow app.log --listen none"));
@@ -365,7 +365,10 @@ fn a_second_sender_of_the_same_file_is_told_to_stop() {
     let [first, second] = senders;
     let (ended, other) = if ended == 0 { (first, second) } else { (second, first) };
     let stderr = ended.wait().code(1).stderr;
-    assert!(stderr.contains("If two commands send the same file, stop one of them"), "{stderr}");
+    assert!(
+        stderr.contains("another run has taken over a file of this one, and no line is missing"),
+        "{stderr}"
+    );
     wait_until("all lines", || (received(&dir, "x").len() >= lines).then_some(()));
     other.kill();
     assert_eq!(received(&dir, "x").len(), lines, "each once");

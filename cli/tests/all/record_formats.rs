@@ -50,7 +50,7 @@ fn an_invalid_line_is_reported_by_number_and_the_lines_before_it_are_durable() {
             .run_with_stdin(&format!("send x {words}"), format!("{good}{line}\n{good}").as_bytes())
             .code(1);
         assert!(done.stderr.contains("line 2: ") && done.stderr.contains(why), "{}", done.stderr);
-        assert!(done.stderr.contains("Before that: 1 line, durable"), "{}", done.stderr);
+        assert!(done.stderr.contains("Sent by this run: 1 line, durable"), "{}", done.stderr);
     }
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 4);
 }

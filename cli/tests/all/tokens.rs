@@ -70,7 +70,7 @@ fn workers_need_no_right_for_the_channels_that_the_node_writes() {
     let read = |name: &str| dir.run(&format!("recv {name} --from earliest --no-follow")).success().lines();
     assert_eq!((read("jobs.results"), read("jobs.dead")), (vec!["done".to_owned()], vec!["bad".to_owned()]));
     let refused = dir.run(&format!("recv {at}/jobs.results --token-file worker --no-follow")).code(1).stderr;
-    assert!(refused.contains("lacks the right to read for this channel"), "{refused}");
+    assert!(refused.contains("lacks the right `read` for this channel"), "{refused}");
 }
 
 #[test]

@@ -209,13 +209,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     /// Leaves a file with nodes of the cluster, if another program holds the data directory: that one may have joined none. This
-    /// node comes first, since the seeds may be off, and the first node of a cluster has none.
-    fn tell_this_machine(&self, seeds: &[SocketAddr]) {
+    /// node comes first, since the seeds may be off, and the first node of a cluster has none. One that `is_alone` has nothing to tell.
+    fn tell_this_machine(&self, seeds: &[SocketAddr], is_alone: bool) {
         let Some(file) = self.settings.data_dir.as_ref().map(|dir| dir.join(SEEDS_FILE)) else { return };
         let nodes = self.local_addr().map(from_this_machine).into_iter().chain(seeds.iter().copied());
         // Without the file, other programs of this machine find less.
         let _ = match self.node().store() {
-            None => std::fs::write(file, nodes.map(|node| format!("{node}\n")).collect::<String>()),
+            None if !is_alone => {
+                std::fs::write(file, nodes.map(|node| format!("{node}\n")).collect::<String>())
+            }
+            None => Ok(()),
             Some(_) => std::fs::remove_file(file),
         };
     }
@@ -411,9 +414,12 @@ async fn find_seeds<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Option<Cl
             }
             None => addresses.extend(neighbours),
         }
+        let mut alone = None;
         if let Some(cluster) = &cluster {
-            runtime.tell_this_machine(&addresses);
             cluster.with(|members, now| members.set_seeds(now, &addresses));
+            let has_others = cluster.with(|members, _| members.members().next().is_some());
+            alone = (addresses.is_empty() && !has_others).then_some(cluster);
+            runtime.tell_this_machine(&addresses, alone.is_some());
         }
         drop(runtime);
         let mut changed = pin!(async {
@@ -422,9 +428,15 @@ async fn find_seeds<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Option<Cl
                 None => pending().await,
             }
         });
-        poll_fn(|cx| match changed.as_mut().poll(cx) {
-            Poll::Pending => timer.poll(Some(resolve_at), cx),
-            ready => ready,
+        poll_fn(|cx| {
+            let first_member = |members: &mut Members| members.members().next().map(drop);
+            if alone.is_some_and(|cluster| cluster.poll(cx, first_member).is_ready()) {
+                return Poll::Ready(());
+            }
+            match changed.as_mut().poll(cx) {
+                Poll::Pending => timer.poll(Some(resolve_at), cx),
+                ready => ready,
+            }
         })
         .await;
     }

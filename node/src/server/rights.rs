@@ -41,7 +41,7 @@ pub(super) fn refusal(
     }
     let lacking = may.lacking(needed);
     let elsewhere = if rights.anywhere().has(lacking) { " for this channel" } else { "" };
-    let text = format!("the token lacks the right to {lacking}{elsewhere}");
+    let text = format!("the token lacks the right `{lacking}`{elsewhere}");
     Some(ErrorFrame::new(ErrorCode::PERMISSION, text))
 }
 

@@ -1,14 +1,14 @@
 //! Checks the data directory: which program uses it, free space, the speed of syncs.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::Write;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use netchan::StoreOptions;
 
 use super::Finding;
+use crate::connect::holder::{Holder, holder};
 use crate::terminal::units::bytes;
 
 /// Written before each timed sync; about the size of a small batch of records.
@@ -20,34 +20,6 @@ const SYNC_TIME: Duration = Duration::from_secs(1);
 const SLOW_SYNC: Duration = Duration::from_millis(50);
 /// Less free space than this is reported, whatever the percentage.
 const LOW_SPACE: u64 = 1 << 30;
-
-/// The program that uses the data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Holder {
-    None,
-    /// `None` if the system does not show which program it is.
-    Some(Option<Program>),
-}
-
-/// A process of this machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Program {
-    pub(crate) pid: u32,
-    pub(crate) name: String,
-}
-
-impl Program {
-    pub(crate) fn of(pid: u32) -> Program {
-        let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-        Program { pid, name: name.trim().to_owned() }
-    }
-}
-
-impl std::fmt::Display for Program {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} (process {})", self.name, self.pid)
-    }
-}
 
 /// Checks the directory, and returns the program that uses it.
 pub(crate) fn check(dir: &Path, all: &mut Vec<Finding>) -> Holder {
@@ -92,27 +64,6 @@ fn holder_text(holder: &Holder) -> String {
         Holder::Some(Some(program)) => format!("{program} uses it"),
         Holder::Some(None) => "another program uses it".to_owned(),
     }
-}
-
-fn holder(dir: &Path) -> Holder {
-    let Ok(lock) = File::open(dir.join("LOCK")) else { return Holder::None };
-    match lock.try_lock_shared() {
-        Err(TryLockError::WouldBlock) => Holder::Some(locker(&lock)),
-        _ => Holder::None,
-    }
-}
-
-/// The program that has locked the file, if the system shows it.
-fn locker(lock: &File) -> Option<Program> {
-    let inode = format!(":{}", lock.metadata().ok()?.ino());
-    let locks = std::fs::read_to_string("/proc/locks").ok()?;
-    let pid =
-        locks.lines().filter(|line| line.contains("FLOCK") && line.contains("WRITE")).find_map(|line| {
-            let words: Vec<_> = line.split_whitespace().collect();
-            let at = words.iter().position(|word| *word == "WRITE")?;
-            words.get(at + 2)?.ends_with(&inode).then(|| words.get(at + 1)?.parse::<u32>().ok())?
-        })?;
-    (pid != 0).then(|| Program::of(pid))
 }
 
 fn volume(dir: &Path) -> Finding {

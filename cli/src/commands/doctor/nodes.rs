@@ -8,9 +8,9 @@ use netchan::{ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
 use tokio::time::timeout;
 
 use super::Finding;
-use super::disk::{Holder, Program};
 use crate::args::time;
 use crate::args::{self, Home};
+use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;
 use crate::settings::Settled;
 

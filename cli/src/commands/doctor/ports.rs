@@ -5,9 +5,9 @@ use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 use netchan_store::Standby;
 
 use super::Finding;
-use super::disk::Program;
 use super::nodes::LocalNode;
 use crate::args::{self, DEFAULT_LISTEN};
+use crate::connect::holder::Program;
 
 /// Checks the addresses of `--listen` and `--metrics`. `own` is the running node of this machine.
 pub(crate) fn check(args: &args::Doctor, own: Option<LocalNode>) -> Vec<Finding> {

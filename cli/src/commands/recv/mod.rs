@@ -85,10 +85,13 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
             }
             _ => receive(&all_partitions(located(args, status).await?), status).await,
         },
-        Err(error) if last::is_absent(&error) => match missing(&args).await? {
-            Some(advice) => bail!("there is no channel {}; {advice}", args.target),
-            None => Err(error),
-        },
+        Err(error) if last::is_absent(&error) => {
+            let below = channels_below(&args).await;
+            match if below.is_some() { below } else { missing(&args).await? } {
+                Some(advice) => bail!("there is no channel {}; {advice}", args.target),
+                None => Err(error),
+            }
+        }
         done => done.inspect(|_| notices::mention_each(&args, status)),
     }
 }
@@ -113,6 +116,16 @@ async fn missing(args: &args::Recv) -> Result<Option<String>> {
     }
     let node = existing::finder(&args.home, &args.cluster)?.start().await?;
     Ok(members::explain_missing(&node, &args.cluster).await)
+}
+
+/// Advice for a name that is no channel, but the first level of others.
+async fn channels_below(args: &args::Recv) -> Option<String> {
+    let target: Target = args.target.parse().ok().filter(|_| args.via.is_none())?;
+    let (node, pattern) = (args.home.reach(&target).await.ok()?, format!("{}/**", args.target));
+    let below = timeout(members::ANSWER_TIME, node.channels(&pattern)).await;
+    node.shutdown(SHUTDOWN).await.ok()?;
+    let first = below.ok()?.ok()?.into_iter().next()?.name;
+    Some(format!("netchan recv '{pattern}' receives {first} and all others below that name"))
 }
 
 /// The same command with the address of the node that has the channel, if it was found by its name. A pattern is not looked for.

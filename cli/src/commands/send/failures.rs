@@ -139,10 +139,8 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
 pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Superseded => anyhow!(
-            "another run has taken over a file of this one. If two commands send the same file, stop one of them: no line is missing. If the other \
-             one has ended, run this one again. If they \
-             are on machines that are cloned or share a --source, give each its own `--source NAME`, which sends its file from the first \
-             line again. If instead the node was restored from a backup, run this command again"
+            "another run has taken over a file of this one, and no line is missing. If that run has ended, or the node was restored from \
+             a backup, run this command again. Cloned machines need a `--source NAME` each"
         ),
         ErrorKind::OtherLog => anyhow!(
             "the channel was deleted and created again, or its node was restored from a backup without it. The next run is a first \

@@ -333,13 +333,13 @@ async fn deliver(sending: &mut Sending, steps: Steps, channel: Channel<'_>, stop
         (Err(error), Ok(())) => {
             // This stores the place of an invalid line. Without it the next run begins at an earlier place, and loses nothing.
             let _ = timeout(CONFIRMATION, sending.close()).await;
-            Err(anyhow!("{error:#}. Before that: {}, durable{}", sending.sent(), sending.advice()))
+            Err(anyhow!("{error:#}. Sent by this run: {}, durable{}", sending.sent(), sending.advice()))
         }
         (Err(error), Err(full)) => {
             let is_full = |error: &netchan::Error| error.kind() == ErrorKind::DiskFull;
             // The later error says which directory is full.
             let error = if error.downcast_ref().is_some_and(is_full) { full } else { error };
-            Err(anyhow!("{error:#}. Before that: {}", sending.unconfirmed()))
+            Err(anyhow!("{error:#}. Sent by this run: {}", sending.unconfirmed()))
         }
     }
 }
