@@ -94,7 +94,10 @@ impl fmt::Display for DisconnectReason {
         match self {
             DisconnectReason::Eof => f.write_str("the peer closed the connection"),
             DisconnectReason::Holder(error) => {
-                write!(f, "another program has the data directory open and does not answer: {error}")
+                write!(
+                    f,
+                    "the program that has the data directory open is stopping or does not answer: {error}"
+                )
             }
             DisconnectReason::Io(error) | DisconnectReason::Final(error) => f.write_str(error),
             DisconnectReason::Connection(error) => error.fmt(f),

@@ -96,7 +96,7 @@ pub enum AppendError {
     #[error("the channel's queue is full: nothing was queued; try again when the disk has caught up")]
     Full,
     /// The channel is sealed and takes no more records.
-    #[error("the channel is sealed at offset {at}: nothing was queued")]
+    #[error("the channel is sealed at offset {at}, and takes no more records")]
     Sealed {
         /// The offset right after its last record.
         at: Offset,

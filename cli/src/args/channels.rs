@@ -63,7 +63,10 @@ Examples:
   netchan seal app
   netchan seal build7:4747/app";
 
-/// Mark a channel as complete: receivers end, later sends are refused
+/// Mark a channel as complete for good: receivers end, later sends are refused
+///
+/// A seal cannot be undone, and the command does not ask. Further records need another channel, or `netchan rm` of this one.
+/// `netchan create --unsealable` makes a channel that refuses it.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SEAL_HELP)]
 pub(crate) struct Seal {

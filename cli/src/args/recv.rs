@@ -83,12 +83,13 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash. Use the record's own ID if it has \
-one, and otherwise NETCHAN_POSITION:
-    sqlite3 shop.db 'CREATE TABLE orders (position TEXT UNIQUE, body TEXT)'
+one, and otherwise $NETCHAN_POSITION:
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE NOT NULL, body TEXT)'
     netchan recv orders --from earliest --position orders.at --exec 'sh load.sh'
-  with this in load.sh:
-    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
-      VALUES ('$NETCHAN_POSITION', CAST(readfile('/dev/stdin') AS TEXT))\"
+  with this in load.sh, for records such as {\"id\":7}:
+    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders
+      SELECT body ->> 'id', body FROM (SELECT CAST(readfile('/dev/stdin') AS TEXT) AS body)
+      WHERE true ON CONFLICT (id) DO NOTHING\"
   A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. To undo \
 such a roll-back, store NETCHAN_EPOCH and NETCHAN_OFFSET too: its message says by these which rows to delete. That needs --position: \
 a --cursor is restored with the backup.

@@ -82,12 +82,12 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
+    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies (a (1).csv), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
     /// .part wait for their final names.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
-    /// is moved goes on where it was.
+    /// is moved within the given directories goes on where it was.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
@@ -115,12 +115,11 @@ pub(crate) struct Send {
     pub(crate) follow: bool,
     /// Send only what earlier runs have not sent of FILE
     ///
-    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null or --delimiter each time: this is
-    /// not checked. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
+    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
     ///
-    /// FILE is known by its path, also after `gzip FILE` or gunzip. Under any other name it is a new file, and is sent again: give files in a
-    /// directory their final names first. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
+    /// FILE is known by its path, also after `gzip FILE` or gunzip, and after it was renamed within its directory (this machine's data
+    /// directory remembers that). In another directory it is a new file, and is sent again. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the
     /// last run, the rest of its previous file and the files with dates in between are sent first. That needs targets that
@@ -147,8 +146,7 @@ pub(crate) struct Send {
     pub(crate) from_start: bool,
     /// With --follow or --resume: recognize FILE by NAME and file name, not its path
     ///
-    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that
-    /// was moved is sent again from its first line. Give each machine its own NAME, the same from the first run on:
+    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that was moved to another directory is sent again from its first line. Give each machine its own NAME, the same from the first run on:
     /// adding or changing it sends FILE again too. Use it when different files share a path.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,

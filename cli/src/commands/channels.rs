@@ -272,7 +272,8 @@ async fn confirm_rm(node: &Node, selection: &Selection) -> Result<()> {
     let (what, infos) = match selection {
         Selection::One(target) => {
             require_terminal(format_args!(
-                "this deletes {target} with all its records: add --yes to do that"
+                "this deletes {target} with all its records: add --yes to do that. Senders of files then begin anew; `netchan truncate` \
+                 deletes records and lets them go on"
             ))?;
             (target.to_string(), infos(node, target).await?)
         }

@@ -1,5 +1,6 @@
 //! `netchan serve`: a node for this machine's channels, which runs until it is stopped.
 
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::args;
 use crate::commands::channel_settings::retention;
-use crate::connect::holder;
+use crate::connect::holder::{self, Program};
 use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
@@ -82,12 +83,22 @@ fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
         None if args.cluster.is_given() => status.warn(format_args!(
             "{waits}. Until then it joins no cluster: to join now, give it a free address with --listen"
         )),
-        None if args.listen.address().is_some() => status.warn(format_args!(
-            "{waits}. The port of --listen is in use: if that program has it, its tokens apply until then, not those of this \
-             command; start it with --listen none"
-        )),
-        None => status.tell(waits),
+        None => match args.listen.address().map(|address| (address, port_owner(address))) {
+            Some((address, Some(owner))) if owner.name == "netchan serve" => status.warn(format_args!(
+                "{owner} serves on {address} already, with its own tokens: this command waits to replace it"
+            )),
+            Some((address, owner)) => status.warn(format_args!(
+                "{waits}. The port of --listen is in use: {} has {address}. If that is a sender, its tokens apply until then, not \
+                 those of this command; start it with --listen none",
+                owner.map_or_else(|| "another program".to_owned(), |owner| owner.to_string())
+            )),
+            None => status.tell(waits),
+        },
     }
+}
+
+fn port_owner(address: &str) -> Option<Program> {
+    address.to_socket_addrs().ok()?.find_map(|address| holder::listener(&address))
 }
 
 /// Names a channel that keeps everything: one that `send` created while no `serve` ran has none of its limits.

@@ -1,6 +1,7 @@
-//! Finds the program of this machine that has a data directory open, as far as the system shows it.
+//! Finds the program of this machine that has a data directory or a port open, as far as the system shows it.
 
 use std::fs::{File, TryLockError};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -63,4 +64,30 @@ fn locker(lock: &File) -> Option<Program> {
             words.get(at + 2)?.ends_with(&inode).then(|| words.get(at + 1)?.parse::<u32>().ok())?
         })?;
     (pid != 0).then(|| Program::of(pid))
+}
+
+/// The program that listens on the address, if the system shows it.
+pub(crate) fn listener(address: &SocketAddr) -> Option<Program> {
+    let port = format!(":{:04X}", address.port());
+    let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
+        .iter()
+        .filter_map(|path| std::fs::read_to_string(path).ok())
+        .flat_map(|text| {
+            text.lines()
+                .map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
+                // 0A is the state LISTEN.
+                .filter(|words| words.len() > 9 && words[1].ends_with(&port) && words[3] == "0A")
+                .map(|words| format!("socket:[{}]", words[9]))
+                .collect::<Vec<_>>()
+        })
+        .collect();
+    let processes = std::fs::read_dir("/proc").ok()?.flatten();
+    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let has = |pid: &u32| {
+        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        files
+            .filter_map(|file| std::fs::read_link(file.path()).ok())
+            .any(|link| link.to_str().is_some_and(|link| inodes.iter().any(|inode| inode == link)))
+    };
+    pids.find(has).map(Program::of)
 }

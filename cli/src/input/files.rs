@@ -4,13 +4,15 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use anyhow::{Context, Result, anyhow, bail};
+use regex::Regex;
 
 use crate::input::Step;
 use crate::input::content::{Content, FileId};
 use crate::input::encoding::{Kind, Utf8Reader};
-use crate::input::follow::RECORD_TIME;
+use crate::input::follow::{RECORD_TIME, is_copy_of};
 use crate::input::split::{Found, Split, Splitter};
 use crate::terminal::blocking::{Blocking, Impatient};
 use crate::terminal::closed_stream::was_closed;
@@ -136,9 +138,9 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
                     "{} is not sent before it has its final name: name it to send it as it is",
                     entry.path().display()
                 ));
-            } else if is_backup(name.as_encoded_bytes()) {
+            } else if is_backup(name.as_encoded_bytes()) || original_of(&entry.path()).is_some() {
                 status.warn(format_args!(
-                    "{} is not sent, since it is a backup: name it to send it",
+                    "{} is not sent, since it is a backup or a copy: name it to send it",
                     entry.path().display()
                 ));
             } else {
@@ -166,11 +168,23 @@ pub(crate) fn is_backup(name: &[u8]) -> bool {
     ["~", ".bak", ".orig"].iter().any(|ending| name.ends_with(ending.as_bytes()))
 }
 
+/// The file beside `copy` that has the same content, if browsers and file managers give such a name to its copies: `a (1).csv`, `a - Copy.csv`.
+pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
+    static ADDED: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"(?i)( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)").ok());
+    let name = copy.file_name()?.to_str()?;
+    let added = ADDED.as_ref()?.find_iter(name).last()?;
+    let original = copy.with_file_name([&name[..added.start()], &name[added.end()..]].concat());
+    let is_same =
+        copy.metadata().ok()?.len() == original.metadata().ok()?.len() && is_copy_of(copy, &original);
+    is_same.then_some(original)
+}
+
 /// Says that a file cannot be read, and what may have been meant.
 pub(crate) fn cannot_read(path: &Path) -> String {
     let advice = match path.exists() {
         false if path.as_os_str().as_encoded_bytes().contains(&b'*') => {
-            " (a pattern in quotes needs --follow; without quotes, the shell found no such file)"
+            " (only --follow takes a pattern in quotes; without quotes, the shell found no such file)"
         }
         false => " (an argument is a file: pipe a text, as with echo)",
         true => "",

@@ -3,12 +3,16 @@
 //! The library's messages say what happened. Only the program knows which flag or command helps.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
 use netchan::{Error, ErrorKind, host_without_port, missing_port, parse_names};
 
 use crate::args;
+
+/// What to do about a sealed channel.
+pub(crate) const SEALED: &str =
+    "a seal cannot be undone: send to another channel, or delete this one with netchan rm";
 
 /// The error in one line, with a hint if there is one. `target` is the channel or node that the user named.
 pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
@@ -32,6 +36,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
         (ErrorKind::Unreachable, _) if error.is_about_holder() => {
             format!("{text}; stop that program, or use another --data-dir")
         }
+        (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
         (ErrorKind::Damaged, _) => format!(
             "{text}; netchan verify lists all damage, and netchan repair sets damaged files aside (see --dry-run)"
         ),
@@ -83,6 +88,12 @@ pub(crate) fn misplaced_value(words: &[OsString], files: &[PathBuf]) -> Option<S
             file.display()
         )
     })
+}
+
+/// A warning if the value of `--token` in the command line `words` is the name of a file.
+pub(crate) fn token_as_file(words: &[OsString]) -> Option<&'static str> {
+    let is_file = words.windows(2).any(|pair| pair[0] == "--token" && Path::new(&pair[1]).is_file());
+    is_file.then_some("the value of --token is the name of a file, but is taken as the token itself: --token-file reads a file")
 }
 
 /// A notice if the command line `words` gives a token to a `send` that connects to no other node, and names no port: its address may be missing.

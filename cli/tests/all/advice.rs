@@ -398,3 +398,26 @@ fn a_lone_serve_beside_another_program_is_no_cluster() {
     wait_until("serve to take over", || (serve.stderr().matches("serving").count() == 2).then_some(()));
     assert_eq!(dir.run("recv typo --no-follow --last 1").code(1).stderr, plain);
 }
+
+#[test]
+fn a_misspelt_field_is_named_also_while_receiving_goes_on() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/temp", b"{\"celsius\":31}\n").success();
+    dir.spawn("recv s/* --filter json.celcius>30 --cursor alerts")
+        .wait_for_line("no field celcius, but celsius");
+    let said = dir.run("recv s/temp --last 1 --no-follow --format %j{json.celsius}").success().stderr;
+    assert_says(&said, &["no field json.celsius, but celsius"]);
+    assert_eq!(
+        dir.run("recv s/temp --last 1 --no-follow --format %j{celsius}%j{error}").success().stderr,
+        ""
+    );
+}
+
+#[test]
+fn a_second_serve_names_the_first() {
+    let dir = TestDir::new();
+    let mut first = dir.spawn("serve --listen 127.0.0.1:0");
+    let address = first.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let said = dir.spawn(&format!("serve --listen {address}")).wait_for_line("already");
+    assert_says(&said, &["netchan serve (process ", &address]);
+}

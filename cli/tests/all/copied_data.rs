@@ -179,3 +179,30 @@ fn an_idle_copy_ends_when_its_destination_takes_no_more_records() {
     let said = copying.wait().code(1).stderr;
     assert!(said.contains("deleted"), "{said}");
 }
+
+/// NC-PAT-019
+#[test]
+fn a_running_pattern_receiver_gets_a_channel_that_was_restored_to_before_its_seal() {
+    for words in ["", "--cursor c"] {
+        let dir = TestDir::new();
+        dir.run_with_stdin("send s/x -q", b"1\n").success();
+        let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+        let serve = || {
+            let mut node = dir.spawn(&format!("serve --listen {address}"));
+            node.wait_for_line("serving");
+            node
+        };
+        dir.run(&format!("recv s/* --from earliest --count 0 {words}")).success();
+        copy(&dir, "data", "backup");
+        let node = serve();
+        let mut receiver = dir.spawn(&format!("recv {address}/s/* --from earliest -v {words}"));
+        receiver.wait_for_stdout(2);
+        dir.run("seal s/x").success();
+        receiver.wait_for_line("receiving from s/x ended");
+        node.kill();
+        copy(&dir, "backup", "data");
+        let _node = serve();
+        dir.run_with_stdin("send s/x -q", b"2\n").success();
+        wait_until("the record after the restore", || receiver.stdout().ends_with(b"2\n").then_some(()));
+    }
+}

@@ -7,7 +7,8 @@ use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use crate::program::TestDir;
+use crate::program::{TestDir, wait_until};
+use crate::sigkill::free_port;
 
 /// Stands before the output of each step.
 const MARK: &str = "@@ step";
@@ -68,6 +69,36 @@ fn the_examples_of_the_operating_page_print_what_it_shows() {
 #[test]
 fn the_examples_of_the_page_about_workers_print_what_it_shows() {
     run_examples("docs/workers.md", 12);
+}
+
+/// systemd stops a service with SIGTERM, and takes only 0 and `SuccessExitStatus` for a success.
+#[test]
+fn the_commands_of_the_systemd_units_stop_with_success() {
+    let page = fs::read_to_string(format!("{}/../docs/operating.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let dir = TestDir::new();
+    dir.run("token --file token").success();
+    dir.run_with_stdin("send orders", b"a\n").success();
+    let address = format!("127.0.0.1:{}", free_port());
+    let start = |unit: &str| {
+        let setting = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name));
+        let mut words = setting("ExecStart=/usr/local/bin/netchan ").unwrap().to_owned();
+        for (there, here) in [
+            ("/var/lib/netchan", "data"),
+            ("/etc/netchan/", ""),
+            ("0.0.0.0:4747", &address),
+            ("build7:4747", &address),
+        ] {
+            words = words.replace(there, here);
+        }
+        (dir.spawn(&words), setting("SuccessExitStatus=").map_or(0, |code| code.parse().unwrap()))
+    };
+    let services: Vec<_> = page.split("[Service]").skip(1).take(2).map(start).collect();
+    wait_until("the record", || fs::read(dir.path("orders.log")).ok().filter(|text| text == b"a\n"));
+    for (service, success) in services.into_iter().rev() {
+        service.signal("TERM");
+        service.wait().code(success);
+    }
+    assert!(dir.run("help recv").success().lines().iter().any(|line| line.contains("SuccessExitStatus=143")));
 }
 
 /// Runs the examples of a page, which has at least `least`, in an empty directory.

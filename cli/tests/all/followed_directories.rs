@@ -275,3 +275,27 @@ fn an_export_with_the_same_header_is_not_called_a_repetition() {
     rename(&dir, "new.tmp", "today.csv");
     sender.wait_for_line("has lines that were sent before");
 }
+
+#[test]
+fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
+    let dir = with_directory();
+    let resume = || dir.run("send x logs --resume").success();
+    append(&dir, "a.csv", "1\n");
+    resume();
+    rename(&dir, "a.csv", "done.csv");
+    append(&dir, "done.csv", "2\n");
+    assert_eq!(resume().stderr, "");
+    append(&dir, "a.csv", "3\n");
+    fs::copy(dir.path("logs/a.csv"), dir.path("logs/a (1).csv")).unwrap();
+    assert!(resume().stderr.contains("a (1).csv is not sent"));
+    rename(&dir, "a.csv", "b.csv");
+    rename(&dir, "a (1).csv", "b - Copy.csv");
+    append(&dir, "done.csv", "4\n");
+    let mut sender = follow(&dir, "logs");
+    sender.wait_for_line("it is a copy of");
+    wait_for(&dir, "x", "1 2 3 4");
+    sender.kill();
+    rename(&dir, "done.csv", "old.csv");
+    resume();
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "2", "3", "4"]);
+}

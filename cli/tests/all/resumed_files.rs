@@ -67,7 +67,7 @@ fn a_file_is_continued_after_gzip_and_another_of_that_name_is_new() {
 #[test]
 fn a_file_that_may_have_been_sent_under_another_name_is_named() {
     let dir = begun();
-    for script in ["$NC send x d --resume --source s", "mv d/a d/b; $NC send x d --resume"] {
+    for script in ["$NC send x d --resume --source s", "cp d/a d/b; rm d/a; $NC send x d --resume"] {
         assert!(shell(&dir, script).success().stderr.contains("new to x"), "{script}");
     }
     assert_eq!(shell(&dir, "$NC send x d --resume").success().stderr, "");

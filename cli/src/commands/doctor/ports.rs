@@ -7,7 +7,7 @@ use netchan_store::Standby;
 use super::Finding;
 use super::nodes::LocalNode;
 use crate::args::{self, DEFAULT_LISTEN};
-use crate::connect::holder::Program;
+use crate::connect::holder::listener;
 
 /// Checks the addresses of `--listen` and `--metrics`. `own` is the running node of this machine.
 pub(crate) fn check(args: &args::Doctor, own: Option<LocalNode>) -> Vec<Finding> {
@@ -86,30 +86,4 @@ fn check_address(
             "a node will run without a port, and only this machine can reach it: choose another --listen",
         )
     }
-}
-
-/// The program that listens on the address, if the system shows it.
-fn listener(address: &SocketAddr) -> Option<Program> {
-    let port = format!(":{:04X}", address.port());
-    let inodes: Vec<String> = ["/proc/net/tcp", "/proc/net/tcp6"]
-        .iter()
-        .filter_map(|path| std::fs::read_to_string(path).ok())
-        .flat_map(|text| {
-            text.lines()
-                .map(|line| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
-                // 0A is the state LISTEN.
-                .filter(|words| words.len() > 9 && words[1].ends_with(&port) && words[3] == "0A")
-                .map(|words| format!("socket:[{}]", words[9]))
-                .collect::<Vec<_>>()
-        })
-        .collect();
-    let processes = std::fs::read_dir("/proc").ok()?.flatten();
-    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    let has = |pid: &u32| {
-        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        files
-            .filter_map(|file| std::fs::read_link(file.path()).ok())
-            .any(|link| link.to_str().is_some_and(|link| inodes.iter().any(|inode| inode == link)))
-    };
-    pids.find(has).map(Program::of)
 }

@@ -2,10 +2,11 @@
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
-//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] says why records may be missing.
+//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`misspelt`] say why records may be missing.
 
 mod event_time;
 mod last;
+mod misspelt;
 mod notices;
 mod receiving;
 mod source;
@@ -205,6 +206,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         source::keep_start(&node, args, status).await;
     }
     let source = source.map_err(|error| with_advice(error, args))?;
+    let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     let (running, end) = oneshot::channel();
@@ -224,6 +226,10 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ended => ended,
     };
     let finished = receiving.finish().await;
+    if ended.is_err() {
+        spelling.abort();
+    }
+    let _ = spelling.await;
     if ended.is_ok() {
         receiving.explain_nothing();
     }

@@ -167,10 +167,11 @@ impl Continuing<'_> {
         Ok(known.is_in(path).then_some((sender, known)))
     }
 
-    /// Warns of the `skipped` files of a log. If the channel knows the log, those with the usual names are rotations since its first run.
+    /// Warns of the `skipped` files of a log. Unless this is its first run, those with the usual names are rotations since.
     pub(super) fn mention_skipped(&self, log: &Path, mut skipped: Vec<PathBuf>, known: &Known) {
         let log = Log::alone(log.to_owned());
         skipped.retain(|file| known.note.is_empty() || !log.has_usual_name(file));
+        log.sort_by_age(&mut skipped);
         Log { rotated: skipped, ..log }.not_followed().inspect(|warning| self.options.status.warn(warning));
     }
 

@@ -111,7 +111,10 @@ pub(super) fn followed(
     };
     let found = scanner.scan()?;
     let (mut tails, others) = (Vec::new(), scanner.directories.logs());
-    for Log { path, rotated: skipped } in logs {
+    for log in logs {
+        let mut skipped = log.clone().with_all_rotated(&others).rotated;
+        skipped.retain(|file| log.rotated.contains(file) || log.has_usual_name(file));
+        let path = log.path;
         tails.push(TailInput { skipped, ..scanner.look(Log::alone(path.clone()), path, &others)? });
     }
     tails.extend(found.into_iter().filter_map(|found| match found {
@@ -241,15 +244,15 @@ impl Opener<'_> {
         if beginning.is_left.load(Ordering::Relaxed) {
             return Ok(());
         }
-        continuing.mention_skipped(&log.path, skipped, &known);
         (continuing.options.files, continuing.from_start) = (Arc::clone(&changes.paths.borrow()), false);
         if known.note.is_empty()
             && let Some(before) = continuing.before_gzip(&log.path).await?
         {
             (sender, known) = before;
         }
-        let (tail, mut begin) =
-            continuing.open(log.path.clone(), beginning, known.or_local(unreached)).await?;
+        let known = known.or_local(unreached);
+        continuing.mention_skipped(&log.path, skipped, &known);
+        let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known).await?;
         continuing.options.status.say(format_args!("following {}", log.path.display()));
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);
         // If one of the two has ended, sending returns its error.

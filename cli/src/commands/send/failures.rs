@@ -15,6 +15,7 @@ use super::sender::ChannelSender;
 use super::sources::OpenLogs;
 use crate::connect::timeout::ConnectTimeout;
 use crate::terminal::events::{self, reason};
+use crate::terminal::hints::SEALED;
 use crate::terminal::status::Status;
 
 /// How long the disk must be full at least: retention may free space at once.
@@ -128,7 +129,7 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
         if let Some(sender) = senders.now().iter().find(|sender| sender.is_closed()) {
             let error = sender.close().await.err();
             return error.map_or_else(
-                || anyhow!("{} is sealed, and takes no more records", sender.name()),
+                || anyhow!("{} is sealed, and takes no more records; {SEALED}", sender.name()),
                 with_advice,
             );
         }
@@ -146,6 +147,7 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
             "the channel was deleted and created again, or its node was restored from a backup without it. The next run is a first \
              run: to send the rotated files too, give them to it (`app.log* --resume`)"
         ),
+        ErrorKind::Sealed => anyhow!("{error}; {SEALED}"),
         ErrorKind::Deleted => anyhow!(
             "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \
              senders go on where they are, use `netchan truncate CHANNEL --before now` instead of `netchan rm`"

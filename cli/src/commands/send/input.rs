@@ -156,7 +156,6 @@ impl Input {
         ) in inputs
         {
             let mut known = continuing.known(&mut senders[at], &known_as).await?;
-            continuing.mention_skipped(&path, skipped, &known);
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
                     continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?
@@ -175,7 +174,9 @@ impl Input {
                     new.push(path.clone());
                 }
             }
-            let (tail, begin) = continuing.open(path.clone(), beginning, known.or_local(unreached)).await?;
+            let known = known.or_local(unreached);
+            continuing.mention_skipped(&path, skipped, &known);
+            let (tail, begin) = continuing.open(path.clone(), beginning, known).await?;
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }

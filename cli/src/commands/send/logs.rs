@@ -1,6 +1,6 @@
 //! The logs of `--resume` and `--follow`: which files the command line means, and how they are when the command begins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ use crate::terminal::status::Status;
 #[derive(Debug)]
 pub(super) struct TailInput {
     pub(super) log: Log,
-    /// The path from which its producer is derived. It is another one if the log was moved within followed directories.
+    /// The path from which its producer is derived. It is another one if the log was renamed.
     pub(super) known_as: PathBuf,
     /// The link by which `--resume` was given the file, if the file has the link's name with a date.
     pub(super) link: Option<PathBuf>,
@@ -93,14 +93,26 @@ impl TailInput {
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
     let Given { paths, named, mut links } = Given::new(&args.files, args, status)?;
     let (logs, paths) = group(paths, &named, args)?;
+    let mut renamed = earlier_paths(&paths, args, target);
     let open = |log: Log| {
-        let path = log.path.clone();
-        Ok(TailInput {
-            link: links.remove(&path),
-            ..TailInput::new(log, path, &paths, args, target, status)?
-        })
+        let (link, known_as) = (links.remove(&log.path), renamed.remove(&log.path));
+        let known_as = known_as.unwrap_or_else(|| log.path.clone());
+        Ok(TailInput { link, ..TailInput::new(log, known_as, &paths, args, target, status)? })
     };
     logs.into_iter().map(open).collect()
+}
+
+/// The paths by which the channel knows `logs`, as far as this machine remembers their directories.
+fn earlier_paths(logs: &[PathBuf], args: &args::Send, target: &Target) -> BTreeMap<PathBuf, PathBuf> {
+    let mut found = BTreeMap::new();
+    for dir in logs.iter().filter_map(|log| log.parent()).collect::<BTreeSet<_>>() {
+        // The place of a followed directory.
+        let Some(saved) = saved_place(&dir.join(""), args, target) else { continue };
+        let inside: Vec<&Path> =
+            logs.iter().map(PathBuf::as_path).filter(|log| log.parent() == Some(dir)).collect();
+        found.extend(inside.iter().map(|log| log.to_path_buf()).zip(follow::register(&inside, &saved)));
+    }
+    found
 }
 
 /// The logs among `paths` with their rotated files, and their paths alone. `named` are as for [`Log::group`].

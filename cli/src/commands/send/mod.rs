@@ -98,8 +98,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
     });
-    let timeout = connect_timeout(&args, &target, &node)?;
-    let lost = failures::connection_lost(&node, events, &target, timeout, waits_for_space(&args), status);
+    let limit = connect_timeout(&args, &target, &node)?;
+    let lost = failures::connection_lost(&node, events, &target, limit, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
     let (begins, steps, opener) = tokio::select! {
@@ -140,6 +140,10 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             complete(&mut sending, &args, &target, lost.as_mut(), &mut stop, status).await
         }
         Ok(End::Stopped(exit)) => {
+            if node.is_holder() {
+                // A node that stops takes no more places. Without them the next run begins earlier, and loses nothing.
+                let _ = timeout(SHUTDOWN, sending.close()).await;
+            }
             let next = if args.follow || args.resume { "; the next run sends whatever is left" } else { "" };
             status.tell(format_args!("stopped after {}, all safely in the channel{next}", sending.sent()));
             Ok(exit)

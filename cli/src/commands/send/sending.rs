@@ -479,11 +479,13 @@ impl Sending {
     /// They may not be durable.
     pub(super) async fn finish(&mut self) -> Result<()> {
         for source in self.sources.iter() {
-            source
-                .sender
-                .flush()
-                .await
-                .map_err(|error| if self.has_tails { with_advice(error) } else { error.into() })?;
+            source.sender.flush().await.map_err(|error| {
+                if self.has_tails || error.kind() == ErrorKind::Sealed {
+                    with_advice(error)
+                } else {
+                    error.into()
+                }
+            })?;
         }
         if let Some(acks) = self.acks.take() {
             self.acks_error = acks.finish().await.err();

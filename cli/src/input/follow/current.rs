@@ -227,7 +227,7 @@ impl Current {
             }
             options.status.tell(format_args!(
                 "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, give it \
-                 alone and add --from-start",
+                 alone and add --from-start, which sends all its lines a second time",
                 self.path.display()
             ));
             self.modified = version.modified;

@@ -14,6 +14,7 @@ use super::registry::{self, Entry};
 use super::rotation::{self, Name};
 use super::{Directory, Log, SavedPlace, is_compressed_twin, packed, roles};
 use crate::input::content::{Content, FileId, Version};
+use crate::input::files;
 use crate::terminal::status::Status;
 
 /// How often directories are read. A new file is followed when it is there the second time.
@@ -95,10 +96,12 @@ struct Waiting {
     obstacle: Option<Obstacle>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Obstacle {
     Growing,
     Damaged,
+    /// It has the name and the lines of a copy of this file.
+    Copy(PathBuf),
     Other(String),
 }
 
@@ -273,11 +276,7 @@ impl Directories {
             let is_in_same_dir = |(path, _): &(PathBuf, Listed)| {
                 path.file_name() == old.file_name() && directory_of(path) == entry.dir
             };
-            let is_same_file = |(path, listed): &(PathBuf, Listed)| {
-                let is_kept_beside = rotation::is_rotated(path, &old)
-                    || path.parent() == old.parent() && rotation::has_counter_at_end(path, &old);
-                entry.files.last() == Some(&listed.file) && !is_kept_beside
-            };
+            let is_same_file = |(path, listed): &(PathBuf, Listed)| entry.has_moved(&old, path, listed.file);
             let found =
                 unknown.iter().position(is_in_same_dir).or_else(|| unknown.iter().position(is_same_file));
             let Some(((path, Listed { of, .. }), log)) =
@@ -460,13 +459,17 @@ impl Directories {
             // A compressed file is read only when it is complete.
             (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
             (Ok(_), _) if last == version && reported == Some(Obstacle::Damaged) => Some(Obstacle::Damaged),
-            (Ok(content), _) => packed::damage(&content, log).map(|_| Obstacle::Damaged),
+            (Ok(_), _) if last == version && matches!(reported, Some(Obstacle::Copy(_))) => reported.clone(),
+            (Ok(content), _) => packed::damage(&content, log).map(|_| Obstacle::Damaged).or_else(|| {
+                files::original_of(log).filter(|_| !self.logs.contains_key(log)).map(Obstacle::Copy)
+            }),
         };
         let why = match &obstacle {
             None => return true,
             Some(Obstacle::Growing) => None,
-            Some(Obstacle::Damaged) => Some("it is incomplete or damaged"),
-            Some(Obstacle::Other(why)) => Some(&**why),
+            Some(Obstacle::Damaged) => Some("it is incomplete or damaged".to_owned()),
+            Some(Obstacle::Copy(original)) => Some(format!("it is a copy of {}", original.display())),
+            Some(Obstacle::Other(why)) => Some(why.clone()),
         };
         if let Some(why) = why.filter(|_| obstacle != reported) {
             self.status.warn(format_args!("{} is not followed yet: {why}", log.display()));
@@ -475,16 +478,12 @@ impl Directories {
         false
     }
 
-    /// The path by which the channel knows a log, or will. A log that was moved away keeps its first one.
+    /// The path by which the channel knows a log, or will.
     fn known_as(&self, log: &Path) -> PathBuf {
-        if let Some(known) = self.logs.get(log) {
-            return known.entry.known_as.clone();
+        match self.logs.get(log) {
+            Some(known) => known.entry.known_as.clone(),
+            None => registry::unused_path(log, self.logs.values().map(|other| &other.entry)),
         }
-        let mut known_as = log.to_owned();
-        while self.logs.values().any(|other| other.entry.known_as == known_as) {
-            known_as.as_mut_os_string().push("~");
-        }
-        known_as
     }
 
     fn open(&mut self, log: Log, of: usize, files: &BTreeMap<PathBuf, Listed>) -> Change {
@@ -537,8 +536,7 @@ impl Directories {
 
 /// The identity of a file's directory; 0 if that is gone.
 fn directory_of(file: &Path) -> Identity {
-    let dir = file.parent().and_then(|dir| dir.metadata().ok());
-    dir.map_or(Identity(0), |dir| Identity::new(FileId::of(&dir).inode, dir.created().ok()))
+    file.parent().map_or(Identity(0), registry::identity)
 }
 
 #[cfg(test)]

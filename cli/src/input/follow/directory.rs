@@ -46,7 +46,9 @@ impl Directory {
         below(
             dirs,
             &|file| {
-                matches(last, file) || file.strip_suffix(b".gz").is_some_and(|plain| matches(last, plain))
+                let is_skipped = last.ends_with(b"*") && is_backup(file);
+                matches(last, file) && !is_skipped
+                    || file.strip_suffix(b".gz").is_some_and(|plain| matches(last, plain))
             },
             Path::is_file,
         )
@@ -59,12 +61,16 @@ impl Directory {
 
     /// Warnings of the directories and backups in it that are not followed. `mentioned` has those that were there before, and then those of now.
     pub(super) fn mention_skipped(&self, mentioned: &mut Vec<PathBuf>) -> Vec<String> {
-        if !self.pattern.as_os_str().is_empty() {
-            return Vec::new();
-        }
-        let dirs = entries(&self.path, |name| matches(b"*", name), Path::is_dir).unwrap_or_default();
-        let backups = entries(&self.path, |name| matches(b"*", name) && is_backup(name), Path::is_file)
-            .unwrap_or_default();
+        let pattern = self.pattern.as_os_str().as_bytes();
+        let is_dir = |name: &[u8]| pattern.is_empty() && matches(b"*", name);
+        let dirs = entries(&self.path, is_dir, Path::is_dir).unwrap_or_default();
+        let pattern = if pattern.is_empty() { b"*" } else { pattern };
+        let backups = entries(
+            &self.path,
+            |name| pattern.ends_with(b"*") && matches(pattern, name) && is_backup(name),
+            Path::is_file,
+        )
+        .unwrap_or_default();
         let new = |found: &[PathBuf]| {
             let mut new = found.iter().filter(|path| !mentioned.contains(path));
             let (first, more) = (new.next()?.display(), new.count());

@@ -47,11 +47,14 @@ impl Log {
 
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
+        const MAX_SHOWN: usize = 8;
+        let files: Vec<_> = self.rotated.iter().take(MAX_SHOWN).map(|file| file.to_string_lossy()).collect();
         Some(format!(
-            "{} not followed: such names count as rotations of {}, and only lines that were in that log while it was followed are sent. \
-             To send the others, use `netchan send CHANNEL FILE`",
+            "{} not followed: such names count as earlier files of {}. To add their lines, send them once without --follow: {}{}",
             self.rotated_in_words()?,
-            self.path.display()
+            self.path.display(),
+            files.join(" "),
+            if self.rotated.len() > MAX_SHOWN { " ..." } else { "" }
         ))
     }
 

@@ -1,13 +1,16 @@
-//! What this machine remembers of the logs in a followed directory, so that the next run knows them under other names too.
+//! What this machine remembers of the logs in a directory that is followed or resumed, so that the next run knows them under other names too.
 //!
 //! The file has a header, and then three fields for each log, each ended by a NUL byte: its path, the path by which the channel knows it,
 //! and the identities of its directory and its files in decimal.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::identity::Identity;
+use super::{SavedPlace, rotation};
+use crate::input::content::FileId;
 
 const HEADER: &[u8] = b"logs1\0";
 
@@ -20,6 +23,62 @@ pub(super) struct Entry {
     pub(super) dir: Identity,
     /// The files that had its name, the newest last.
     pub(super) files: Vec<Identity>,
+}
+
+impl Entry {
+    /// Returns whether the log that was at `old` is now `file` at `new`, and was not just rotated.
+    pub(super) fn has_moved(&self, old: &Path, new: &Path, file: Identity) -> bool {
+        let is_kept_beside = rotation::is_rotated(new, old)
+            || new.parent() == old.parent() && rotation::has_counter_at_end(new, old);
+        self.files.last() == Some(&file) && !is_kept_beside
+    }
+}
+
+/// The identity of a file or a directory; 0 if it is gone.
+pub(super) fn identity(path: &Path) -> Identity {
+    path.metadata().map_or(Identity(0), |it| Identity::new(FileId::of(&it).inode, it.created().ok()))
+}
+
+/// The path by which the channel is to know a new log, if the `known` ones have these. A log that was moved away keeps its first one.
+pub(super) fn unused_path<'a>(log: &Path, known: impl Iterator<Item = &'a Entry> + Clone) -> PathBuf {
+    let mut known_as = log.to_owned();
+    while known.clone().any(|other| other.known_as == known_as) {
+        known_as.as_mut_os_string().push("~");
+    }
+    known_as
+}
+
+/// Enters `logs` of one directory into its registry, and returns the paths by which the channel knows them: others, if they were renamed.
+pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
+    let before = saved.read().map(|(bytes, _)| bytes).unwrap_or_default();
+    let (mut known, mut missing): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        decode(&before).into_iter().partition(|(path, _)| path.exists());
+    for log in logs {
+        let moved = missing.iter().find(|(old, entry)| entry.has_moved(old, log, identity(log)));
+        if let Some(old) = moved.filter(|_| !known.contains_key(*log)).map(|(old, _)| old.clone()) {
+            known.extend(missing.remove(&old).map(|entry| (log.to_path_buf(), entry)));
+        }
+    }
+    let mut paths = Vec::new();
+    for log in logs {
+        let known_as =
+            known.get(*log).map_or_else(|| unused_path(log, known.values()), |entry| entry.known_as.clone());
+        let (dir, files) = (log.parent().map_or(Identity(0), identity), vec![identity(log)]);
+        known.insert(log.to_path_buf(), Entry { known_as: known_as.clone(), dir, files });
+        paths.push(known_as);
+    }
+    // Between a rotation and the next line there may be no log.
+    known.extend(
+        missing
+            .into_iter()
+            .filter(|(path, _)| rotation::rotated(path, &[]).is_ok_and(|files| !files.is_empty())),
+    );
+    let bytes = encode(known.iter().map(|(path, entry)| (&**path, entry)));
+    if bytes != before {
+        // Without the registry, a file that is renamed later is sent again, with a notice.
+        let _ = saved.write(&bytes, true);
+    }
+    paths
 }
 
 pub(super) fn encode<'a>(logs: impl Iterator<Item = (&'a Path, &'a Entry)>) -> Vec<u8> {

@@ -167,7 +167,8 @@ impl Tail {
         };
         ensure!(
             is_same_split,
-            "{} was split into records in another way before: use the same --null, --delimiter, --multiline or --whole",
+            "{} was split into records in another way before: use --null, --delimiter, --multiline and --whole as before. \
+             To change them, first send this file once with --resume and the earlier options",
             self.path.display()
         );
         // Nothing is known yet of the rotated files that were there when the command began.

@@ -151,7 +151,8 @@ pub(crate) fn is_compressed_twin(file: &Path, files: &[PathBuf]) -> bool {
     rotation::unpacked(file).is_some_and(|plain| files.contains(&plain) && is_copy_of(file, &plain))
 }
 
-pub(super) fn is_copy_of(file: &Path, original: &Path) -> bool {
+/// Returns whether `original` begins with all of `file`.
+pub(crate) fn is_copy_of(file: &Path, original: &Path) -> bool {
     open(file).zip(open(original)).is_some_and(|(file, original)| backup::is_start_of(&file, &original))
 }
 

@@ -64,6 +64,15 @@ impl PatternCore {
             Some(channel) if channel.log == log => {
                 // Listed again, on another connection; or the log created in between is deleted.
                 channel.recreated = None;
+                if let ChannelState::Done(Some(position)) = channel.state
+                    && self.options.follow
+                    && channel.sealed_on.is_some_and(|connection| connection < self.connections)
+                {
+                    (channel.state, channel.has_joined) =
+                        (ChannelState::Queued(Start::Resume(position)), false);
+                    channel.paused.iter_mut().for_each(|paused| paused.reopen(position));
+                    self.queue.push_back(name);
+                }
                 return;
             }
             Some(MatchingChannel { recreated, state: ChannelState::Active(_), .. }) => {

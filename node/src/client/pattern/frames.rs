@@ -28,6 +28,7 @@ impl PatternCore {
         match frame {
             Frame::Ready(peer) => {
                 self.events.push(Event::Connected { node: peer.node });
+                self.connections += 1;
                 self.opens_left = MAX_OPENS - self.active;
                 if matches!(self.phase, Phase::Reading) {
                     self.begin_watching(now);

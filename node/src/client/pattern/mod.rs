@@ -88,6 +88,8 @@ pub struct PatternCore {
     queue: VecDeque<ChannelName>,
     /// Channels that may still be opened before the next turn.
     opens_left: usize,
+    /// Connections that became ready.
+    connections: u64,
     /// The slot that may receive a batch larger than its window.
     large_batch_slot: Option<usize>,
     /// When slots change hands, and failed streams are opened again.
@@ -125,6 +127,7 @@ impl PatternCore {
             given_in_turn: 0,
             queue: VecDeque::new(),
             opens_left: MAX_OPENS,
+            connections: 0,
             large_batch_slot: None,
             next_turn: None,
             merge_deadline: None,

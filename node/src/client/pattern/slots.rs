@@ -126,6 +126,7 @@ impl PatternCore {
                 None if is_deleted => drop(self.channels.remove(&name)),
                 None => {
                     channel.state = ChannelState::Done(subscription.position());
+                    channel.sealed_on = subscription.is_sealed.then_some(self.connections);
                     channel.keep(subscription, &mut self.reconnect);
                 }
             }

@@ -21,6 +21,8 @@ pub(super) struct MatchingChannel {
     pub(super) is_unavailable: bool,
     /// It existed when the node first listed channels.
     pub(super) is_initial: bool,
+    /// The connection on which it ended at a seal, counted from 1. A node that comes back may have been restored to a time before that.
+    pub(super) sealed_on: Option<u64>,
     /// The subscription while it has no slot, if there is a cursor that may have to be moved.
     pub(super) paused: Option<Box<ChannelSubscription>>,
 }
@@ -45,6 +47,7 @@ impl MatchingChannel {
             is_listed: false,
             is_unavailable: false,
             is_initial: false,
+            sealed_on: None,
             paused: None,
         }
     }

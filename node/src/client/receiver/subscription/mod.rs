@@ -115,6 +115,8 @@ pub(crate) struct ChannelSubscription {
     /// It has no stream, and only commits.
     is_paused: bool,
     is_settled: bool,
+    /// It ended at a seal.
+    pub(crate) is_sealed: bool,
     /// The id of the SEEK that has no reply yet.
     pending_seek: Option<u32>,
     /// Offsets that the sender wants confirmed once all before them is received, and the first of them.
@@ -161,6 +163,7 @@ impl ChannelSubscription {
             rollback: Rollback::No,
             is_paused: false,
             is_settled: false,
+            is_sealed: false,
             pending_seek: None,
             awaited: Awaited::default(),
             next_awaited: Offset::NONE,
@@ -361,6 +364,7 @@ impl ChannelSubscription {
             }
             Delivery::Sealed { end } => {
                 self.events.push(Event::Sealed { end });
+                self.is_sealed = true;
                 self.finish(reconnect);
                 Some(Next::Over)
             }
@@ -503,7 +507,7 @@ impl ChannelSubscription {
         (self.start_time, self.before_wait) = (time_of(&start), None);
         self.discard_batches();
         self.clear_awaited();
-        self.end_offset = Offset::NONE;
+        (self.end_offset, self.is_sealed) = (Offset::NONE, false);
         self.pending_seek = self.incoming.seek(start);
     }
 

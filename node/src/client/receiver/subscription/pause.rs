@@ -5,7 +5,7 @@
 
 use netchan_proto::{Position, Start};
 
-use super::ChannelSubscription;
+use super::{ChannelSubscription, Phase};
 use crate::client::reconnect::Reconnect;
 
 impl ChannelSubscription {
@@ -16,6 +16,12 @@ impl ChannelSubscription {
         if let Some(position) = self.position().filter(|_| self.is_reading()) {
             self.reset_to(Start::Resume(position));
         }
+    }
+
+    /// Has a paused subscription that is over read on from `position`, without moving its cursor.
+    pub(crate) fn reopen(&mut self, position: Position) {
+        self.phase = Phase::Reading;
+        self.reset_to(Start::Resume(position));
     }
 
     /// Lets [`begin`](Self::begin) open a stream again.

@@ -1,0 +1,109 @@
+//! Finds JSON fields in `--filter` and `--format` that are misspelt. They cause no error: such a filter never matches.
+
+use std::time::Duration;
+
+use netchan::{Node, Pattern, Record, Start};
+use regex::Regex;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::args;
+use crate::args::format::{Field, Part};
+use crate::terminal::status::Status;
+
+/// How long to wait for the node. Receiving says why it does not answer.
+const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// Shorter names are similar to each other by chance.
+const MIN_NAME: usize = 3;
+
+/// Names the fields that a recent record lacks, if it has one of nearly the same name.
+pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
+    let paths = paths(&args);
+    if paths.is_empty() || args.via.is_some() || status.is_quiet() {
+        return;
+    }
+    let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await else { return };
+    let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
+    for path in paths {
+        if let Some(similar) = similar(&json, &path) {
+            status.tell(format_args!(
+                "the latest record has no field {}, but {similar}: is it misspelt?",
+                path.join(".")
+            ));
+        }
+    }
+}
+
+/// The paths of the JSON fields that the command line names.
+fn paths(args: &args::Recv) -> Vec<Vec<String>> {
+    let in_format = args.format.iter().flat_map(|format| &format.0).filter_map(|part| match part {
+        Part::Field(Field::Json(path), _) => Some(path.clone()),
+        _ => None,
+    });
+    let mut paths: Vec<_> = in_format.collect();
+    if let (Some(filter), Ok(field)) = (&args.filter, Regex::new(r"(?:^|[\s(])json\.([\w.]+)")) {
+        let found = field.captures_iter(filter.text());
+        paths.extend(found.map(|found| found[1].split('.').map(String::from).collect()));
+    }
+    paths.sort();
+    paths.dedup();
+    paths
+}
+
+/// The last record of the channel, or of one that matches.
+async fn recent(node: &Node, target: &str) -> Option<Record> {
+    let name = match Pattern::is_meant(target) {
+        true => {
+            let newest =
+                node.channels(target).await.ok()?.into_iter().max_by_key(|info| info.last_time)?.name;
+            let remote = netchan::parse_pattern(target).ok()?.0;
+            remote.map_or_else(|| format!("./{newest}"), |remote| format!("{remote}/{newest}"))
+        }
+        false => target.to_owned(),
+    };
+    let receiver = node.receiver(name).from(Start::Last(1)).follow(false).wait(false);
+    receiver.open().await.ok()?.recv().await.ok()?
+}
+
+/// The path in `json` that was probably meant, if it does not have `path`.
+fn similar(json: &Value, path: &[String]) -> Option<String> {
+    let (name, rest) = path.split_first()?;
+    let fields = json.as_object()?;
+    if let Some(inner) = fields.get(name) {
+        return Some(format!("{name}.{}", similar(inner, rest)?));
+    }
+    // The prefix of filters, in a format.
+    if name == "json" && rest.first().is_some_and(|first| fields.contains_key(first)) {
+        return Some(rest.join("."));
+    }
+    let is_similar = |other: &&String| {
+        let distance = strsim::osa_distance(&name.to_lowercase(), &other.to_lowercase());
+        let has_other_number =
+            !name.chars().filter(char::is_ascii_digit).eq(other.chars().filter(char::is_ascii_digit));
+        distance <= usize::from(name.len() >= MIN_NAME) && !has_other_number
+    };
+    fields.keys().find(is_similar).cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_near_miss_is_named() {
+        let json = serde_json::json!({"celsius": 1, "user": {"name": 2}, "t": 3, "temp1": 4});
+        for (path, expected) in [
+            ("celcius", Some("celsius")),
+            ("user.nmae", Some("user.name")),
+            ("json.celsius", Some("celsius")),
+            ("T", Some("t")),
+            ("celsius", None),
+            ("error", None),
+            ("v", None),
+            ("temp2", None),
+        ] {
+            let path: Vec<String> = path.split('.').map(String::from).collect();
+            assert_eq!(similar(&json, &path).as_deref(), expected, "{path:?}");
+        }
+    }
+}
