@@ -107,8 +107,8 @@ pub(crate) struct Send {
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
-    /// Never run two senders for one file and channel, not even for a trial: the later one takes over, and the earlier one may end with an error
-    /// at its next line.
+    /// If the same command runs already, this one waits until that ends. Two other commands that send one file to one channel
+    /// repeat no line, but one of them may end with an error.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
@@ -118,7 +118,7 @@ pub(crate) struct Send {
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
     ///
-    /// FILE is known by its path, also after `gzip FILE` or gunzip, and after it was renamed within its directory (this machine's data
+    /// FILE is known by its path, also after `gzip FILE` or gunzip, and after it was renamed within its directory other than by a rotation (this machine's data
     /// directory remembers that). In another directory it is a new file, and is sent again. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the

@@ -223,6 +223,12 @@ pub(crate) fn in_message(time: Timestamp) -> String {
 /// # Errors
 /// Names both in local time, and suggests yesterday for a range over midnight.
 pub(crate) fn check_range(since: When, until: When, now: Timestamp) -> Result<(), String> {
+    if since == until
+        && matches!(since, When::At(_))
+        && strftime(since.at(now), "%T").as_deref() == Some("00:00:00")
+    {
+        return Err("--since and --until are the same time, since a date means the start of that day: give the next day to --until".into());
+    }
     if since.at(now) <= until.at(now) {
         return Ok(());
     }

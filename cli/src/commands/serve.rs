@@ -1,7 +1,9 @@
 //! `netchan serve`: a node for this machine's channels, which runs until it is stopped.
 
+use std::convert::Infallible;
 use std::net::ToSocketAddrs;
 use std::path::Path;
+use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -9,7 +11,7 @@ use netchan::{ErrorKind, LogOptions, Node, Retention, Side};
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::args;
 use crate::commands::channel_settings::retention;
@@ -23,6 +25,8 @@ use crate::terminal::status::Status;
 
 /// How often to try a data directory that another program has open.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the program that has the data directory open is asked, and how long its answer may take.
+const HOLDER_TIME: Duration = Duration::from_secs(3);
 /// With `--stdio`, how often to try a directory whose owner is just starting or stopping.
 const MAX_TRIES: u32 = 50;
 /// Channels whose limits are looked at on start. That opens their logs.
@@ -45,9 +49,11 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     if !is_holder {
         mention_holder(&node, &args, &dir, status);
+        let mut watch = pin!(watch_holder(&node, &dir, status));
         while !node.hold().await.map_err(node::listen_error)? {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
+                never = &mut watch => match never {},
                 () = hangup.wait() => reload_tokens(&args, &node, status),
                 _ = stop.wait() => {
                     node.shutdown(SHUTDOWN).await?;
@@ -94,6 +100,22 @@ fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
             )),
             None => status.tell(waits),
         },
+    }
+}
+
+/// Warns whenever the program that has the data directory open stops answering, as after Ctrl-Z: then no channel is served.
+async fn watch_holder(node: &Node, dir: &Path, status: Status) -> Infallible {
+    loop {
+        sleep(HOLDER_TIME).await;
+        let mut answer = pin!(node.status(""));
+        if timeout(HOLDER_TIME, &mut answer).await.is_err() {
+            status.warn(format_args!(
+                "{} has {} open and does not answer: no channel is served until it goes on or ends",
+                holder::name(dir),
+                dir.display()
+            ));
+            let _ = answer.await;
+        }
     }
 }
 

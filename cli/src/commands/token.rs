@@ -13,7 +13,7 @@ pub(crate) fn run(args: &args::Token, status: Status) -> Result<Exit> {
     let Some(file) = &args.file else { return print(&[token]) };
     let path = file.display();
     if tokens::add(&token, file)? {
-        status.say(format_args!(
+        status.tell(format_args!(
             "added a token to {path}: `netchan serve` accepts all of its lines after SIGHUP"
         ));
     } else {

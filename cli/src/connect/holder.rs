@@ -54,7 +54,7 @@ pub(crate) fn holder(dir: &Path) -> Holder {
 }
 
 /// The program that has locked the file, if the system shows it.
-fn locker(lock: &File) -> Option<Program> {
+pub(crate) fn locker(lock: &File) -> Option<Program> {
     let inode = format!(":{}", lock.metadata().ok()?.ino());
     let locks = std::fs::read_to_string("/proc/locks").ok()?;
     let pid =

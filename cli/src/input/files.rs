@@ -168,16 +168,21 @@ pub(crate) fn is_backup(name: &[u8]) -> bool {
     ["~", ".bak", ".orig"].iter().any(|ending| name.ends_with(ending.as_bytes()))
 }
 
-/// The file beside `copy` that has the same content, if browsers and file managers give such a name to its copies: `a (1).csv`, `a - Copy.csv`.
+/// The file beside `copy` that has the same content and [its name](name_of_original).
 pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
+    let original = name_of_original(copy)?;
+    let is_same =
+        copy.metadata().ok()?.len() == original.metadata().ok()?.len() && is_copy_of(copy, &original);
+    is_same.then_some(original)
+}
+
+/// The path of the original, if browsers and file managers give such a name to a copy: `a (1).csv`, `a - Copy.csv`.
+pub(crate) fn name_of_original(copy: &Path) -> Option<PathBuf> {
     static ADDED: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r"(?i)( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)").ok());
     let name = copy.file_name()?.to_str()?;
     let added = ADDED.as_ref()?.find_iter(name).last()?;
-    let original = copy.with_file_name([&name[..added.start()], &name[added.end()..]].concat());
-    let is_same =
-        copy.metadata().ok()?.len() == original.metadata().ok()?.len() && is_copy_of(copy, &original);
-    is_same.then_some(original)
+    Some(copy.with_file_name([&name[..added.start()], &name[added.end()..]].concat()))
 }
 
 /// Says that a file cannot be read, and what may have been meant.

@@ -317,6 +317,15 @@ pub(crate) fn truncate_to(
     file.set_len(expected)
         .and_then(|()| file.sync_data())
         .with_context(|| format!("{} cannot be truncated", path.display()))?;
+    status.tell_often(
+        "truncated output",
+        format_args!(
+            "{}: the last run was killed, so the {} bytes after its saved position are removed, and its records among them are \
+             received again. Let no other program write to this file",
+            path.display(),
+            length - expected
+        ),
+    );
     Ok(expected)
 }
 

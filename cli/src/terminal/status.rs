@@ -80,6 +80,13 @@ impl Status {
         }
     }
 
+    /// As [`tell`](Self::tell), for lines that may repeat often: those of one `kind` are limited.
+    pub(crate) fn tell_often(self, kind: &'static str, text: impl Display) {
+        if !self.is_quiet {
+            print_limited(DIM, kind, &text.to_string());
+        }
+    }
+
     /// As [`warn`](Self::warn), for lines that may repeat often: those of one `kind` are limited.
     pub(crate) fn warn_often(self, kind: &'static str, text: impl Display) {
         print_limited(YELLOW, kind, &text.to_string());

@@ -421,3 +421,31 @@ fn a_second_serve_names_the_first() {
     let said = dir.spawn(&format!("serve --listen {address}")).wait_for_line("already");
     assert_says(&said, &["netchan serve (process ", &address]);
 }
+
+#[test]
+fn serve_names_a_program_before_it_that_is_suspended() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let first = dir.spawn("recv x --from earliest");
+    first.wait_for_stdout(2);
+    let mut serve = dir.spawn("serve --listen 127.0.0.1:0");
+    serve.wait_for_line("through it");
+    first.signal("STOP");
+    assert_says(&serve.wait_for_line("does not answer"), &["netchan recv (process "]);
+}
+
+#[test]
+fn an_output_that_was_deleted_without_its_position_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let recv = || dir.run("recv x --from earliest --no-follow --position at --output out").success().stderr;
+    recv();
+    fs::remove_file(dir.path("out")).unwrap();
+    assert_says(&recv(), &["out is new", "delete the position file"]);
+}
+
+#[test]
+fn one_date_as_both_ends_of_a_range_is_an_error() {
+    let said = TestDir::new().run("recv x --since 2026-03-04 --until 2026-03-04").code(1).stderr;
+    assert_says(&said, &["the start of that day"]);
+}

@@ -68,7 +68,11 @@ fn a_position_from_the_output_continues_after_its_record_and_notices_a_restored_
     copy(&dir, "backup", "data");
     dir.run_with_stdin("send x -q", &lines(9000..9200)).success();
     let done = dir.run(&from_last(&first)).code(4);
-    assert!(done.stderr.contains(" and offset >= 100;"), "{}", done.stderr);
+    assert!(
+        done.stderr.contains(" and offset >= 100, which without a filter are the last 30 "),
+        "{}",
+        done.stderr
+    );
     assert_eq!(done.lines().len(), 200);
 
     dir.run("rm x --yes").success();

@@ -243,7 +243,7 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     rename(&dir, "download.tmp", "orders.csv.1");
     sender.wait_for_line("orders.csv.1 is not followed");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
-    sender.wait_for_line("copy.csv has the same lines as");
+    sender.wait_for_line("copy.csv has only lines that");
     wait_for(&dir, "x", "1 1 id id");
     assert_eq!(sender.kill().stderr.lines().count(), 4);
     assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));

@@ -259,8 +259,8 @@ fn two_machines_that_pass_for_one_are_told_before_a_line_is_lost() {
     }
     append(&dir, "a/l", "");
     append(&dir, "b/l", "");
-    let words = format!("send {address}/m --follow logs/l --acks");
-    let mut senders = ["a", "b"].map(|place| Some(follow_in(&dir, place, &words)));
+    let words = |place| format!("send {address}/m --follow logs/l --acks --data-dir data-{place}");
+    let mut senders = ["a", "b"].map(|place| Some(follow_in(&dir, place, &words(place))));
     let mut ended: Option<(usize, Output)> = None;
     let mut lines = 0;
     wait_until("one of the senders to end", || {
@@ -352,10 +352,11 @@ fn an_edited_log_is_sent_again_with_a_warning() {
 }
 
 #[test]
-fn a_second_sender_of_the_same_file_takes_over() {
+fn of_two_other_commands_for_one_file_one_ends() {
     let dir = TestDir::new();
     append(&dir, "app.log", "0\n");
-    let mut senders = [(); 2].map(|()| dir.spawn("send x --follow app.log --listen none"));
+    let mut senders =
+        ["", "a.log"].map(|more| dir.spawn(&format!("send x --follow app.log {more} --listen none")));
     let mut lines = 1;
     let ended = wait_until("one of the senders to end", || {
         append(&dir, "app.log", &format!("{lines}\n"));
@@ -431,18 +432,18 @@ fn an_export_that_is_replaced_by_a_later_version_is_continued() {
 }
 
 #[test]
-fn a_second_sender_of_a_file_says_that_it_takes_over() {
+fn the_same_command_waits_until_the_first_one_ends() {
     let dir = TestDir::new();
     append(&dir, "a.log", "1\n");
     let start = || dir.spawn("send x --follow a.log --listen none");
     let first = start();
     wait_for(&dir, "x", "1");
     let mut second = start();
-    second.wait_for_line("already. This one takes over");
-    second.kill();
-    first.kill();
-    let alone = start();
+    second.wait_for_line("already: waiting until it ends");
     append(&dir, "a.log", "2\n");
     wait_for(&dir, "x", "1 2");
-    assert_eq!(alone.kill().stderr, "");
+    assert_eq!(first.kill().stderr, "");
+    append(&dir, "a.log", "3\n");
+    wait_for(&dir, "x", "1 2 3");
+    assert_eq!(second.kill().stderr.lines().count(), 1);
 }

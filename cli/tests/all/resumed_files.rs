@@ -336,3 +336,32 @@ fn a_last_line_that_grows_after_it_was_sent_as_complete_gives_a_warning() {
     std::fs::write(dir.path("mac.csv"), "1\r2\r3\r4").unwrap();
     assert!(dir.run("send x mac.csv --listen none").success().stderr.contains(r"--delimiter '\r'"));
 }
+
+#[test]
+fn a_file_that_has_changed_is_new_under_another_name() {
+    let dir = begun();
+    shell(&dir, "echo 3 >d/a; $NC send x d --resume").code(1);
+    shell(&dir, "mv d/a d/b; $NC send x d --resume").success();
+    assert_eq!(received(&dir), "13");
+}
+
+#[test]
+fn a_copy_is_not_sent_when_its_original_is_gone() {
+    let dir = begun();
+    shell(&dir, "cp d/a 'd/a (1)'; $NC send x d --resume; rm d/a; $NC send x d --resume").success();
+    assert_eq!(received(&dir), "12");
+}
+
+#[test]
+fn a_rotated_file_that_was_followed_is_not_sent_again_on_its_own() {
+    let dir = TestDir::new();
+    shell(&dir, "seq 3 >a.log").success();
+    let sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 3").success();
+    shell(&dir, "mv a.log a.log.1; echo 4 >a.log").success();
+    dir.run("recv x --from earliest --count 4").success();
+    sender.signal("TERM");
+    sender.wait();
+    assert!(dir.run("send x a.log.1 --resume").code(1).stderr.contains("was sent when it was"));
+    assert_eq!(received(&dir), "1234");
+}

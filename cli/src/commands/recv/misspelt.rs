@@ -24,10 +24,12 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     }
     let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await else { return };
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
+    let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
+    let effect = if saves { " The saved position also passes the records that do not match" } else { "" };
     for path in paths {
         if let Some(similar) = similar(&json, &path) {
             status.tell(format_args!(
-                "the latest record has no field {}, but {similar}: is it misspelt?",
+                "the latest record has no field {}, but {similar}: is it misspelt?{effect}",
                 path.join(".")
             ));
         }

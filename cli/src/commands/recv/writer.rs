@@ -362,9 +362,17 @@ fn open(
     Ok(match &args.output {
         Some(dir) if args.files => Output::RecordFiles(RecordFiles::open(dir, encoder(Escape::Off))?),
         Some(path) => {
+            let is_missing = !path.exists();
             let mut file = OutputFile::open(path)?;
             if args.position.is_some() {
                 file.lock()?;
+            }
+            let was_written = saved.is_some_and(|saved| saved.is_closed && saved.length > Some(0));
+            if was_written && is_missing && args.start.place().is_some() {
+                status.tell(format_args!(
+                    "{} is new: it gets only the records after the saved position. To have all in it, delete the position file too",
+                    path.display()
+                ));
             }
             if may_repeat && file.length() > Some(0) {
                 status.warn(has_earlier_content(path));

@@ -10,8 +10,10 @@ use anyhow::{Result, ensure};
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
+use super::logs::saved_place;
 use super::sender::{Channel, ChannelSender};
 use crate::args;
+use crate::input::files;
 use crate::input::follow::{
     Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
     name_before_gzip,
@@ -152,19 +154,41 @@ impl Continuing<'_> {
         Ok(opened)
     }
 
-    /// The sender and the place of a file that was sent before gzip or gunzip gave it this name.
+    /// The sender and the place of a file that was sent before gzip or gunzip gave it this name, or of its original, which is gone.
     ///
     /// # Errors
     /// The channel cannot be asked.
     pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
         let is_free = |before: &PathBuf| !self.channel.args.whole && !self.options.files.contains(before);
         let before_gunzip = || self.channel.args.resume.then(|| name_after_gzip(path));
-        let Some(before) = name_before_gzip(path).or_else(before_gunzip).filter(is_free) else {
+        let Some(before) = files::name_of_original(path)
+            .filter(|original| !original.exists())
+            .or_else(|| name_before_gzip(path))
+            .or_else(before_gunzip)
+            .filter(is_free)
+        else {
             return Ok(None);
         };
         let mut sender = self.sender(&before, 0).await?;
         let known = self.known(&mut sender, &before).await?;
         Ok(known.is_in(path).then_some((sender, known)))
+    }
+
+    /// Checks that a file which is new to the channel is not the last rotation of a log, whose lines were sent as those of that.
+    ///
+    /// # Errors
+    /// It is.
+    pub(super) fn check_unsent(&self, path: &Path) -> Result<()> {
+        let Some(log) = Log::of_rotated(path).filter(|_| self.channel.args.resume) else { return Ok(()) };
+        // To ask for a producer takes it from a sender that is running, so that only this machine's place is read.
+        let saved = saved_place(&log, self.channel.args, self.channel.target).and_then(|saved| saved.load());
+        ensure!(
+            !saved.is_some_and(|saved| saved.has_lines_of(path)),
+            "{} was sent when it was {}: nothing was sent now. To send its lines again, add --from-start",
+            path.display(),
+            log.display()
+        );
+        Ok(())
     }
 
     /// Warns of the `skipped` files of a log. Unless this is its first run, those with the usual names are rotations since.

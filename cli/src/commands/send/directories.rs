@@ -19,6 +19,7 @@ use super::continuing::{Continuing, MAX_TAILS};
 use super::logs::{Given, TailInput, group, resolved, saved_place, written};
 use super::message::{Message, Out};
 use crate::args;
+use crate::connect::holder;
 use crate::input::content::Content;
 use crate::input::files;
 use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTERVAL, Tail, Watcher};
@@ -65,7 +66,12 @@ fn directory(file: &Path) -> Result<Option<Directory>> {
         "{} has ** or .. in its pattern: * stands for one name, so give a pattern for each depth",
         file.display()
     );
-    Ok(Some(Directory { path: resolved(&file.iter().take(star).collect::<PathBuf>())?, pattern }))
+    let mut dir: PathBuf = file.iter().take(star).collect();
+    // The quotes of a pattern keep the shell from doing this.
+    if let (Ok(below), Some(home)) = (dir.strip_prefix("~"), std::env::home_dir()) {
+        dir = home.join(below);
+    }
+    Ok(Some(Directory { path: resolved(&dir)?, pattern }))
 }
 
 /// The logs of `--follow` that there are now, and what will change if it is given directories or patterns.
@@ -77,6 +83,7 @@ pub(super) fn followed(
     target: &Target,
     status: Status,
 ) -> Result<(Vec<TailInput>, Option<Changes>)> {
+    wait_for_other_sender(args, target, status);
     let (mut all, mut files) = (Vec::new(), Vec::new());
     for file in &args.files {
         match directory(file)? {
@@ -128,7 +135,6 @@ pub(super) fn followed(
             given.join(", ")
         ));
     }
-    mention_other_sender(args, target, status);
     scanner.args.from_start = false;
     if all.is_empty() {
         return Ok((tails, None));
@@ -138,18 +144,21 @@ pub(super) fn followed(
     Ok((tails, Some(Changes { found, paths })))
 }
 
-/// Warns if the same command runs already. It would notice only at its next line, perhaps when this one is long gone.
-fn mention_other_sender(args: &args::Send, target: &Target, status: Status) {
+/// Blocks while the same command runs already: the two would take the files from each other.
+fn wait_for_other_sender(args: &args::Send, target: &Target, status: Status) {
     let Some(file) = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).min() else {
         return;
     };
-    if saved_place(&file, args, target).is_some_and(|saved| saved.claim().unwrap_or(false)) {
+    let Some(saved) = saved_place(&file, args, target) else { return };
+    // Without the lock, the channel still takes each line once.
+    let _ = saved.claim(|lock| {
+        let other =
+            holder::locker(lock).map_or_else(|| "another command".to_owned(), |other| other.to_string());
         status.warn(format_args!(
-            "another command sends {} to {target} already. This one takes over, and the other may end with an error at its next line: \
-             restart it when you stop this one",
+            "{other} sends {} to {target} already: waiting until it ends",
             file.display()
         ));
-    }
+    });
 }
 
 /// Reads the directories, and looks at their new logs. Blocks.

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, followed};
-use super::logs::{TailInput, resumed, split, written};
+use super::logs::{TailInput, forget_file, resumed, split, written};
 use super::message::{Message, Out, Steps};
 use super::sender::{Channel, ChannelSender};
 use crate::args;
@@ -171,12 +171,14 @@ impl Input {
                     senders.push(sender);
                     begins.push(Begin::default());
                 } else if path.metadata().is_ok_and(|file| file.len() > 0) {
+                    continuing.check_unsent(&path)?;
                     new.push(path.clone());
                 }
             }
             let known = known.or_local(unreached);
             continuing.mention_skipped(&path, skipped, &known);
-            let (tail, begin) = continuing.open(path.clone(), beginning, known).await?;
+            let opened = continuing.open(path.clone(), beginning, known).await;
+            let (tail, begin) = opened.inspect_err(|_| forget_file(&path, args, channel.target))?;
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }

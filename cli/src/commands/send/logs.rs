@@ -106,13 +106,24 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
 fn earlier_paths(logs: &[PathBuf], args: &args::Send, target: &Target) -> BTreeMap<PathBuf, PathBuf> {
     let mut found = BTreeMap::new();
     for dir in logs.iter().filter_map(|log| log.parent()).collect::<BTreeSet<_>>() {
-        // The place of a followed directory.
-        let Some(saved) = saved_place(&dir.join(""), args, target) else { continue };
+        let Some(saved) = registry(dir, args, target) else { continue };
         let inside: Vec<&Path> =
             logs.iter().map(PathBuf::as_path).filter(|log| log.parent() == Some(dir)).collect();
         found.extend(inside.iter().map(|log| log.to_path_buf()).zip(follow::register(&inside, &saved)));
     }
     found
+}
+
+/// Has a file that `--resume` cannot continue count as a new one once it is renamed.
+pub(super) fn forget_file(log: &Path, args: &args::Send, target: &Target) {
+    if let Some(saved) = log.parent().filter(|_| args.resume).and_then(|dir| registry(dir, args, target)) {
+        follow::forget(log, &saved);
+    }
+}
+
+/// Where the files of a directory are remembered, as if it were followed.
+fn registry(dir: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    saved_place(&dir.join(""), args, target)
 }
 
 /// The logs among `paths` with their rotated files, and their paths alone. `named` are as for [`Log::group`].

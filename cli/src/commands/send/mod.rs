@@ -181,7 +181,12 @@ async fn complete(
     status: Status,
 ) -> Result<Exit> {
     if sending.has_only_invalid() {
-        bail!("{target}: nothing was sent, since no {} of the input is valid", split(args).word());
+        let json = if args.json { ". For plain JSON Lines, leave out --json" } else { "" };
+        let next = if args.resume { ". The next run skips them too, unless it has --from-start" } else { "" };
+        bail!(
+            "{target}: nothing was sent, since no {} of the input is valid{json}{next}",
+            split(args).word()
+        );
     }
     if args.seal {
         seal(sending, target, lost, status).await?;

@@ -498,7 +498,7 @@ impl Directories {
         // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
         let skips = self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path;
         let skipped = if skips { std::mem::take(&mut log.rotated) } else { Vec::new() };
-        self.warn_of_copy(&log.path, files);
+        self.warn_of_copy(&log, files);
         let file = files.get(&log.path).map(|listed| listed.file);
         let entry =
             Entry { known_as: known_as.clone(), dir: directory_of(&log.path), files: Vec::from_iter(file) };
@@ -506,12 +506,18 @@ impl Directories {
         Change::New { log, known_as, skipped }
     }
 
-    /// Warns if a new log has just the lines of another one. Equal content proves no copy, so that it is sent.
-    fn warn_of_copy(&self, new: &Path, files: &BTreeMap<PathBuf, Listed>) {
+    /// Warns if another log, or a rotated file, begins with all lines of a new log. Equal content proves no copy, so that it is sent.
+    fn warn_of_copy(&self, new: &Log, files: &BTreeMap<PathBuf, Listed>) {
         let len = |path: &Path| files.get(path).map(|listed| listed.version.len);
-        if let Some(log) = self.logs.keys().find(|log| len(log) == len(new) && roles::is_copy_of(new, log)) {
+        // The first scan would compare each file with each other one.
+        let may_be_it = |other: &&PathBuf| {
+            !new.rotated.contains(other) && (!self.is_first_scan || len(other) == len(&new.path))
+        };
+        let mut others = self.logs.keys().chain(self.left_out.keys()).filter(may_be_it);
+        let new = &new.path;
+        if let Some(log) = others.find(|other| *other != new && roles::is_copy_of(new, other)) {
             self.status.warn(format_args!(
-                "{} has the same lines as {}, and they are sent from both: keep copies in another directory",
+                "{} has only lines that {} has too, and they may be sent from both: keep copies in another directory",
                 new.display(),
                 log.display()
             ));

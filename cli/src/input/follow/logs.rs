@@ -17,6 +17,11 @@ impl Log {
         Log { path, rotated: Vec::new() }
     }
 
+    /// The log that exists, and of which `file` has the usual name of a rotation.
+    pub(crate) fn of_rotated(file: &Path) -> Option<PathBuf> {
+        log_of(file).filter(|log| log.exists() && Log::alone(log.clone()).has_usual_name(file))
+    }
+
     /// The logs that do not exist, although some of `paths` are named like their rotated files.
     pub(crate) fn missing<'a>(paths: impl Iterator<Item = &'a Path>) -> Vec<Log> {
         let mut logs = BTreeMap::<_, Vec<_>>::new();

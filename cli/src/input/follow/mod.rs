@@ -61,7 +61,7 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::registry::register;
+pub(crate) use self::registry::{forget, register};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;

@@ -81,6 +81,13 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
     paths
 }
 
+/// Removes from the registry which file `log` is.
+pub(crate) fn forget(log: &Path, saved: &SavedPlace) {
+    let mut known = decode(&saved.read().map(|(bytes, _)| bytes).unwrap_or_default());
+    known.iter_mut().filter(|(path, _)| path == log).for_each(|(_, entry)| entry.files.clear());
+    let _ = saved.write(&encode(known.iter().map(|(path, entry)| (&**path, entry))), true);
+}
+
 pub(super) fn encode<'a>(logs: impl Iterator<Item = (&'a Path, &'a Entry)>) -> Vec<u8> {
     let mut bytes = HEADER.to_vec();
     for (path, Entry { known_as, dir, files }) in logs {

@@ -9,6 +9,7 @@ use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
 use super::place::{Note, Place};
+use crate::input::content::Content;
 
 /// The folder in the data directory.
 const DIR: &str = "followed";
@@ -29,6 +30,11 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
+    /// Returns whether `file` begins as the one with the place, or as the one before it.
+    pub(crate) fn has_lines_of(&self, file: &Path) -> bool {
+        !self.is_first && Content::open(file, true).is_ok_and(|file| self.place.names_start_of(&file))
+    }
+
     /// `None` if the text is not that of a place.
     fn parse(note: &str) -> Option<Saved> {
         let Ok(Note::Place { sequence, place }) = note.parse() else { return None };
@@ -67,19 +73,20 @@ impl SavedPlace {
         self.write(format!("{note}\n").as_bytes(), false)
     }
 
-    /// Marks the file as followed until this process ends. Returns whether another process has done so too.
+    /// Marks the file as followed until this process ends. If another process has done so, calls `on_wait` with the lock, and blocks until that ends.
     ///
     /// # Errors
     /// The data directory cannot be written, or has no locks.
-    pub(crate) fn claim(&self) -> io::Result<bool> {
+    pub(crate) fn claim(&self, on_wait: impl FnOnce(&File)) -> io::Result<()> {
         self.create_dir()?;
         let path = self.path.with_extension("lock");
         let file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
-        let is_shared = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
-        // Shared, so that a third process notices this one after the first has ended.
-        file.try_lock_shared()?;
+        if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+            on_wait(&file);
+            file.lock()?;
+        }
         std::mem::forget(file);
-        Ok(is_shared)
+        Ok(())
     }
 
     /// Forgets the place of a log that is gone.

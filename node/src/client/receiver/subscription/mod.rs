@@ -348,6 +348,7 @@ impl ChannelSubscription {
                 Some(self.report_gap(from, to, why))
             }
             Delivery::Truncated { epoch, end } => {
+                let lost = self.position.offset.0.saturating_sub(end.0);
                 self.update_position(reconnect);
                 self.rollback = Rollback::No;
                 if !self.follow {
@@ -356,7 +357,8 @@ impl ChannelSubscription {
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
                     "{}: the channel was rolled back to offset {end}: records after it were lost in a crash, or an older copy \
-                     of the data was restored; discard the records with epoch <= {} and offset >= {end}; receiving continues there",
+                     of the data was restored; discard the records with epoch <= {} and offset >= {end}, which without a filter are the last \
+                     {lost} before this message; receiving continues there",
                     self.name(),
                     epoch.0
                 );
