@@ -90,9 +90,9 @@ one, and otherwise $NETCHAN_POSITION:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders
       SELECT body ->> 'id', body FROM (SELECT CAST(readfile('/dev/stdin') AS TEXT) AS body)
       WHERE true ON CONFLICT (id) DO NOTHING\"
-  A record that is sent again gets a new position, as when `send --follow` refills a channel that was restored from a backup. To undo \
-such a roll-back, store NETCHAN_EPOCH and NETCHAN_OFFSET too: its message says by these which rows to delete. That needs --position: \
-a --cursor is restored with the backup.
+  If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
+need nothing then: delete none. With NETCHAN_POSITION as the key, store NETCHAN_EPOCH and NETCHAN_OFFSET too, and delete the rows that \
+the message names by these. That needs --position: a --cursor is restored with the backup.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
@@ -255,8 +255,8 @@ pub(crate) struct Recv {
     ///
     /// As with --position, the next run skips records that were in a pipe whose reader died; --exec and --output skip nothing.
     ///
-    /// For a pattern or partitions, each channel has its own cursor of this name. Channels created after you first used the cursor are
-    /// read from their first record, even if the pattern matched no channel back then.
+    /// For a pattern or partitions, each channel has its own cursor of this name. Once one matching
+    /// channel has it, or the pattern was used with it, the channels that lack it count as new, and are read from their first record.
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
     pub(crate) cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end

@@ -92,8 +92,8 @@ pub(crate) struct Send {
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
     ///
-    /// The first run begins with the first line of FILE, without the files that were rotated before. To have those too, begin with
-    /// `netchan send CHANNEL app.log* --resume`. Each later run continues where the last one ended, even if that was killed.
+    /// The first run begins with the first line of FILE, without the files that were rotated before. `netchan send CHANNEL app.log.* --resume` adds
+    /// those, at any time, and repeats no line. Each later run continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
     /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
     /// empty the log, lines are repeated if it happens while this command is down. A line is sent
@@ -129,8 +129,7 @@ pub(crate) struct Send {
     ///
     /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. If you archive exports that way,
     /// send a late .gz export that has an old modification time with a command of its own, and unpack archived ones in another directory. The command says when it
-    /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and
-    /// rotations that are older than the first run are sent only by that run.
+    /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and rotations that are older than the first run are sent once.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too

@@ -229,7 +229,7 @@ async fn transfer(
                     source.status.warn(rolled_back(&source.name, end, lost, sender, &args.to).await?);
                     exit = exit.max(Exit::Truncated);
                 }
-                _ => exit = exit.max(print_missing(error, source.status)?),
+                _ => exit = exit.max(print_missing(error, "", source.status)?),
             },
         }
         records = source.next().await?;

@@ -168,18 +168,16 @@ pub(crate) fn is_backup(name: &[u8]) -> bool {
     ["~", ".bak", ".orig"].iter().any(|ending| name.ends_with(ending.as_bytes()))
 }
 
-/// The file beside `copy` that has the same content and [its name](name_of_original).
+/// The file beside `copy` that begins with all its lines, and has [its name](name_of_original).
 pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
-    let original = name_of_original(copy)?;
-    let is_same =
-        copy.metadata().ok()?.len() == original.metadata().ok()?.len() && is_copy_of(copy, &original);
-    is_same.then_some(original)
+    name_of_original(copy).filter(|original| is_copy_of(copy, original))
 }
 
-/// The path of the original, if browsers and file managers give such a name to a copy: `a (1).csv`, `a - Copy.csv`.
+/// The path of the original, if browsers, file managers and people give such a name to a copy: `a (1).csv`, `a - Copy.csv`, `a-backup.log`.
 pub(crate) fn name_of_original(copy: &Path) -> Option<PathBuf> {
-    static ADDED: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r"(?i)( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)").ok());
+    static ADDED: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"(?i)( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)|[-_.](copy|backup|bak)\b").ok()
+    });
     let name = copy.file_name()?.to_str()?;
     let added = ADDED.as_ref()?.find_iter(name).last()?;
     Some(copy.with_file_name([&name[..added.start()], &name[added.end()..]].concat()))

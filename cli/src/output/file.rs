@@ -207,7 +207,8 @@ pub(crate) fn lock_output(file: &File, path: &Path) -> Result<()> {
 /// The warning for an output that has content, though there is no position file yet: that may have been lost.
 pub(crate) fn has_earlier_content(path: &Path) -> String {
     format!(
-        "{} is not empty, but no position is saved: appending to it. If an earlier run wrote it, records are in it twice",
+        "{} is not empty, but no position is saved: appending to it. If an earlier run wrote it, records are in it twice. If another command writes \
+         it, use another file: after a crash, each removes what the other has added",
         path.display()
     )
 }

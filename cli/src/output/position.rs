@@ -122,13 +122,25 @@ impl PositionFile {
                     "{path} holds a position in the channel {}, not in {channel}: use one file for each",
                     entry.channel
                 ),
+                None if value["pattern"].is_string() => bail!(
+                    "{path} holds positions for the pattern {}, not for the channel {channel}: use one file for each",
+                    value["pattern"].as_str().unwrap_or_default()
+                ),
                 entry => entry.map(Entry::into_saved),
             },
             Scope::Pattern(pattern) => match value["pattern"].as_str() {
                 Some(other) if other != pattern => bail!(
                     "{path} holds positions for the pattern {other}, not for {pattern}: use one file for each"
                 ),
-                _ => pattern_from_json(&value).or_else(|| before_partitions(&value, pattern)),
+                _ => match (
+                    pattern_from_json(&value).or_else(|| before_partitions(&value, pattern)),
+                    Entry::from_json(&value),
+                ) {
+                    (None, Some(Entry { channel, .. })) => bail!(
+                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use one file for each"
+                    ),
+                    (saved, _) => saved,
+                },
             },
         };
         saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
@@ -385,10 +397,10 @@ mod tests {
         }
         let refused = |file: PositionFile| file.load().unwrap_err().to_string();
         assert!(refused(of_pattern(&path, "b/*")).contains("for the pattern a/*"));
-        assert!(refused(of_channel(&path, "a/b")).contains("not a position file"));
+        assert!(refused(of_channel(&path, "a/b")).contains("not for the channel a/b"));
         of_channel(&path, "a/b").save(&saved(1), false).unwrap();
-        assert!(refused(of_pattern(&path, "a/*")).contains("not a position file"));
-        assert!(refused(of_pattern(&path, "a/b@*")).contains("not a position file"));
+        assert!(refused(of_pattern(&path, "a/*")).contains("not for the pattern"));
+        assert!(refused(of_pattern(&path, "a/b@*")).contains("not for the pattern"));
         let positions = [(channel("a/b"), BEFORE_FIRST)].into_iter().collect();
         of_channel(&path, "a/b").save(&Saved { positions, ..Saved::default() }, false).unwrap();
         assert_eq!(of_pattern(&path, "a/b@*").load().unwrap(), Some(Saved::default()));

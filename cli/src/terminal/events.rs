@@ -3,6 +3,7 @@
 use netchan::{Durability, Error, ErrorKind, Event};
 
 use crate::exit::Exit;
+use crate::terminal::hints::at_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -83,12 +84,12 @@ pub(crate) fn reason(why: &Error, target: &str) -> String {
 ///
 /// # Errors
 /// Returns any other error.
-pub(crate) fn print_missing(error: Error, status: Status) -> Result<Exit, Error> {
+pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Result<Exit, Error> {
     let (kind, exit) = match error.kind() {
         ErrorKind::Gap { .. } => ("gap", Exit::Gap),
         ErrorKind::Truncated { .. } => ("truncated", Exit::Truncated),
         _ => return Err(error),
     };
-    status.warn_often(kind, error);
+    status.warn_often(kind, at_node(error.to_string(), target));
     Ok(exit)
 }

@@ -47,9 +47,21 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
         (ErrorKind::Target, _) if text.starts_with("\"/") => format!(
             "{text}; to name a channel of another data directory, use --data-dir DIR, and for the TO of `copy` --to-data-dir DIR"
         ),
-        (ErrorKind::Auth, _) => format!("{text}: give it with --token-file FILE"),
+        (ErrorKind::Auth, _) => {
+            format!("{}: give it with --token-file FILE", at_node(text, target.unwrap_or_default()))
+        }
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
+        }
+        _ => text,
+    }
+}
+
+/// A message of the library that begins with a channel's name, with the node of `target` before that.
+pub(crate) fn at_node(text: String, target: &str) -> String {
+    match parse_names(target) {
+        Ok((Some(node), _)) if target.contains('/') && !text.contains(&node.to_string()) => {
+            format!("{node}/{text}")
         }
         _ => text,
     }
@@ -99,7 +111,9 @@ pub(crate) fn token_as_file(words: &[OsString]) -> Option<&'static str> {
 /// A notice if the command line `words` gives a token to a `send` that connects to no other node, and names no port: its address may be missing.
 pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<String> {
     let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
-    let is_local = matches!(parse_names(&send.target), Ok((None, _))) && send.via.is_none();
+    let is_local = matches!(parse_names(&send.target), Ok((None, _)))
+        && send.via.is_none()
+        && host_without_port(&send.target).is_none();
     let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();
     (has("--token") && is_local && !serves).then(|| {
         format!(

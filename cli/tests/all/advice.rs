@@ -449,3 +449,15 @@ fn one_date_as_both_ends_of_a_range_is_an_error() {
     let said = TestDir::new().run("recv x --since 2026-03-04 --until 2026-03-04").code(1).stderr;
     assert_says(&said, &["the start of that day"]);
 }
+
+#[test]
+fn a_position_file_that_is_misused_says_how() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/x", b"a\n").success();
+    let recv = |words: &str| dir.run(&format!("recv {words} --from earliest --no-follow"));
+    assert_says(&recv("s/x --position f --output ./f").code(1).stderr, &["the same file"]);
+    recv("s/x --position one").success();
+    recv("s/* --position all").success();
+    assert_says(&recv("s/* --position one").code(1).stderr, &["in the channel s/x, not for the pattern"]);
+    assert_says(&recv("s/x --position all").code(1).stderr, &["for the pattern s/*, not for the channel"]);
+}

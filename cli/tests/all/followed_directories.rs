@@ -99,7 +99,7 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*.log");
     let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "a1");
-    assert!(sender.kill().stderr.contains("a.log.1 is not followed"));
+    assert!(sender.kill().stderr.contains("a.log.1 is older than this first run"));
     fs::create_dir(dir.path("logs/b")).unwrap();
     append(&dir, "b/b.log.1", "b1\n");
     append(&dir, "b/b.log", "b2\n");
@@ -270,7 +270,7 @@ fn an_export_with_the_same_header_is_not_called_a_repetition() {
     append(&dir, "new.tmp", "id\n2\n3\n");
     rename(&dir, "new.tmp", "today.csv");
     wait_for(&dir, "x", "1 2 3 id id");
-    assert_eq!(sender.stderr(), "");
+    assert!(sender.stderr().ends_with("was replaced: sending the new file from its first line\n"));
     append(&dir, "new.tmp", "id\n2\n4\n");
     rename(&dir, "new.tmp", "today.csv");
     sender.wait_for_line("has lines that were sent before");

@@ -114,7 +114,7 @@ fn rotated_files_are_not_followed_beside_their_log() {
     append(&dir, "logs/app.log", b"2\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert!(done.stderr.contains("app.log.1 is not followed"), "{}", done.stderr);
+    assert!(done.stderr.contains("app.log.1 is older than this first run"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n");
 }
 
@@ -197,8 +197,8 @@ fn numbered_logs_that_are_named_are_followed_beside_the_one_without_a_number() {
     append(&dir, "worker-1.log", b"b2\n");
     sender.wait_for_stdout(10);
     let done = stop(sender);
-    assert_eq!(done.stderr.matches("is not followed").count(), 1, "{}", done.stderr);
-    assert!(done.stderr.contains("worker.log.1 is not followed"), "{}", done.stderr);
+    assert_eq!(done.stderr.matches("left out").count(), 1, "{}", done.stderr);
+    assert!(done.stderr.contains("worker.log.1 is older than this first run"), "{}", done.stderr);
     append(&dir, "worker-1.log", b"b3\n");
     let sender = follow(&dir, words);
     sender.wait_for_stdout(2);

@@ -56,7 +56,7 @@ fn plain_lines_are_sent_byte_for_byte_with_a_warning_if_they_are_no_text() {
             let done = send(&dir, &format!("{name} {words}")).success();
             assert!(done.stderr.contains(why), "{words}: {}", done.stderr);
         }
-        assert_eq!(send(&dir, &format!("{name} in --whole")).success().stderr, "");
+        assert_eq!(send(&dir, &format!("{name}2 in --whole")).success().stderr, "");
     }
 }
 

@@ -365,3 +365,29 @@ fn a_rotated_file_that_was_followed_is_not_sent_again_on_its_own() {
     assert!(dir.run("send x a.log.1 --resume").code(1).stderr.contains("was sent when it was"));
     assert_eq!(received(&dir), "1234");
 }
+
+#[test]
+fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() {
+    let dir = TestDir::new();
+    shell(
+        &dir,
+        "echo 1 >a.log.2; touch -d @1000 a.log.2; echo 2 >a.log.1; touch -d @2000 a.log.1; echo 3 >a.log",
+    )
+    .success();
+    let mut sender = dir.spawn("send x a.log --follow --listen none");
+    sender.wait_for_line("older than this first run");
+    dir.run("recv x --from earliest --count 1").success();
+    let rotate = "for n in 4 3 2 1; do for e in '' .gz; do mv a.log.$n$e a.log.$((n+1))$e; done; done; mv a.log a.log.1; gzip a.log.3";
+    shell(&dir, &format!("{rotate}; echo 4 >a.log")).success();
+    dir.run("recv x --from earliest --count 2").success();
+    shell(&dir, "$NC send x a.log.* --resume").success();
+    assert_eq!(received(&dir), "3412");
+    shell(&dir, &format!("{rotate}; echo 5 >a.log; $NC send x a.log.* --resume")).success();
+    dir.run("recv x --from earliest --count 5").success();
+    assert!(sender.is_running());
+    sender.kill();
+    shell(&dir, "$NC send x a.log* --resume").success();
+    assert!(shell(&dir, "$NC send x a.log.1 --resume").code(1).stderr.contains("left out"));
+    assert_eq!(received(&dir), "34125");
+    assert!(shell(&dir, "$NC send x a.log").success().stderr.contains("is sent whole"));
+}

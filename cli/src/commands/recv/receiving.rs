@@ -372,7 +372,7 @@ impl Receiving {
     fn report(&mut self, error: Error) -> Result<()> {
         let source = &self.source;
         self.writer.write(|| source.positions())?;
-        match events::print_missing(error, self.status) {
+        match events::print_missing(error, &self.target, self.status) {
             Ok(exit) => self.exit = self.exit.max(exit),
             Err(error) if self.source.continues_after_errors() => self.ended = Some(error),
             Err(error) => {

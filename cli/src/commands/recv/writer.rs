@@ -5,10 +5,10 @@
 use std::fs::File;
 use std::io::IsTerminal;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use netchan::{ChannelName, ChannelPositions, Position, Record, Start};
 use tokio::time::Instant;
 
@@ -64,6 +64,11 @@ impl Writer {
     /// # Errors
     /// The output cannot be opened, or does not belong to the saved position.
     pub(super) fn open(args: &args::Recv, scope: Scope, stdout: &OwnedFd, status: Status) -> Result<Writer> {
+        let absolute = |path: &Option<PathBuf>| std::path::absolute(path.as_ref()?).ok();
+        ensure!(
+            args.position.is_none() || absolute(&args.position) != absolute(&args.output),
+            "--position and --output name the same file, and the position would replace the records: use two files"
+        );
         let file = args.position.as_deref().map(|path| PositionFile::new(path, scope.clone()));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();

@@ -10,12 +10,12 @@ use anyhow::{Result, ensure};
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
-use super::logs::saved_place;
+use super::logs::{backlog, saved_place};
 use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{
-    Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
+    Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
     name_before_gzip,
 };
 
@@ -191,12 +191,26 @@ impl Continuing<'_> {
         Ok(())
     }
 
-    /// Warns of the `skipped` files of a log. Unless this is its first run, those with the usual names are rotations since.
-    pub(super) fn mention_skipped(&self, log: &Path, mut skipped: Vec<PathBuf>, known: &Known) {
-        let log = Log::alone(log.to_owned());
-        skipped.retain(|file| known.note.is_empty() || !log.has_usual_name(file));
-        log.sort_by_age(&mut skipped);
-        Log { rotated: skipped, ..log }.not_followed().inspect(|warning| self.options.status.warn(warning));
+    /// Warns of the `skipped` files of a log, and remembers them. Unless this is its first run, those with the usual names are rotations since.
+    pub(super) fn mention_skipped(&self, skipped: Option<(Log, Backlog)>, known: &Known) {
+        let Some((Log { path, rotated: skipped }, files)) = skipped else { return };
+        let (Channel { args, target, .. }, status) = (self.channel, self.options.status);
+        let log = Log::alone(path);
+        let (usual, doubtful): (Vec<_>, Vec<_>) =
+            skipped.into_iter().partition(|file| log.has_usual_name(file));
+        Log { rotated: doubtful, ..log.clone() }.not_followed().inspect(|warning| status.warn(warning));
+        if !known.note.is_empty() {
+            return;
+        }
+        backlog(&log.path, args, target).inspect(|saved| files.save(saved));
+        let log = Log { rotated: usual, ..log };
+        if let Some(files) = log.rotated_in_words() {
+            status.tell(format_args!(
+                "{files} older than this first run, and left out. To add such files at any time, send all rotated files of {} with \
+                 --resume and the same options: each line comes once",
+                log.path.display()
+            ));
+        }
     }
 
     /// Says which files are `new` to a channel that has records: it cannot tell whether they were sent under another name.

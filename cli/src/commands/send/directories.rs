@@ -122,7 +122,7 @@ pub(super) fn followed(
         let mut skipped = log.clone().with_all_rotated(&others).rotated;
         skipped.retain(|file| log.rotated.contains(file) || log.has_usual_name(file));
         let path = log.path;
-        tails.push(TailInput { skipped, ..scanner.look(Log::alone(path.clone()), path, &others)? });
+        tails.push(scanner.look(Log::alone(path.clone()), path, &others)?.skipping(skipped));
     }
     tails.extend(found.into_iter().filter_map(|found| match found {
         Found::New(input) => Some(*input),
@@ -197,7 +197,7 @@ impl Scanner {
                     Found::Gone(log)
                 }
                 Change::New { log, known_as, skipped } => {
-                    let mut input = TailInput { skipped, ..self.look(log, known_as, &logs)? };
+                    let mut input = self.look(log, known_as, &logs)?.skipping(skipped);
                     input.beginning.file = Content::open(&input.log.path, true).ok();
                     self.is_left.insert(input.log.path.clone(), Arc::clone(&input.beginning.is_left));
                     Found::New(Box::new(input))
@@ -260,7 +260,7 @@ impl Opener<'_> {
             (sender, known) = before;
         }
         let known = known.or_local(unreached);
-        continuing.mention_skipped(&log.path, skipped, &known);
+        continuing.mention_skipped(skipped, &known);
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known).await?;
         continuing.options.status.say(format_args!("following {}", log.path.display()));
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);

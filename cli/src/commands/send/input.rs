@@ -1,6 +1,7 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::mpsc as thread_channel;
 
 use anyhow::{Result, anyhow};
@@ -9,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, followed};
-use super::logs::{TailInput, forget_file, resumed, split, written};
+use super::logs::{TailInput, forget_file, mention_sent, resumed, split, written};
 use super::message::{Message, Out, Steps};
 use super::sender::{Channel, ChannelSender};
 use crate::args;
@@ -40,7 +41,9 @@ impl Input {
     /// One cannot be read, or not from its beginning though that is needed.
     pub(super) fn open(args: &args::Send, target: &Target, status: Status) -> Result<Input> {
         if !args.resume && !args.follow {
-            return files::sources(&files::inputs(&args.files, &written(args), status)?).map(Input::Once);
+            let files = files::inputs(&args.files, &written(args), status)?;
+            mention_sent(&files, args, target, status);
+            return files::sources(&files).map(Input::Once);
         }
         if args.follow {
             return followed(args, target, status).map(|(tails, found)| Input::Tails(tails, found));
@@ -156,6 +159,7 @@ impl Input {
         ) in inputs
         {
             let mut known = continuing.known(&mut senders[at], &known_as).await?;
+            let is_backlog = known_as.parent().is_some_and(Path::is_file);
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
                     continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?
@@ -170,13 +174,13 @@ impl Input {
                     (at, known) = (senders.len(), before);
                     senders.push(sender);
                     begins.push(Begin::default());
-                } else if path.metadata().is_ok_and(|file| file.len() > 0) {
+                } else if path.metadata().is_ok_and(|file| file.len() > 0) && !is_backlog {
                     continuing.check_unsent(&path)?;
                     new.push(path.clone());
                 }
             }
             let known = known.or_local(unreached);
-            continuing.mention_skipped(&path, skipped, &known);
+            continuing.mention_skipped(skipped, &known);
             let opened = continuing.open(path.clone(), beginning, known).await;
             let (tail, begin) = opened.inspect_err(|_| forget_file(&path, args, channel.target))?;
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };

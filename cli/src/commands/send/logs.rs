@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use netchan::Target;
 use regex::bytes::Regex;
 
-use super::continuing::check_count;
+use super::continuing::{MAX_TAILS, check_count};
 use super::sender::producer;
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Beginning, Log, Place, SavedPlace};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -30,8 +30,8 @@ pub(super) struct TailInput {
     pub(super) place: Option<Place>,
     /// The last run was killed before it reached the channel: where it began.
     pub(super) unreached: Option<String>,
-    /// Files named like its rotations, which `--follow` does not begin with.
-    pub(super) skipped: Vec<PathBuf>,
+    /// Files named like its rotations, which a first run does not begin with.
+    pub(super) skipped: Option<(Log, Backlog)>,
 }
 
 impl TailInput {
@@ -54,7 +54,7 @@ impl TailInput {
             saved: None,
             place: None,
             unreached: None,
-            skipped: Vec::new(),
+            skipped: None,
         };
         // A run that is given the rotated files finds them without that.
         let is_remote = target.remote.is_some() || args.via.is_some();
@@ -84,6 +84,13 @@ impl TailInput {
         tail.saved = Some(saved);
         Ok(tail)
     }
+
+    /// The same with rotated files that a first run leaves out.
+    pub(super) fn skipping(self, rotated: Vec<PathBuf>) -> TailInput {
+        let log = Log { path: self.log.path.clone(), rotated };
+        let backlog = Backlog::look(&log);
+        TailInput { skipped: Some((log, backlog)), ..self }
+    }
 }
 
 /// The logs of `--resume`.
@@ -91,15 +98,94 @@ impl TailInput {
 /// # Errors
 /// One cannot be read, or not from its beginning.
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
-    let Given { paths, named, mut links } = Given::new(&args.files, args, status)?;
+    let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
+    let backlog = take_backlog(&mut paths, args, target, status)?;
     let (logs, paths) = group(paths, &named, args)?;
     let mut renamed = earlier_paths(&paths, args, target);
+    let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
+    let logs: Vec<Log> = older.chain(logs).collect();
+    let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
+    check_count(paths.len(), args)?;
+    renamed.extend(backlog);
     let open = |log: Log| {
         let (link, known_as) = (links.remove(&log.path), renamed.remove(&log.path));
         let known_as = known_as.unwrap_or_else(|| log.path.clone());
-        Ok(TailInput { link, ..TailInput::new(log, known_as, &paths, args, target, status)? })
+        let mut skipped = log.clone().with_all_rotated(&paths).rotated;
+        // A run that is given rotated files also sends those after them.
+        skipped.retain(|file| log.rotated.is_empty() && log.has_usual_name(file));
+        Ok(TailInput {
+            link,
+            ..TailInput::new(log, known_as, &paths, args, target, status)?.skipping(skipped)
+        })
     };
     logs.into_iter().map(open).collect()
+}
+
+/// Removes from `paths` the rotated files that the first run of their log has left out, and returns them, oldest first, each with the path by
+/// which the channel knows it. The later rotations of such a log go too, unless the log is given: their lines are sent as its own.
+///
+/// # Errors
+/// Only such later ones are given.
+fn take_backlog(
+    paths: &mut Vec<PathBuf>,
+    args: &args::Send,
+    target: &Target,
+    status: Status,
+) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let mut by_log = BTreeMap::<PathBuf, Vec<PathBuf>>::new();
+    for path in paths.iter().filter(|_| !args.from_start) {
+        Log::of_rotated(path).into_iter().for_each(|log| by_log.entry(log).or_default().push(path.clone()));
+    }
+    let mut found = Vec::new();
+    for (log, mut files) in by_log {
+        let Some(backlog) = backlog(&log, args, target).and_then(|saved| Backlog::load(log.clone(), &saved))
+        else {
+            continue;
+        };
+        let mut later = Log::alone(log);
+        later.sort_by_age(&mut files);
+        for file in files {
+            match backlog.known_as(&file) {
+                Some(known_as) => found.push((file, known_as)),
+                None if paths.contains(&later.path) => {}
+                None => later.rotated.push(file),
+            }
+        }
+        paths.retain(|path| !later.rotated.contains(path) && found.iter().all(|(file, _)| file != path));
+        if let Some(files) = later.rotated_in_words() {
+            let text = format!(
+                "{files} left out: the sender of {} sends all lines since its first run",
+                later.path.display()
+            );
+            ensure!(!paths.is_empty() || !found.is_empty(), "{text}. To send them again, add --from-start");
+            status.tell(text);
+        }
+    }
+    Ok(found)
+}
+
+/// Where the [`Backlog`] of a log is saved on this machine.
+pub(super) fn backlog(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    saved_place(log, args, target).map(|saved| saved.beside("backlog"))
+}
+
+/// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
+pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target, status: Status) {
+    let was_sent = |file: &&PathBuf| {
+        let Ok(file) = file.canonicalize() else { return false };
+        let log = Log::of_rotated(&file).unwrap_or(file);
+        saved_place(&log, args, target).is_some_and(|saved| saved.load().is_some())
+            || log
+                .parent()
+                .and_then(|dir| registry(dir, args, target))
+                .is_some_and(|saved| follow::is_registered(&log, &saved))
+    };
+    if let Some(file) = files.iter().take(MAX_TAILS).find(was_sent) {
+        status.warn(format_args!(
+            "{} is sent whole, though an earlier run with --follow or --resume may have sent it to {target}: --resume sends only the rest",
+            file.display()
+        ));
+    }
 }
 
 /// The paths by which the channel knows `logs`, as far as this machine remembers their directories.

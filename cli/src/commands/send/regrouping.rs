@@ -85,8 +85,7 @@ impl Continuing<'_> {
         if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
-                "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, \
-                 whichever file it is in. Files that were rotated before that run are left out: to add one, send that one alone, without --resume",
+                "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, whichever file it is in",
                 log.path.display()
             ));
         }

@@ -193,7 +193,7 @@ impl Working {
                         running.spawn(async move { working.work_on(job, &name).await });
                     }
                     Ok(None) => break Ok(()),
-                    Err(error) => match print_missing(error, status) {
+                    Err(error) => match print_missing(error, &working.target, status) {
                         Ok(missing) => exit = exit.max(missing),
                         Err(error) => break Err(error.into()),
                     },

@@ -142,6 +142,11 @@ impl Tail {
         }
         if current.has_lines_in(log, &self.options)? {
             self.options.status.warn(edited(&self.path));
+        } else if current.is_table() && current.content.is_deleted() {
+            self.options.status.tell(format_args!(
+                "{} was replaced: sending the new file from its first line",
+                self.path.display()
+            ));
         } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
@@ -185,15 +190,17 @@ impl Current {
         })
     }
 
+    fn is_table(&self) -> bool {
+        self.path
+            .extension()
+            .is_some_and(|ending| ["csv", "tsv"].iter().any(|table| ending.eq_ignore_ascii_case(table)))
+    }
+
     /// Whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
-        let is_table = self
-            .path
-            .extension()
-            .is_some_and(|ending| ["csv", "tsv"].iter().any(|table| ending.eq_ignore_ascii_case(table)));
-        let header = line_end(&self.head).filter(|_| is_table).unwrap_or(0);
+        let header = line_end(&self.head).filter(|_| self.is_table()).unwrap_or(0);
         let first = line_end(&self.head[header..]).map_or(&self.head[..], |end| &self.head[..header + end]);
         if log.bytes(0, first.len())? == first {
             return Ok(true);

@@ -52,14 +52,10 @@ impl Log {
 
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
-        const MAX_SHOWN: usize = 8;
-        let files: Vec<_> = self.rotated.iter().take(MAX_SHOWN).map(|file| file.to_string_lossy()).collect();
         Some(format!(
-            "{} not followed: such names count as earlier files of {}. To add their lines, send them once without --follow: {}{}",
+            "{} not followed: such names count as rotations of {}. If they are files of their own, rename them",
             self.rotated_in_words()?,
-            self.path.display(),
-            files.join(" "),
-            if self.rotated.len() > MAX_SHOWN { " ..." } else { "" }
+            self.path.display()
         ))
     }
 

@@ -9,8 +9,9 @@
 //! that came after it in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
-//! [`directories`].
+//! [`directories`]. The [`backlog`] is what a first run leaves out.
 
+mod backlog;
 mod backup;
 mod chunk_start;
 mod copied;
@@ -45,6 +46,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
+pub(crate) use self::backlog::Backlog;
 pub(crate) use self::chunk_start::ChunkStart;
 use self::copied::Truncation;
 use self::current::{Current, End};
@@ -61,7 +63,7 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::registry::{forget, register};
+pub(crate) use self::registry::{forget, is_registered, register};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
@@ -646,8 +648,8 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{}: the file of which {} sent is gone. If it had more lines, they are lost; the file that has its name now is sent from \
-         its first line. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
+        "{}: the file of which {} sent is gone. If it had more lines, they are lost; the files that came after it are \
+         sent from their first lines. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") }
     )

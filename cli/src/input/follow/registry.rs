@@ -81,6 +81,12 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
     paths
 }
 
+/// Returns whether the registry has the file that `log` is now.
+pub(crate) fn is_registered(log: &Path, saved: &SavedPlace) -> bool {
+    let known = decode(&saved.read().map(|(bytes, _)| bytes).unwrap_or_default());
+    known.iter().any(|(_, entry)| entry.files.contains(&identity(log)))
+}
+
 /// Removes from the registry which file `log` is.
 pub(crate) fn forget(log: &Path, saved: &SavedPlace) {
     let mut known = decode(&saved.read().map(|(bytes, _)| bytes).unwrap_or_default());

@@ -50,6 +50,11 @@ impl SavedPlace {
         SavedPlace { path: data_dir.join(DIR).join(name) }
     }
 
+    /// Another file of the same log.
+    pub(crate) fn beside(self, extension: &str) -> SavedPlace {
+        SavedPlace { path: self.path.with_extension(extension) }
+    }
+
     /// `None` if there is no place that can be read.
     pub(crate) fn load(&self) -> Option<Saved> {
         Saved::parse(fs::read_to_string(&self.path).ok()?.trim_end())

@@ -357,7 +357,7 @@ impl ChannelSubscription {
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
                     "{}: the channel was rolled back to offset {end}: records after it were lost in a crash, or an older copy \
-                     of the data was restored; discard the records with epoch <= {} and offset >= {end}, which without a filter are the last \
+                     of the data was restored; unless you know records by IDs of their own, discard those with epoch <= {} and offset >= {end}, which without a filter are the last \
                      {lost} before this message; receiving continues there",
                     self.name(),
                     epoch.0
