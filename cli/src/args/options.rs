@@ -157,8 +157,19 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// A warning if `--keep-size` is so small that its unit was probably forgotten.
+    /// A warning if `--keep-size` is so small that its unit was probably forgotten, or `--keep-age` may be meant in months.
     pub(crate) fn missing_unit(&self) -> Option<String> {
+        let minutes = self
+            .keep_age
+            .and_then(|age| age.0)
+            .map(|age| age.as_secs())
+            .filter(|secs| secs.is_multiple_of(60));
+        if let Some(minutes @ 1..=3) = minutes.map(|secs| secs / 60) {
+            return Some(format!(
+                "--keep-age {minutes}m counts minutes; for months, write {}d",
+                minutes * 30
+            ));
+        }
         let size = self.keep_size?.0.filter(|size| *size < 10_000 && !size.is_multiple_of(1024))?;
         Some(format!(
             "--keep-size {size} is in bytes, so almost no records are kept; for more, add a unit: {size}M or {size}G"

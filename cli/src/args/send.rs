@@ -107,8 +107,8 @@ pub(crate) struct Send {
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
-    /// If the same command runs already, this one waits until that ends. Two other commands that send one file to one channel
-    /// repeat no line, but one of them may end with an error.
+    /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it. Two different --follow
+    /// commands for one file and channel repeat no line, but one of them may end with an error.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
@@ -197,7 +197,8 @@ pub(crate) struct Send {
     pub(crate) key_delimiter: Option<Delimiter>,
     /// Use this field of each line, which is JSON, as its key: id, user.id
     ///
-    /// The payload stays whole. A line without the field is sent without a key, with a warning.
+    /// The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON ends the
+    /// command, also under --follow, unless --skip-invalid is given.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", value_parser = path, conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,
     /// Header for all records; can be repeated

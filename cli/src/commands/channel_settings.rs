@@ -77,6 +77,13 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
             info.segments
         ));
     }
+    if let Some(limit) = retention.max_age.filter(|limit| *changes == changes.clone().max_age(Some(*limit)))
+        && let Ok(info) = node.info(target.to_string()).await
+        && (first.is_some_and(|first| first < info.first)
+            || info.records() > 0 && info.first_time < time::When::Ago(limit).at(time::now()))
+    {
+        status.tell(format_args!("{target} had records older than {}: they are deleted", age(limit)));
+    }
     let keeps = describe(&retention);
     Ok(match deleted(first, first_offset(node, target).await) {
         Some(deleted) => format!("{target} keeps {keeps}; {deleted} deleted"),

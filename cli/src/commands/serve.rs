@@ -129,7 +129,7 @@ async fn mention_unlimited(node: Node, status: Status) {
         let Ok(described) = node.settings(info.name.as_str()).await else { continue };
         if retention(&described.settings) == Retention::default() {
             return status.tell(format_args!(
-                "{} keeps everything, and others may too: the limits of serve hold for channels that are created while it runs. \
+                "the channel {} keeps everything, and others may too: the limits of serve hold for channels that are created while it runs. \
                  `netchan set` limits existing ones, and [defaults] in the configuration file all new ones",
                 info.name
             ));

@@ -62,6 +62,8 @@ pub(crate) struct PositionFile {
     /// Locked by the run that uses `path`, which itself is replaced again and again.
     lock: PathBuf,
     scope: Scope,
+    /// Its first run began with new records.
+    pub(crate) began_at_end: bool,
 }
 
 impl PositionFile {
@@ -72,7 +74,19 @@ impl PositionFile {
             name.push(ending);
             PathBuf::from(name)
         };
-        PositionFile { path: path.to_owned(), next: beside(".next"), lock: beside(".lock"), scope }
+        PositionFile {
+            path: path.to_owned(),
+            next: beside(".next"),
+            lock: beside(".lock"),
+            scope,
+            began_at_end: false,
+        }
+    }
+
+    /// Reads how its first run began; if that is this run, it `begins_at_end` or not.
+    pub(crate) fn begin(&mut self, begins_at_end: bool) {
+        let saved = fs::read(&self.path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
+        self.began_at_end = saved.map_or(begins_at_end, |saved| saved["began_at_end"] == true);
     }
 
     /// Keeps other runs from using the position until the file is dropped: both would write the same records, and cut off the output of
@@ -103,14 +117,14 @@ impl PositionFile {
     /// It cannot be read, is no position file, or belongs to another channel or pattern.
     pub(crate) fn load(&self) -> Result<Option<Saved>> {
         let path = self.path.display();
-        let text = match fs::read_to_string(&self.path) {
+        let text = match fs::read(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => {
                 return Err(error).with_context(|| format!("the position file {path} cannot be read"));
             }
         };
-        let value: Value = serde_json::from_str(&text).unwrap_or_default();
+        let value: Value = serde_json::from_slice(&text).unwrap_or_default();
         let is_closed = value["closed"] == true;
         let saved = match &self.scope {
             Scope::Channel(channel) => match Entry::from_json(&value) {
@@ -144,7 +158,7 @@ impl PositionFile {
             },
         };
         saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
-            format!("{path} is not a position file; to start over, remove it and choose where to start with --from")
+            format!("{path} is not a position file; name another file, or, to start over, remove it and choose where to start with --from")
         })
     }
 
@@ -158,6 +172,9 @@ impl PositionFile {
         let Some(mut value) = self.to_json(saved) else { return Ok(false) };
         if saved.is_closed {
             value["closed"] = true.into();
+        }
+        if self.began_at_end {
+            value["began_at_end"] = true.into();
         }
         let save = || {
             let mut file = File::create(&self.next)?;

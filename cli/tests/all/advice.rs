@@ -461,3 +461,23 @@ fn a_position_file_that_is_misused_says_how() {
     assert_says(&recv("s/* --position one").code(1).stderr, &["in the channel s/x, not for the pattern"]);
     assert_says(&recv("s/x --position all").code(1).stderr, &["for the pattern s/*, not for the channel"]);
 }
+
+#[test]
+fn from_earliest_says_that_a_position_began_at_the_end() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    dir.run("recv x --no-follow --position at").success();
+    let said = dir.run("recv x --no-follow --position at --from earliest").success().stderr;
+    assert_says(&said, &["--from earliest has no effect", "delete at"]);
+}
+
+#[test]
+fn a_shorter_age_says_that_it_deletes_records() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    assert_eq!(dir.run("set x --keep-age 1d").success().stderr, "");
+    assert_says(&dir.run("set x --keep-age 1m").success().stderr, &["for months, write 30d"]);
+    wait_until("the record to be too old", || {
+        dir.run("set x --keep-age 1s").success().stderr.contains("are deleted").then_some(())
+    });
+}

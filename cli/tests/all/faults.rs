@@ -262,7 +262,11 @@ fn a_data_directory_open_in_a_hanging_program_is_reported() {
     lock.try_lock().unwrap();
     for line in ["recv x --no-follow --last 1", "ls", "info x"] {
         let done = dir.run(line).code(1);
-        assert_message(&done, &["the program that has the data directory open", "--data-dir"]);
+        let error = done.stderr.lines().last().unwrap();
+        assert!(
+            error.contains("the program that has the data directory open") && error.contains("--data-dir"),
+            "{error}"
+        );
     }
     // Commands that may wait say what they wait for.
     for line in ["send x input --listen none", "recv x"] {

@@ -366,10 +366,7 @@ fn of_two_other_commands_for_one_file_one_ends() {
     let [first, second] = senders;
     let (ended, other) = if ended == 0 { (first, second) } else { (second, first) };
     let stderr = ended.wait().code(1).stderr;
-    assert!(
-        stderr.contains("another run has taken over a file of this one, and no line is missing"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("another run has taken over a file of this one, which ends"), "{stderr}");
     wait_until("all lines", || (received(&dir, "x").len() >= lines).then_some(()));
     other.kill();
     assert_eq!(received(&dir, "x").len(), lines, "each once");

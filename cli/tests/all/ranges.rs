@@ -145,3 +145,15 @@ fn random_ranges_of_the_program_are_exact_to_the_record() {
         }
     }
 }
+
+#[test]
+fn the_last_record_of_busy_channels_is_one() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("in"), "line\n".repeat(100_000)).unwrap();
+    let _senders = ["s/a", "s/b"]
+        .map(|name| dir.spawn(&format!("send {name} in --rate 1000 --durability os --listen none")));
+    dir.run("recv s/a --from earliest --count 1").success();
+    for _ in 0..10 {
+        assert_eq!(dir.run("recv s/* --last 1 --no-follow").success().lines(), ["line"]);
+    }
+}

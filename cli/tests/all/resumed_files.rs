@@ -380,7 +380,7 @@ fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() 
     let rotate = "for n in 4 3 2 1; do for e in '' .gz; do mv a.log.$n$e a.log.$((n+1))$e; done; done; mv a.log a.log.1; gzip a.log.3";
     shell(&dir, &format!("{rotate}; echo 4 >a.log")).success();
     dir.run("recv x --from earliest --count 2").success();
-    shell(&dir, "$NC send x a.log.* --resume").success();
+    assert!(shell(&dir, "$NC send x a.log* --resume").success().stderr.contains("a.log is left to process"));
     assert_eq!(received(&dir), "3412");
     shell(&dir, &format!("{rotate}; echo 5 >a.log; $NC send x a.log.* --resume")).success();
     dir.run("recv x --from earliest --count 5").success();

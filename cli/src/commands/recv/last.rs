@@ -38,7 +38,7 @@ struct Search<'a> {
     status: Status,
 }
 
-/// Where the records begin that `--last` asks for, in each channel; `None` if the node finds that by itself, or no channel exists.
+/// Where the records begin and end that `--last` asks for, in each channel; `None` if the node finds that by itself, or no channel exists.
 ///
 /// # Errors
 /// Too many records are asked for, or the node cannot be reached in time.
@@ -47,7 +47,7 @@ pub(super) async fn find(
     args: &args::Recv,
     timeout: &mut ConnectTimeout,
     status: Status,
-) -> Result<Option<ChannelPositions>> {
+) -> Result<Option<(ChannelPositions, ChannelPositions)>> {
     let Some(count) = args.start.last else { return Ok(None) };
     let is_ranked = args.filter.is_some() || args.until.is_some() || args.start.lower_bound().is_some();
     if count == 0 || !(is_ranked || (Pattern::is_meant(&args.target) && !args.each)) {
@@ -62,7 +62,7 @@ pub(super) async fn find(
     let mut search = Search { node, args, timeout, status };
     match search.run(count, is_ranked).await {
         Err(error) if is_absent(&error) => Ok(None),
-        found => found.map(Some),
+        found => found.map(|newest| Some((newest.first_positions(), newest.ends))),
     }
 }
 
@@ -73,10 +73,10 @@ pub(super) fn is_absent(error: &anyhow::Error) -> bool {
 }
 
 impl Search<'_> {
-    async fn run(&mut self, count: u64, is_ranked: bool) -> Result<ChannelPositions> {
+    async fn run(&mut self, count: u64, is_ranked: bool) -> Result<Newest> {
         if !is_ranked {
             // The last N of all channels are among the last N of each.
-            return Ok(self.newest(count, count, None).await?.0.first_positions());
+            return Ok(self.newest(count, count, None).await?.0);
         }
         let first = self.resolve(self.args.start.lower_bound().unwrap_or(Start::Earliest)).await?;
         let end = self.resolve(Start::Latest).await?;
@@ -99,7 +99,7 @@ impl Search<'_> {
                     || reach / GROWTH >= between(&first, &end, channel)
             };
             if end.iter().all(|(channel, _)| is_whole(channel) || newest.has_all_of(channel)) {
-                return Ok(newest.first_positions());
+                return Ok(newest);
             }
             reach = reach.saturating_mul(GROWTH);
         }

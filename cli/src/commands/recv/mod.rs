@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use self::receiving::Receiving;
 use self::source::Source;
 use self::writer::Writer;
-use crate::args::{self, time};
+use crate::args::{self, From, time};
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
@@ -188,6 +188,14 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         status
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
     }
+    if args.start.from == Some(From::Earliest) && writer.has_passed_over() {
+        status.tell(format_args!(
+            "{}: --from earliest has no effect, since the position was first saved at the end of the channel; to get the earlier \
+             records, {}",
+            args.target,
+            how_to_start_again(args)
+        ));
+    }
     if let Some(since) = args.wanted_from.filter(|_| !continues) {
         notices::mention_deleted(&node, args, since, status).await;
     }
@@ -205,10 +213,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         }
         source::keep_start(&node, args, status).await;
     }
-    let source = source.map_err(|error| with_advice(error, args))?;
+    let (source, ends) = source.map_err(|error| with_advice(error, args))?;
     let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
+    ends.into_iter().filter(|_| args.no_follow).for_each(|ends| receiving.end_at(ends));
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
@@ -279,11 +288,7 @@ fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Error {
         Some(ErrorKind::OtherLog) if args.cursor.is_some() || args.position.is_some() => anyhow!(
             "{error}; the channel was created again, or is a copy. To begin with its first record, {}{}",
             how_to_start_again(args),
-            if args.position.is_some() {
-                " (its `offset` is where it ended) and use --from earliest"
-            } else {
-                ""
-            }
+            if args.position.is_some() { " and use --from earliest" } else { "" }
         ),
         Some(ErrorKind::NoCursor) => anyhow!(
             "{error}; it was deleted, or the node has lost its data. To begin with the first record, run again with --from earliest"
@@ -313,14 +318,14 @@ async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receive
     }
 }
 
-/// Opens the receiver at the saved positions, or else where the arguments say.
+/// Opens the receiver at the saved positions, or else where the arguments say. Also returns where `--last` has counted back from.
 async fn open(
     node: &Node,
     args: &args::Recv,
     saved: Option<ChannelPositions>,
     timeout: &mut ConnectTimeout,
     status: Status,
-) -> Result<Source> {
+) -> Result<(Source, Option<ChannelPositions>)> {
     let mut start = args.start.place().unwrap_or_else(|| default_start(args));
     let waits = args.wait.is_some_and(|wait| !wait.is_zero());
     if args.no_follow
@@ -332,12 +337,12 @@ async fn open(
         // All records of the new channel were sent since.
         start = Start::Earliest;
     }
-    let start_at = match saved {
-        None if start != Start::Earliest => last::find(node, args, timeout, status).await?,
-        saved => saved,
+    let (start_at, ends) = match saved {
+        None if start != Start::Earliest => last::find(node, args, timeout, status).await?.unzip(),
+        saved => (saved, None),
     };
     tokio::select! {
-        source = Source::open(node, args, start, start_at) => Ok(source?),
+        source = Source::open(node, args, start, start_at) => Ok((source?, ends)),
         error = no_answer(&args.target, args.wait) => Err(error),
         error = timeout.expired(status) => Err(error),
     }
@@ -410,9 +415,7 @@ fn connect_timeout(args: &args::Recv, is_remote: bool, node: &Node) -> Result<Co
     let timeout = ConnectTimeout::new(&args.target, args.wait, fail_fast, !args.no_follow).local(is_local);
     let timeout =
         timeout.advise(pattern_advice(args, None).map(|advice| format!(". {advice}")).unwrap_or_default());
-    // Without a reason to wait there is an error soon, which says the same as the warning.
-    let may_wait = args.wait.is_some() || !args.no_follow;
-    let warns = is_local && !node.is_holder() && may_wait;
+    let warns = is_local && !node.is_holder();
     Ok(if warns { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }
 

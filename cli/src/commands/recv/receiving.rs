@@ -87,6 +87,8 @@ pub(super) struct Receiving {
     keeps_place: bool,
     /// Where it began. Empty if `--last` has looked through the earlier records too.
     first: ChannelPositions,
+    /// Records from here on are left out.
+    ends: Option<ChannelPositions>,
     /// Advice for a filter that matches no record.
     filter_advice: Option<String>,
 }
@@ -114,6 +116,7 @@ impl Receiving {
                 source.positions()
             },
             filter_advice: super::notices::filter_advice(args),
+            ends: None,
             source,
             writer,
             cursor,
@@ -131,6 +134,19 @@ impl Receiving {
             target: args.target.clone(),
             keeps_place: args.position.is_some() || args.cursor.is_some(),
         }
+    }
+
+    /// Leaves out what was sent after `--last` had counted back from `ends`, unless a saved position would pass it.
+    pub(super) fn end_at(&mut self, ends: ChannelPositions) {
+        self.ends = Some(ends).filter(|_| !self.keeps_place);
+    }
+
+    fn is_after_end(&self, record: &Record) -> bool {
+        let Some((ends, channel)) = self.ends.as_ref().and_then(|ends| Some((ends, self.source.channel()?)))
+        else {
+            return false;
+        };
+        ends.get(channel).is_none_or(|end| record.offset >= end.offset)
     }
 
     /// Says what the filter may have been meant to be, if none of the records matched.
@@ -173,6 +189,7 @@ impl Receiving {
                 self.save_start(first.offset)?;
             }
             match next {
+                Next::Record(Ok(Some(record))) if self.is_after_end(&record) => {}
                 Next::Record(Ok(Some(record))) if self.writer.exec().is_some() => {
                     self.execute(&record).await?;
                 }
@@ -489,7 +506,7 @@ impl Receiving {
             }
             Ok(Err(error)) if error.kind() == ErrorKind::BeyondEnd => {
                 self.status.warn(format_args!(
-                    "{error}: the channel was rolled back; discard the records from that end on; the next run continues at the \
+                    "{error}: the channel was rolled back, and no longer has the records from that end on; the next run continues at the \
                      cursor, or at --from if a restored backup lacks the cursor"
                 ));
                 self.exit = self.exit.max(Exit::Truncated);

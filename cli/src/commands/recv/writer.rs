@@ -69,9 +69,11 @@ impl Writer {
             args.position.is_none() || absolute(&args.position) != absolute(&args.output),
             "--position and --output name the same file, and the position would replace the records: use two files"
         );
-        let file = args.position.as_deref().map(|path| PositionFile::new(path, scope.clone()));
+        let mut file = args.position.as_deref().map(|path| PositionFile::new(path, scope.clone()));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
+        let begins_at_end = args.start.place().is_none() && args.until.is_none();
+        file.iter_mut().for_each(|file| file.begin(begins_at_end));
         let output = open(args, &scope, saved.as_mut(), stdout, status)?;
         let has_files = args.output.is_some();
         let (unsaved, save_due) = (None, Instant::now());
@@ -102,6 +104,13 @@ impl Writer {
     /// Nothing was written yet behind the saved position.
     fn is_closed(&self) -> bool {
         self.saved.as_ref().is_none_or(|saved| saved.is_closed)
+    }
+
+    /// Returns whether the first run of the position file had no start, and so left out the stored records.
+    pub(super) fn has_passed_over(&self) -> bool {
+        let has_position = |saved: &Saved| saved.positions.iter().any(|(_, position)| position.offset.0 > 0);
+        self.file.as_ref().is_some_and(|file| file.began_at_end)
+            && self.saved.as_ref().is_some_and(has_position)
     }
 
     /// Where to continue, if an earlier run saved it.

@@ -222,7 +222,8 @@ impl Continuing<'_> {
         if publisher.info().await.is_ok_and(|info| info.next.0 > 0) {
             let more = if new.len() > 1 { format!(" and {} more", new.len() - 1) } else { String::new() };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line (a file is known by its path, or by --source and its name)",
+                "{}{more}: new to {}, sending from the first line (known are files that were sent with --follow or --resume, by their paths \
+                 or by --source and their names)",
                 first.display(),
                 self.channel.target
             ));

@@ -16,7 +16,7 @@ use netchan::Target;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::continuing::{Continuing, MAX_TAILS};
-use super::logs::{Given, TailInput, group, resolved, saved_place, written};
+use super::logs::{Given, TailInput, command_place, group, resolved, saved_place, written};
 use super::message::{Message, Out};
 use crate::args;
 use crate::connect::holder;
@@ -146,10 +146,7 @@ pub(super) fn followed(
 
 /// Blocks while the same command runs already: the two would take the files from each other.
 fn wait_for_other_sender(args: &args::Send, target: &Target, status: Status) {
-    let Some(file) = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).min() else {
-        return;
-    };
-    let Some(saved) = saved_place(&file, args, target) else { return };
+    let Some((file, saved)) = command_place(args, target) else { return };
     // Without the lock, the channel still takes each line once.
     let _ = saved.claim(|lock| {
         let other =

@@ -140,8 +140,8 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
 pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Superseded => anyhow!(
-            "another run has taken over a file of this one, and no line is missing. If that run has ended, or the node was restored from \
-             a backup, run this command again. Cloned machines need a `--source NAME` each"
+            "another run has taken over a file of this one, which ends. If that run has ended too, or the node was restored from a \
+             backup, run this command again: it loses and repeats nothing. Cloned machines need a `--source NAME` each"
         ),
         ErrorKind::OtherLog => anyhow!(
             "the channel was deleted and created again, or its node was restored from a backup without it. The next run is a first \

@@ -81,6 +81,9 @@ impl TailInput {
                 )),
             }
         }
+        if let Some((_, command)) = command_place(args, target).filter(|_| args.follow) {
+            saved.set_follower(&command);
+        }
         tail.saved = Some(saved);
         Ok(tail)
     }
@@ -100,8 +103,18 @@ impl TailInput {
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
     let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
     let backlog = take_backlog(&mut paths, args, target, status)?;
-    let (logs, paths) = group(paths, &named, args)?;
+    let (mut logs, paths) = group(paths, &named, args)?;
     let mut renamed = earlier_paths(&paths, args, target);
+    let follower =
+        |log: &Log| saved_place(renamed.get(&log.path).unwrap_or(&log.path), args, target)?.follower();
+    if let Some((log, pid)) = logs.iter().find_map(|log| Some((log.path.display(), follower(log)?))) {
+        let text = format!(
+            "{log} is left to process {pid}, which sends it with --follow, and so are other logs that are followed"
+        );
+        logs.retain(|log| follower(log).is_none());
+        ensure!(!logs.is_empty() || !backlog.is_empty(), "{text}: nothing was sent");
+        status.tell(text);
+    }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
     let logs: Vec<Log> = older.chain(logs).collect();
     let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
@@ -290,6 +303,13 @@ pub(super) fn written(args: &args::Send) -> Vec<(&Path, &str)> {
 pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
     let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
     Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
+}
+
+/// The first FILE of the command, and its place, which stands for the command.
+pub(super) fn command_place(args: &args::Send, target: &Target) -> Option<(PathBuf, SavedPlace)> {
+    let file = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).min()?;
+    let saved = saved_place(&file, args, target)?;
+    Some((file, saved))
 }
 
 /// The path by which a file is known in all runs.

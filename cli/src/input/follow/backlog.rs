@@ -32,7 +32,7 @@ impl Backlog {
     /// Remembers the files. If that fails, `--resume` takes them for new ones.
     pub(crate) fn save(&self, saved: &SavedPlace) {
         if self.marks.is_empty() {
-            return saved.remove();
+            return saved.clear();
         }
         let _ = saved.write(self.marks.as_bytes(), true);
     }

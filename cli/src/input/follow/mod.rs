@@ -648,8 +648,8 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{}: the file of which {} sent is gone. If it had more lines, they are lost; the files that came after it are \
-         sent from their first lines. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
+        "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost. The files that came after it are \
+         sent from their first lines, so that after an edit lines come twice. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") }
     )

@@ -13,6 +13,9 @@ use crate::input::content::Content;
 
 /// The folder in the data directory.
 const DIR: &str = "followed";
+/// Extensions of files beside a place: the lock of a command, with its process, and the command that follows a log.
+const LOCK: &str = "lock";
+const FOLLOWER: &str = "follower";
 
 /// Where the place of one file in one channel is saved.
 #[derive(Clone, Debug)]
@@ -84,19 +87,45 @@ impl SavedPlace {
     /// The data directory cannot be written, or has no locks.
     pub(crate) fn claim(&self, on_wait: impl FnOnce(&File)) -> io::Result<()> {
         self.create_dir()?;
-        let path = self.path.with_extension("lock");
-        let file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
+        let path = self.path.with_extension(LOCK);
+        let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
             on_wait(&file);
             file.lock()?;
         }
+        let written = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id()));
         std::mem::forget(file);
-        Ok(())
+        written
+    }
+
+    /// Notes that this process follows the log, and has [claimed](Self::claim) `command`. A lock for each log would take a descriptor.
+    pub(crate) fn set_follower(&self, command: &SavedPlace) {
+        let name = command.path.file_name().unwrap_or_default().to_string_lossy();
+        // Without it, `--resume` takes the log from this process.
+        let _ =
+            self.clone().beside(FOLLOWER).write(format!("{name} {}", std::process::id()).as_bytes(), false);
+    }
+
+    /// The process that follows the log, if it still runs.
+    pub(crate) fn follower(&self) -> Option<u32> {
+        let text = fs::read_to_string(self.path.with_extension(FOLLOWER)).ok()?;
+        let (command, pid) = text.split_once(' ')?;
+        let lock = self.path.with_file_name(command).with_extension(LOCK);
+        let is_held = || {
+            File::open(&lock)
+                .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        };
+        pid.parse().ok().filter(|_| fs::read_to_string(&lock).is_ok_and(|holder| holder == pid) && is_held())
+    }
+
+    pub(super) fn clear(&self) {
+        let _ = fs::remove_file(&self.path);
     }
 
     /// Forgets the place of a log that is gone.
     pub(crate) fn remove(&self) {
-        let _ = fs::remove_file(&self.path);
+        self.clear();
+        let _ = fs::remove_file(self.path.with_extension(FOLLOWER));
     }
 
     /// The bytes of the file, which for a followed directory are its registry, and when they were written.

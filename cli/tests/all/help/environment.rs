@@ -160,7 +160,7 @@ impl ExampleHost {
             Some((_, address)) => example.replace("build7:4747", address),
             None => example.to_owned(),
         };
-        let local = ["127.0.0.1:", "0.0.0.0:", "localhost:", "[::1]:"];
+        let local = ["127.0.0.1:", "0.0.0.0:", "localhost:", "[::1]:", "[::]:"];
         let build7 = self.node.as_ref().map(|(_, address)| address.clone()).unwrap_or_default();
         for host in local {
             let ports: Vec<u16> = example

@@ -356,9 +356,9 @@ impl ChannelSubscription {
                 }
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
-                    "{}: the channel was rolled back to offset {end}: records after it were lost in a crash, or an older copy \
-                     of the data was restored; unless you know records by IDs of their own, discard those with epoch <= {} and offset >= {end}, which without a filter are the last \
-                     {lost} before this message; receiving continues there",
+                    "{}: the channel was rolled back to offset {end}, by a crash or a restored backup. It no longer has the records with \
+                     epoch <= {} and offset >= {end}, of which this receiver had passed {lost}. Their sender may send them again; \
+                     receiving continues at {end}",
                     self.name(),
                     epoch.0
                 );
