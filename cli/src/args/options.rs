@@ -166,7 +166,7 @@ impl Limits {
             .filter(|secs| secs.is_multiple_of(60));
         if let Some(minutes @ 1..=3) = minutes.map(|secs| secs / 60) {
             return Some(format!(
-                "--keep-age {minutes}m counts minutes; for months, write {}d",
+                "--keep-age {minutes}m is taken as minutes; for months, write {}d",
                 minutes * 30
             ));
         }

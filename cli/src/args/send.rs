@@ -116,7 +116,8 @@ pub(crate) struct Send {
     /// Send only what earlier runs have not sent of FILE
     ///
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
-    /// first or the last 4 KiB of what was sent have changed or moved since, the command fails; other edits go unnoticed.
+    /// first or the last 4 KiB of what was sent have changed or moved since, the command fails. Other edits are not sent; a warning names them in
+    /// a file of up to 64 MiB that is no .log.
     ///
     /// FILE is known by its path, also after `gzip FILE` or gunzip, and after it was renamed within its directory other than by a rotation (this machine's data
     /// directory remembers that). In another directory it is a new file, and is sent again. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.

@@ -5,6 +5,7 @@ use netchan::{Description, ErrorKind, LogOptions, Node, Partitions, Settings, Ta
 use netchan_proto::settings::Setting;
 
 use crate::args::Keeping;
+use crate::commands::channel_settings::{describe, retention};
 use crate::terminal::status::Status;
 
 /// The settings of a channel that the command creates.
@@ -92,7 +93,8 @@ pub(crate) fn differing(
     };
     let mut text = Vec::new();
     if !changeable.is_empty() {
-        text.push(format!("{}, which netchan set changes", listed(&changeable)));
+        let keeps = describe(&retention(&actual.settings));
+        text.push(format!("{}, which netchan set changes (it keeps {keeps})", listed(&changeable)));
     }
     if !fixed.is_empty() {
         text.push(format!("{}, fixed when a channel is created", listed(&fixed)));

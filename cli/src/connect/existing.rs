@@ -34,7 +34,8 @@ pub(crate) fn require(home: &Home, text: &str) -> Result<()> {
         return Err(missing_port(text).into());
     }
     bail!(
-        "there is no channel {text}, since there is no data directory {}; --data-dir names another one",
+        "there is no channel {text}, since there is no data directory {}; --data-dir names another one, and on another machine it is \
+         HOST:PORT/{text} or @PLACE/{text}",
         dir.display()
     );
 }

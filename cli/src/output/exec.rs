@@ -94,7 +94,8 @@ impl Exec {
         if let Some(exit) = stopped {
             return Ok(Outcome::Stopped(exit));
         }
-        let failure = format!("{label}: the command {ended} for the record at offset {}", record.offset);
+        let what = if record.payload.trim_ascii().is_empty() { "empty record" } else { "record" };
+        let failure = format!("{label}: the command {ended} for the {what} at offset {}", record.offset);
         Ok(match self.on_failure {
             OnFailure::Stop => Outcome::Failed(failure),
             OnFailure::Skip => {

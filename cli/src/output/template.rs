@@ -1,5 +1,7 @@
 //! Writes a record by the template of `recv --format`.
 
+use std::sync::Once;
+
 use std::io::Write;
 
 use base64::display::Base64Display;
@@ -10,6 +12,7 @@ use crate::args::format::{Encoding, Field, Format, Part, TimeFormat, TimeOf};
 use crate::args::time::{self, Clock};
 use crate::input::json;
 use crate::terminal::escape::Escape;
+use crate::terminal::status;
 
 /// Appends `record`, written by the template, to `out`.
 pub(crate) fn push(
@@ -43,7 +46,16 @@ pub(crate) fn push(
                         found.as_deref()
                     }
                     Field::Json(path) => {
-                        found = json::at_path(&record.payload, path).ok().flatten();
+                        found = json::at_path(&record.payload, path).unwrap_or_else(|_| {
+                            static WARNING: Once = Once::new();
+                            WARNING.call_once(|| {
+                                status::warn(format_args!(
+                                    "{channel}: the record at offset {} is no JSON object: %j prints nothing for such records",
+                                    record.offset
+                                ));
+                            });
+                            None
+                        });
                         found.as_deref()
                     }
                 };

@@ -130,6 +130,11 @@ impl Drop for Muted {
     }
 }
 
+/// As [`Status::warn`], which does not depend on the options.
+pub(crate) fn warn(text: impl Display) {
+    print(YELLOW, text);
+}
+
 /// Prints the error that ends the program.
 pub(crate) fn fail(error: impl Display) {
     print(RED, error);

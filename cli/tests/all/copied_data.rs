@@ -68,11 +68,7 @@ fn a_position_from_the_output_continues_after_its_record_and_notices_a_restored_
     copy(&dir, "backup", "data");
     dir.run_with_stdin("send x -q", &lines(9000..9200)).success();
     let done = dir.run(&from_last(&first)).code(4);
-    assert!(
-        done.stderr.contains(" and offset >= 100, of which this receiver had passed 30."),
-        "{}",
-        done.stderr
-    );
+    assert!(done.stderr.contains("has lost 30 of the records"), "{}", done.stderr);
     assert_eq!(done.lines().len(), 200);
 
     dir.run("rm x --yes").success();

@@ -96,14 +96,14 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     fs::create_dir(dir.path("logs/a")).unwrap();
     append(&dir, "a/a.log.1", "old\n");
     append(&dir, "a/a.log", "a1\n");
-    dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*.log");
-    let sender = follow(&dir, "logs/*/*.log");
+    dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*");
+    let sender = follow(&dir, "logs/*/*");
     wait_for(&dir, "x", "a1");
     assert!(sender.kill().stderr.contains("a.log.1 is older than this first run"));
     fs::create_dir(dir.path("logs/b")).unwrap();
     append(&dir, "b/b.log.1", "b1\n");
     append(&dir, "b/b.log", "b2\n");
-    let sender = follow(&dir, "logs/*/*.log");
+    let sender = follow(&dir, "logs/*/*");
     wait_for(&dir, "x", "a1 b1 b2");
     fs::create_dir(dir.path("logs/c")).unwrap();
     append(&dir, "c/c.log", "c1\n");
@@ -144,7 +144,7 @@ fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
     assert_eq!(sender.kill().stderr, "");
     rename(&dir, "b", "c");
     append(&dir, "c/x.log", "4\n");
-    let sender = follow(&dir, "logs/*/*.log");
+    let sender = follow(&dir, "logs/*/*");
     wait_for(&dir, "x", "1 2 3 4");
     assert_eq!(sender.kill().stderr, "");
 }

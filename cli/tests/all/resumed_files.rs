@@ -391,3 +391,27 @@ fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() 
     assert_eq!(received(&dir), "34125");
     assert!(shell(&dir, "$NC send x a.log").success().stderr.contains("is sent whole"));
 }
+
+#[test]
+fn an_export_that_was_edited_and_has_grown_is_named_once() {
+    let dir = TestDir::new();
+    shell(&dir, "seq 10000 14000 >a.csv; $NC send x a.csv --resume").success();
+    let grow = "echo 1 >>a.csv; $NC send x a.csv --resume";
+    assert_eq!(shell(&dir, grow).success().stderr, "");
+    let said = shell(&dir, &format!("sed -i s/12000/88888/ a.csv; {grow}")).success().stderr;
+    assert!(said.contains("a.csv was edited in its middle"), "{said}");
+    assert_eq!(shell(&dir, grow).success().stderr, "");
+    assert!(
+        shell(&dir, "cp a.csv v2.csv; $NC send x *.csv --resume")
+            .success()
+            .stderr
+            .contains("has the same lines as")
+    );
+}
+
+#[test]
+fn an_export_that_was_overwritten_and_renamed_is_new() {
+    let dir = begun();
+    shell(&dir, "echo 3 >d/a; mv d/a d/b; $NC send x d --resume").success();
+    assert_eq!(received(&dir), "13");
+}

@@ -1,4 +1,4 @@
-//! Finds JSON fields in `--filter` and `--format` that are misspelt. They cause no error: such a filter never matches.
+//! Finds JSON fields in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use std::time::Duration;
 
@@ -26,6 +26,10 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let effect = if saves { " The saved position also passes the records that do not match" } else { "" };
+    if let Some((field, number)) = args.filter.as_ref().and_then(|filter| quoted_number(&json, filter.text()))
+    {
+        status.tell(format_args!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));
+    }
     for path in paths {
         if let Some(similar) = similar(&json, &path) {
             status.tell(format_args!(
@@ -50,6 +54,16 @@ fn paths(args: &args::Recv) -> Vec<Vec<String>> {
     paths.sort();
     paths.dedup();
     paths
+}
+
+/// A field that is a number in `json`, and the number in quotes with which the filter compares it.
+fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)> {
+    let comparison = Regex::new(r#"\b(json\.[\w.]+)\s*(?:[<>]=?|==)\s*['"](-?[\d.]+)['"]"#).ok()?;
+    let mut found = comparison
+        .captures_iter(filter)
+        .map(|found| found.extract().1)
+        .map(|[field, number]| (field, number));
+    found.find(|(field, _)| field.split('.').skip(1).fold(json, |json, name| &json[name]).is_number())
 }
 
 /// The last record of the channel, or of one that matches.

@@ -340,9 +340,10 @@ impl Receiving {
             Outcome::Failed(failure) => {
                 (self.exit, self.left) = (Exit::Command, Some(0));
                 match self.source.offset_to_continue(Some(record.offset)) {
-                    Some(_) if self.keeps_place => status::fail(format_args!(
-                        "{failure}; to continue with this record, run the same command again; to skip it, add --on-failure skip \
-                         --count 1 once"
+                    Some(offset) if self.keeps_place => status::fail(format_args!(
+                        "{failure}; `netchan recv {} --from {offset} --count 1` shows it; to continue with this record, run the same \
+                         command again; to skip it, add --on-failure skip --count 1 once",
+                        self.target
                     )),
                     // Another channel's record may come first.
                     None if self.keeps_place => status::fail(format_args!(

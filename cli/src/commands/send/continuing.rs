@@ -15,8 +15,8 @@ use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{
-    Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, name_after_gzip,
-    name_before_gzip,
+    Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, is_copy_of,
+    name_after_gzip, name_before_gzip,
 };
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
@@ -206,10 +206,35 @@ impl Continuing<'_> {
         let log = Log { rotated: usual, ..log };
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. To add such files at any time, send all rotated files of {} with \
-                 --resume and the same options: each line comes once",
+                "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {}* \
+                 --resume` with the same options",
                 log.path.display()
             ));
+        }
+    }
+
+    /// Warns of the `new` files of `--resume` that have the same content as another given one.
+    pub(super) fn mention_copies(&self, new: &[PathBuf]) {
+        let len = |file: &Path| file.metadata().ok().map(|file| file.len());
+        let files: Vec<_> = self
+            .options
+            .files
+            .iter()
+            .filter(|_| self.channel.args.resume)
+            .map(|file| (file, len(file)))
+            .collect();
+        for (at, copy) in new.iter().enumerate() {
+            let own = len(copy);
+            let is_original = |(file, len): &&(&PathBuf, _)| {
+                *len == own && !new[at..].contains(file) && is_copy_of(copy, file)
+            };
+            if let Some((original, _)) = files.iter().find(is_original) {
+                self.options.status.warn(format_args!(
+                    "{} has the same lines as {}, and they are sent from both: keep copies in another directory",
+                    copy.display(),
+                    original.display()
+                ));
+            }
         }
     }
 
@@ -222,8 +247,7 @@ impl Continuing<'_> {
         if publisher.info().await.is_ok_and(|info| info.next.0 > 0) {
             let more = if new.len() > 1 { format!(" and {} more", new.len() - 1) } else { String::new() };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line (known are files that were sent with --follow or --resume, by their paths \
-                 or by --source and their names)",
+                "{}{more}: new to {}, sending from the first line (no earlier --follow or --resume has sent it from this path)",
                 first.display(),
                 self.channel.target
             ));

@@ -155,7 +155,17 @@ impl Input {
         let (mut lost, mut new) = (Vec::new(), Vec::new());
         for (
             mut at,
-            TailInput { log: Log { path, .. }, known_as, link, beginning, saved, unreached, skipped, .. },
+            TailInput {
+                log: Log { path, .. },
+                known_as,
+                link,
+                beginning,
+                saved,
+                unreached,
+                skipped,
+                is_edited,
+                ..
+            },
         ) in inputs
         {
             let mut known = continuing.known(&mut senders[at], &known_as).await?;
@@ -183,9 +193,18 @@ impl Input {
             continuing.mention_skipped(skipped, &known);
             let opened = continuing.open(path.clone(), beginning, known).await;
             let (tail, begin) = opened.inspect_err(|_| forget_file(&path, args, channel.target))?;
+            // After a rotation it is read from its first line.
+            if is_edited && begin.start.offset > 0 && tail.is_in_log() {
+                status.warn(format_args!(
+                    "{} was edited in its middle since the last run, and only its new end is sent. To send all its lines a second time, \
+                     give it alone and add --from-start",
+                    path.display()
+                ));
+            }
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }
+        continuing.mention_copies(&new);
         continuing.mention_new(&senders[0], &new).await;
         let ((orders, ordered), (opened, opener_out)) = (thread_channel::channel(), oneshot::channel());
         let steps = on_a_thread(READ_AHEAD, move |out| {

@@ -12,7 +12,7 @@ use super::continuing::{MAX_TAILS, check_count};
 use super::sender::producer;
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, Registered, SavedPlace};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -30,6 +30,8 @@ pub(super) struct TailInput {
     pub(super) place: Option<Place>,
     /// The last run was killed before it reached the channel: where it began.
     pub(super) unreached: Option<String>,
+    /// It has grown since the last run, and has other content before that.
+    pub(super) is_edited: bool,
     /// Files named like its rotations, which a first run does not begin with.
     pub(super) skipped: Option<(Log, Backlog)>,
 }
@@ -54,6 +56,7 @@ impl TailInput {
             saved: None,
             place: None,
             unreached: None,
+            is_edited: false,
             skipped: None,
         };
         // A run that is given the rotated files finds them without that.
@@ -82,7 +85,13 @@ impl TailInput {
             }
         }
         if let Some((_, command)) = command_place(args, target).filter(|_| args.follow) {
-            saved.set_follower(&command);
+            match saved.follower().filter(|pid| *pid != std::process::id()) {
+                Some(pid) => status.warn(format_args!(
+                    "process {pid} follows {} for {target} already. No line is repeated, but one of the two may end with an error",
+                    tail.log.path.display()
+                )),
+                None => saved.set_follower(&command),
+            }
         }
         tail.saved = Some(saved);
         Ok(tail)
@@ -104,7 +113,9 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
     let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
     let backlog = take_backlog(&mut paths, args, target, status)?;
     let (mut logs, paths) = group(paths, &named, args)?;
-    let mut renamed = earlier_paths(&paths, args, target);
+    let registered = register(&paths, args, target);
+    let mut renamed: BTreeMap<_, _> =
+        registered.iter().map(|(log, it)| (log.clone(), it.known_as.clone())).collect();
     let follower =
         |log: &Log| saved_place(renamed.get(&log.path).unwrap_or(&log.path), args, target)?.follower();
     if let Some((log, pid)) = logs.iter().find_map(|log| Some((log.path.display(), follower(log)?))) {
@@ -113,7 +124,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         );
         logs.retain(|log| follower(log).is_none());
         ensure!(!logs.is_empty() || !backlog.is_empty(), "{text}: nothing was sent");
-        status.tell(text);
+        status.tell(format_args!("{text}; sending the other files"));
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
     let logs: Vec<Log> = older.chain(logs).collect();
@@ -128,6 +139,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         skipped.retain(|file| log.rotated.is_empty() && log.has_usual_name(file));
         Ok(TailInput {
             link,
+            is_edited: registered.get(&log.path).is_some_and(|it| it.is_edited),
             ..TailInput::new(log, known_as, &paths, args, target, status)?.skipping(skipped)
         })
     };
@@ -201,8 +213,8 @@ pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target
     }
 }
 
-/// The paths by which the channel knows `logs`, as far as this machine remembers their directories.
-fn earlier_paths(logs: &[PathBuf], args: &args::Send, target: &Target) -> BTreeMap<PathBuf, PathBuf> {
+/// Has this machine remember `logs`, and returns what it knew of them.
+fn register(logs: &[PathBuf], args: &args::Send, target: &Target) -> BTreeMap<PathBuf, Registered> {
     let mut found = BTreeMap::new();
     for dir in logs.iter().filter_map(|log| log.parent()).collect::<BTreeSet<_>>() {
         let Some(saved) = registry(dir, args, target) else { continue };

@@ -81,7 +81,11 @@ impl Directory {
         };
         let path = self.path.display();
         let warnings = [
-            new(&dirs).map(|new| format!("the directory {new}: for the logs in all of them, give a pattern such as '{path}/*/*.log'")),
+            new(&dirs).map(|new| {
+                format!(
+                    "the directory {new}: for the files in all of them, give the pattern '{path}/*/*' too"
+                )
+            }),
             new(&backups).map(|new| format!("{new}: names that end in ~, .bak or .orig count as backups")),
         ];
         *mentioned = [dirs, backups].concat();

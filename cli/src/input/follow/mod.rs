@@ -9,10 +9,11 @@
 //! that came after it in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
-//! [`directories`]. The [`backlog`] is what a first run leaves out.
+//! [`directories`]. The [`backlog`] is what a first run leaves out, and [`checksums`] find edits.
 
 mod backlog;
 mod backup;
+mod checksums;
 mod chunk_start;
 mod copied;
 mod current;
@@ -63,7 +64,7 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::registry::{forget, is_registered, register};
+pub(crate) use self::registry::{Registered, forget, is_registered, register};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
@@ -298,6 +299,11 @@ impl Tail {
         let Some(Current { content, offset, .. }) = &self.current else { return Ok(Vec::new()) };
         let count = BEFORE.min(*offset);
         content.bytes(offset - count, usize::try_from(count).unwrap_or_default())
+    }
+
+    /// Returns whether it reads the log itself, not a rotated file.
+    pub(crate) fn is_in_log(&self) -> bool {
+        self.current.as_ref().is_some_and(|current| current.path == self.path)
     }
 
     /// Where its next record begins, if there is a file.
@@ -649,9 +655,10 @@ fn cannot_list(path: &Path) -> String {
 fn gone(path: &Path, lines: u64) -> String {
     format!(
         "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost. The files that came after it are \
-         sent from their first lines, so that after an edit lines come twice. If it was rotated: {KEEP_ROTATED}. {SHARED_SOURCE}",
+         sent from their first lines, so that after an edit lines come twice. If you moved it, `tail -n +{} FILE` gives the rest; {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
-        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") }
+        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
+        lines + 1
     )
 }
 

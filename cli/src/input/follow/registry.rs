@@ -8,6 +8,7 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use super::checksums::Checksums;
 use super::identity::Identity;
 use super::{SavedPlace, rotation};
 use crate::input::content::FileId;
@@ -48,13 +49,25 @@ pub(super) fn unused_path<'a>(log: &Path, known: impl Iterator<Item = &'a Entry>
     known_as
 }
 
-/// Enters `logs` of one directory into its registry, and returns the paths by which the channel knows them: others, if they were renamed.
-pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
+/// What the registry knows of a file of `--resume`.
+#[derive(Debug)]
+pub(crate) struct Registered {
+    /// The path by which the channel knows it: another one, if it was renamed.
+    pub(crate) known_as: PathBuf,
+    /// It has grown since the last run, and has other content before that.
+    pub(crate) is_edited: bool,
+}
+
+/// Enters `logs` of one directory into its registry.
+pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<Registered> {
+    let mut checksums = Checksums::load(saved.clone().beside("checksums"));
     let before = saved.read().map(|(bytes, _)| bytes).unwrap_or_default();
     let (mut known, mut missing): (BTreeMap<_, _>, BTreeMap<_, _>) =
         decode(&before).into_iter().partition(|(path, _)| path.exists());
     for log in logs {
-        let moved = missing.iter().find(|(old, entry)| entry.has_moved(old, log, identity(log)));
+        let moved = missing.iter().find(|(old, entry)| {
+            entry.has_moved(old, log, identity(log)) && !checksums.has_changed(&entry.known_as, log)
+        });
         if let Some(old) = moved.filter(|_| !known.contains_key(*log)).map(|(old, _)| old.clone()) {
             known.extend(missing.remove(&old).map(|entry| (log.to_path_buf(), entry)));
         }
@@ -65,7 +78,7 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
             known.get(*log).map_or_else(|| unused_path(log, known.values()), |entry| entry.known_as.clone());
         let (dir, files) = (log.parent().map_or(Identity(0), identity), vec![identity(log)]);
         known.insert(log.to_path_buf(), Entry { known_as: known_as.clone(), dir, files });
-        paths.push(known_as);
+        paths.push(Registered { is_edited: checksums.update(&known_as, log), known_as });
     }
     // Between a rotation and the next line there may be no log.
     known.extend(
@@ -74,6 +87,7 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<PathBuf> {
             .filter(|(path, _)| rotation::rotated(path, &[]).is_ok_and(|files| !files.is_empty())),
     );
     let bytes = encode(known.iter().map(|(path, entry)| (&**path, entry)));
+    checksums.save(|path| known.values().any(|entry| entry.known_as == path));
     if bytes != before {
         // Without the registry, a file that is renamed later is sent again, with a notice.
         let _ = saved.write(&bytes, true);

@@ -356,8 +356,9 @@ impl ChannelSubscription {
                 }
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
-                    "{}: the channel was rolled back to offset {end}, by a crash or a restored backup. It no longer has the records with \
-                     epoch <= {} and offset >= {end}, of which this receiver had passed {lost}. Their sender may send them again; \
+                    "{}: the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
+                     {lost} of the records that this receiver has read: those with epoch <= {} and offset >= {end}. Their sender may send \
+                     them again; \
                      receiving continues at {end}",
                     self.name(),
                     epoch.0
