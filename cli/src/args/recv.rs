@@ -91,7 +91,8 @@ one, and otherwise $NETCHAN_POSITION:
       SELECT body ->> 'id', body FROM (SELECT CAST(readfile('/dev/stdin') AS TEXT) AS body)
       WHERE true ON CONFLICT (id) DO NOTHING\"
   A record that load.sh refuses ends recv. --filter 'json.id exists' leaves out empty lines and others without an ID. Each line of a CSV \
-file is a record, its header too: --filter \"payload != 'id,item'\" leaves that out.
+file is a record, its header too: --filter \"not payload contains 'id,item'\" leaves that out. Lines of a spreadsheet's \
+export end with a carriage return, which tr -d '\\r' in load.sh removes.
   If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
 need nothing then: delete none. With NETCHAN_POSITION as the key, store NETCHAN_EPOCH and NETCHAN_OFFSET too, and delete the rows that \
 the message names by these. That needs --position: a --cursor is restored with the backup.

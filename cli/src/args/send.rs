@@ -96,8 +96,7 @@ pub(crate) struct Send {
     /// those, at any time, and repeats no line. Each later run continues where the last one ended, even if that was killed.
     /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
     /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
-    /// empty the log, lines are repeated if it happens while this command is down. A line is sent
-    /// as soon as it has its newline, or up to 6 seconds after a rotation. Only append to FILE, or, if it is never rotated, rename a longer
+    /// empty the log, lines are repeated if it happens while this command is down. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds. Only append to FILE, or, if it is never rotated, rename a longer
     /// version over it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
     /// sent again, and other edits may go unnoticed. To follow worker-1.log beside worker.log, name it too, or give a pattern or the directory.
     ///

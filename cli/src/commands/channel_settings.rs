@@ -82,7 +82,10 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
         && (first.is_some_and(|first| first < info.first)
             || info.records() > 0 && info.first_time < time::When::Ago(limit).at(time::now()))
     {
-        status.tell(format_args!("{target} had records older than {}: they are deleted", age(limit)));
+        status.tell(format_args!(
+            "{target} had records older than {}: they are deleted within seconds",
+            age(limit)
+        ));
     }
     let keeps = describe(&retention);
     Ok(match deleted(first, first_offset(node, target).await) {

@@ -202,7 +202,8 @@ async fn transfer(
         checkpoint = Some(saved);
     } else if !args.append && has_records(sender).await? {
         bail!(
-            "{} has other records already: copy to a new channel, or add --append to copy after them",
+            "{} has other records already, of another sender or of a source that was deleted and created again: copy to a \
+             new channel, or add --append to copy all of this one after them",
             args.to
         );
     }

@@ -84,6 +84,14 @@ impl Content {
         Ok(content)
     }
 
+    /// Another handle of the same file.
+    ///
+    /// # Errors
+    /// There is no free descriptor, or it cannot be read.
+    pub(crate) fn try_clone(&self) -> io::Result<Content> {
+        Content::new(self.file.try_clone()?, self.is_gzip)
+    }
+
     /// Whether the file has no name any more.
     pub(crate) fn is_deleted(&self) -> bool {
         self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)

@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use netchan::ChannelPositions;
 use netchan_proto::{ChannelName, Epoch, LogId, Offset, Position};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 use crate::output::file::lock;
 
@@ -63,7 +64,9 @@ pub(crate) struct PositionFile {
     lock: PathBuf,
     scope: Scope,
     /// Its first run began with new records.
-    pub(crate) began_at_end: bool,
+    began_at_end: bool,
+    /// A hash of this run's filter.
+    filter: Option<String>,
 }
 
 impl PositionFile {
@@ -80,13 +83,20 @@ impl PositionFile {
             lock: beside(".lock"),
             scope,
             began_at_end: false,
+            filter: None,
         }
     }
 
-    /// Reads how its first run began; if that is this run, it `begins_at_end` or not.
-    pub(crate) fn begin(&mut self, begins_at_end: bool) {
+    /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
+    pub(crate) fn begin(&mut self, begins_at_end: bool, filter: Option<&str>) -> Option<&'static str> {
         let saved = fs::read(&self.path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
-        self.began_at_end = saved.map_or(begins_at_end, |saved| saved["began_at_end"] == true);
+        self.began_at_end = saved.as_ref().map_or(begins_at_end, |saved| saved["began_at_end"] == true);
+        self.filter = filter
+            .map(|text| Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect());
+        match saved?["filter"].as_str() {
+            Some(before) if Some(before) != self.filter.as_deref() => Some("the last run had another filter"),
+            _ => self.began_at_end.then_some("the first run began at the end of the channel"),
+        }
     }
 
     /// Keeps other runs from using the position until the file is dropped: both would write the same records, and cut off the output of
@@ -175,6 +185,9 @@ impl PositionFile {
         }
         if self.began_at_end {
             value["began_at_end"] = true.into();
+        }
+        if let Some(filter) = &self.filter {
+            value["filter"] = filter.as_str().into();
         }
         let save = || {
             let mut file = File::create(&self.next)?;

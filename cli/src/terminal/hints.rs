@@ -26,8 +26,10 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
             let place = target
                 .rsplit_once(':')
                 .and_then(|(host, rest)| rest.split_once('/').map(|(port, _)| format!(" {host}:{port}")));
+            let here = if place.is_none() && target.contains('*') { " on this machine" } else { "" };
             let place = place.unwrap_or_default();
-            let text = format!("there is no channel {target}; netchan ls{place} lists the existing ones");
+            let text =
+                format!("there is no channel {target}{here}; netchan ls{place} lists the existing ones");
             if target.rsplit('/').next() == Some("*") && !target.contains("**") {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }

@@ -404,10 +404,10 @@ fn a_misspelt_field_is_named_also_while_receiving_goes_on() {
     let dir = TestDir::new();
     dir.run_with_stdin("send s/temp", b"{\"celsius\":31}\n").success();
     dir.spawn("recv s/* --filter json.celcius>30 --cursor alerts")
-        .wait_for_line("no field celcius, but celsius");
+        .wait_for_line("no field celcius. Did you mean celsius");
     dir.spawn("recv s/temp --filter json.celsius>'30'").wait_for_line("leave out the quotes");
     let said = dir.run("recv s/temp --last 1 --no-follow --format %j{json.celsius}").success().stderr;
-    assert_says(&said, &["no field json.celsius, but celsius"]);
+    assert_says(&said, &["no field json.celsius. Did you mean celsius"]);
     assert_eq!(
         dir.run("recv s/temp --last 1 --no-follow --format %j{celsius}%j{error}").success().stderr,
         ""
@@ -481,4 +481,17 @@ fn a_shorter_age_says_that_it_deletes_records() {
     wait_until("the record to be too old", || {
         dir.run("set x --keep-age 1s").success().stderr.contains("are deleted").then_some(())
     });
+}
+
+#[test]
+fn from_earliest_says_that_the_filter_has_changed() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"31\n").success();
+    let recv = |limit| {
+        dir.run(&format!("recv x --no-follow --position at --from earliest --filter payload>{limit}"))
+            .success()
+            .stderr
+    };
+    assert_eq!([recv(300), recv(300)], ["", ""]);
+    assert_says(&recv(30), &["the last run had another filter", "delete at"]);
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 
-use crate::program::{Process, TestDir};
+use crate::program::{Process, TestDir, wait_until};
 use crate::sigkill::free_port;
 
 fn with_directory() -> TestDir {
@@ -97,13 +97,13 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     append(&dir, "a/a.log.1", "old\n");
     append(&dir, "a/a.log", "a1\n");
     dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*");
-    let sender = follow(&dir, "logs/*/*");
+    let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "a1");
     assert!(sender.kill().stderr.contains("a.log.1 is older than this first run"));
     fs::create_dir(dir.path("logs/b")).unwrap();
     append(&dir, "b/b.log.1", "b1\n");
     append(&dir, "b/b.log", "b2\n");
-    let sender = follow(&dir, "logs/*/*");
+    let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "a1 b1 b2");
     fs::create_dir(dir.path("logs/c")).unwrap();
     append(&dir, "c/c.log", "c1\n");
@@ -144,7 +144,7 @@ fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
     assert_eq!(sender.kill().stderr, "");
     rename(&dir, "b", "c");
     append(&dir, "c/x.log", "4\n");
-    let sender = follow(&dir, "logs/*/*");
+    let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "1 2 3 4");
     assert_eq!(sender.kill().stderr, "");
 }
@@ -298,4 +298,33 @@ fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
     rename(&dir, "done.csv", "old.csv");
     resume();
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn another_command_with_the_same_source_and_pattern_does_not_wait() {
+    let dir = with_directory();
+    fs::create_dir(dir.path("logs/sub")).unwrap();
+    append(&dir, "a.log", "1\n");
+    append(&dir, "sub/b.log", "2\n");
+    let _senders = ["logs/*.log", "logs/sub/*.log"].map(|files| follow(&dir, &format!("{files} --source s")));
+    wait_for(&dir, "x", "1 2");
+}
+
+#[test]
+fn a_log_that_is_deleted_just_after_a_rotation_is_sent() {
+    let dir = with_directory();
+    append(&dir, "a.log", "1\n");
+    let sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1");
+    rename(&dir, "a.log", "a.log.1");
+    append(&dir, "a.log", "2\n");
+    // The new file is opened at once, but read only a second later.
+    let is_open = |file: fs::DirEntry| fs::read_link(file.path()).is_ok_and(|file| file.ends_with("a.log"));
+    wait_until("the new log to be open", || {
+        fs::read_dir(format!("/proc/{}/fd", sender.child.id())).unwrap().flatten().any(is_open).then_some(())
+    });
+    fs::remove_file(dir.path("logs/a.log")).unwrap();
+    append(&dir, "a.log", "3\n");
+    wait_for(&dir, "x", "1 2 3");
+    assert_eq!(sender.kill().stderr, "");
 }

@@ -134,7 +134,7 @@ fn rotated_files_are_not_sent_again_while_their_log_is_missing() {
 #[test]
 fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
     let said = shell(&begun(), "echo 0 >d/a.7; $NC send x d --resume").success().stderr;
-    assert!(said.contains("a.7 is not sent separately"), "{said}");
+    assert!(said.contains("a.7 is not sent now"), "{said}");
 }
 
 #[test]
@@ -414,4 +414,29 @@ fn an_export_that_was_overwritten_and_renamed_is_new() {
     let dir = begun();
     shell(&dir, "echo 3 >d/a; mv d/a d/b; $NC send x d --resume").success();
     assert_eq!(received(&dir), "13");
+}
+
+#[test]
+fn renames_copies_and_old_rotations_together_repeat_no_line() {
+    for (script, expected) in [
+        ("echo 1 >a.log.1; echo 2 >a.log; S a.log.1; S a.log; S a.log.1", "12"),
+        ("seq 2 >a.log; cp a.log a.log.1; echo 3 >>a.log; S a.log; S a.log*", "123"),
+        ("seq 2 >a-backup.log; S a-backup.log; gzip a-backup.log; S a-backup.log.gz", "12"),
+        ("seq 2 >a.log.1; gzip -k a.log.1; echo 3 >a.log; S a.log; S a.log*; S a.log*", "312"),
+        ("echo 1 >a.csv; S a.csv; rm a.csv; seq 2 >'a (1).csv'; (echo 1; echo 3) >'a (2).csv'; S a*", "1213"),
+        ("echo 1 >a; S a; mv a b; S b; echo 2 >a; S a; echo 3 >>a; F a; echo 4 >>a; F 'a*'", "1234"),
+    ] {
+        let dir = TestDir::new();
+        let follow = "F() { $NC send x --follow \"$1\" & until $NC recv x --last 1 --no-follow | grep -qx $(tail -1 a); do :; done; kill $!; wait; }";
+        shell(&dir, &format!("set -e; S() {{ $NC send x \"$@\" --resume; }}; {follow}; {script}")).success();
+        assert_eq!(received(&dir), expected, "{script}");
+    }
+}
+
+#[test]
+fn a_second_download_is_not_called_sent() {
+    let dir = TestDir::new();
+    shell(&dir, "mkdir d; echo 1 >d/a.csv; touch -d @1000 d/a.csv; $NC send x d --resume").success();
+    let said = shell(&dir, "echo 2 >d/a.csv.1; $NC send x d --resume").success().stderr;
+    assert!(said.contains("a.csv.1 is not sent now"), "{said}");
 }

@@ -25,7 +25,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await else { return };
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
-    let effect = if saves { " The saved position also passes the records that do not match" } else { "" };
+    let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };
     if let Some((field, number)) = args.filter.as_ref().and_then(|filter| quoted_number(&json, filter.text()))
     {
         status.tell(format_args!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));
@@ -33,7 +33,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     for path in paths {
         if let Some(similar) = similar(&json, &path) {
             status.tell(format_args!(
-                "the latest record has no field {}, but {similar}: is it misspelt?{effect}",
+                "the latest record has no field {}. Did you mean {similar}?{effect}",
                 path.join(".")
             ));
         }

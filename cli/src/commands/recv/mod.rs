@@ -188,10 +188,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         status
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
     }
-    if args.start.from == Some(From::Earliest) && writer.has_passed_over() {
+    if let Some(why) = writer.passed_over().filter(|_| args.start.from == Some(From::Earliest)) {
         status.tell(format_args!(
-            "{}: --from earliest has no effect, since the position was first saved at the end of the channel; to get the earlier \
-             records, {}",
+            "{}: --from earliest has no effect, since a position is saved, and {why}; to get the earlier records, {}",
             args.target,
             how_to_start_again(args)
         ));

@@ -95,7 +95,7 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
     };
     let others = match cut.count() {
         0 => String::new(),
-        count => format!(". Records of that time may also have been deleted in {count} more of the channels"),
+        count => format!(". The same holds for {count} more of the channels (netchan ls shows them)"),
     };
     let what = match first == next {
         true => "is empty".to_owned(),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use netchan::{ChannelName, ChannelPositions, Position, Record, Start};
+use netchan::{ChannelName, ChannelPositions, Filter, Position, Record, Start};
 use tokio::time::Instant;
 
 use super::source::Source;
@@ -56,6 +56,7 @@ pub(super) struct Writer {
     /// Records were written whose positions are not even in `unsaved`.
     is_ahead: bool,
     scope: Scope,
+    passed_over: Option<&'static str>,
 }
 
 impl Writer {
@@ -73,12 +74,23 @@ impl Writer {
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         let begins_at_end = args.start.place().is_none() && args.until.is_none();
-        file.iter_mut().for_each(|file| file.begin(begins_at_end));
+        let passed_over =
+            file.as_mut().and_then(|file| file.begin(begins_at_end, args.filter.as_ref().map(Filter::text)));
         let output = open(args, &scope, saved.as_mut(), stdout, status)?;
         let has_files = args.output.is_some();
         let (unsaved, save_due) = (None, Instant::now());
-        let mut writer =
-            Writer { output, has_files, file, _lock, saved, unsaved, save_due, is_ahead: false, scope };
+        let mut writer = Writer {
+            output,
+            has_files,
+            file,
+            _lock,
+            saved,
+            unsaved,
+            save_due,
+            is_ahead: false,
+            scope,
+            passed_over,
+        };
         writer.save_lengths(true)?;
         Ok(writer)
     }
@@ -106,11 +118,10 @@ impl Writer {
         self.saved.as_ref().is_none_or(|saved| saved.is_closed)
     }
 
-    /// Returns whether the first run of the position file had no start, and so left out the stored records.
-    pub(super) fn has_passed_over(&self) -> bool {
+    /// Why earlier runs may have left out records before the saved position, which this one would select.
+    pub(super) fn passed_over(&self) -> Option<&'static str> {
         let has_position = |saved: &Saved| saved.positions.iter().any(|(_, position)| position.offset.0 > 0);
-        self.file.as_ref().is_some_and(|file| file.began_at_end)
-            && self.saved.as_ref().is_some_and(has_position)
+        self.passed_over.filter(|_| self.saved.as_ref().is_some_and(has_position))
     }
 
     /// Where to continue, if an earlier run saved it.

@@ -160,18 +160,24 @@ impl Continuing<'_> {
     /// The channel cannot be asked.
     pub(super) async fn before_gzip(&self, path: &Path) -> Result<Option<(ChannelSender, Known)>> {
         let is_free = |before: &PathBuf| !self.channel.args.whole && !self.options.files.contains(before);
-        let before_gunzip = || self.channel.args.resume.then(|| name_after_gzip(path));
-        let Some(before) = files::name_of_original(path)
-            .filter(|original| !original.exists())
-            .or_else(|| name_before_gzip(path))
-            .or_else(before_gunzip)
-            .filter(is_free)
-        else {
-            return Ok(None);
+        let packed =
+            name_before_gzip(path).or_else(|| self.channel.args.resume.then(|| name_after_gzip(path)));
+        // Of several copies, only one can continue the original.
+        let is_first_copy = |original: &PathBuf| {
+            let mut earlier = self.options.files.iter().filter(|other| other.as_path() < path);
+            !original.exists()
+                && earlier.all(|other| files::name_of_original(other).as_ref() != Some(original))
         };
-        let mut sender = self.sender(&before, 0).await?;
-        let known = self.known(&mut sender, &before).await?;
-        Ok(known.is_in(path).then_some((sender, known)))
+        for before in
+            packed.into_iter().chain(files::name_of_original(path).filter(is_first_copy)).filter(is_free)
+        {
+            let mut sender = self.sender(&before, 0).await?;
+            let known = self.known(&mut sender, &before).await?;
+            if known.is_in(path) {
+                return Ok(Some((sender, known)));
+            }
+        }
+        Ok(None)
     }
 
     /// Checks that a file which is new to the channel is not the last rotation of a log, whose lines were sent as those of that.
@@ -192,18 +198,26 @@ impl Continuing<'_> {
     }
 
     /// Warns of the `skipped` files of a log, and remembers them. Unless this is its first run, those with the usual names are rotations since.
-    pub(super) fn mention_skipped(&self, skipped: Option<(Log, Backlog)>, known: &Known) {
-        let Some((Log { path, rotated: skipped }, files)) = skipped else { return };
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn mention_skipped(&self, skipped: Option<(Log, Backlog)>, known: &Known) -> Result<()> {
+        let Some((log, mut files)) = skipped else { return Ok(()) };
         let (Channel { args, target, .. }, status) = (self.channel, self.options.status);
-        let log = Log::alone(path);
-        let (usual, doubtful): (Vec<_>, Vec<_>) =
-            skipped.into_iter().partition(|file| log.has_usual_name(file));
-        Log { rotated: doubtful, ..log.clone() }.not_followed().inspect(|warning| status.warn(warning));
+        let doubtful = log.rotated.iter().filter(|file| !log.has_usual_name(file)).cloned().collect();
+        Log { rotated: doubtful, path: log.path.clone() }
+            .not_followed()
+            .inspect(|warning| status.warn(warning));
         if !known.note.is_empty() {
-            return;
+            return Ok(());
+        }
+        for file in files.paths() {
+            if self.was_sent_alone(&file).await? {
+                files.remove(&file);
+            }
         }
         backlog(&log.path, args, target).inspect(|saved| files.save(saved));
-        let log = Log { rotated: usual, ..log };
+        let log = Log { rotated: files.paths(), ..log };
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
                 "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {}* \
@@ -211,6 +225,7 @@ impl Continuing<'_> {
                 log.path.display()
             ));
         }
+        Ok(())
     }
 
     /// Warns of the `new` files of `--resume` that have the same content as another given one.

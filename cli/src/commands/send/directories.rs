@@ -16,7 +16,7 @@ use netchan::Target;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::continuing::{Continuing, MAX_TAILS};
-use super::logs::{Given, TailInput, command_place, group, resolved, saved_place, written};
+use super::logs::{Given, TailInput, command_place, group, registered_as, resolved, saved_place, written};
 use super::message::{Message, Out};
 use crate::args;
 use crate::connect::holder;
@@ -121,8 +121,8 @@ pub(super) fn followed(
     for log in logs {
         let mut skipped = log.clone().with_all_rotated(&others).rotated;
         skipped.retain(|file| log.rotated.contains(file) || log.has_usual_name(file));
-        let path = log.path;
-        tails.push(scanner.look(Log::alone(path.clone()), path, &others)?.skipping(skipped));
+        let known_as = registered_as(&log.path, args, target).unwrap_or_else(|| log.path.clone());
+        tails.push(scanner.look(Log::alone(log.path), known_as, &others)?.skipping(skipped));
     }
     tails.extend(found.into_iter().filter_map(|found| match found {
         Found::New(input) => Some(*input),
@@ -146,15 +146,12 @@ pub(super) fn followed(
 
 /// Blocks while the same command runs already: the two would take the files from each other.
 fn wait_for_other_sender(args: &args::Send, target: &Target, status: Status) {
-    let Some((file, saved)) = command_place(args, target) else { return };
+    let Some(saved) = command_place(args, target) else { return };
     // Without the lock, the channel still takes each line once.
     let _ = saved.claim(|lock| {
         let other =
             holder::locker(lock).map_or_else(|| "another command".to_owned(), |other| other.to_string());
-        status.warn(format_args!(
-            "{other} sends {} to {target} already: waiting until it ends",
-            file.display()
-        ));
+        status.warn(format_args!("{other} sends these files to {target} already: waiting until it ends"));
     });
 }
 
@@ -257,7 +254,7 @@ impl Opener<'_> {
             (sender, known) = before;
         }
         let known = known.or_local(unreached);
-        continuing.mention_skipped(skipped, &known);
+        continuing.mention_skipped(skipped, &known).await?;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known).await?;
         continuing.options.status.say(format_args!("following {}", log.path.display()));
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);

@@ -190,7 +190,7 @@ impl Input {
                 }
             }
             let known = known.or_local(unreached);
-            continuing.mention_skipped(skipped, &known);
+            continuing.mention_skipped(skipped, &known).await?;
             let opened = continuing.open(path.clone(), beginning, known).await;
             let (tail, begin) = opened.inspect_err(|_| forget_file(&path, args, channel.target))?;
             // After a rotation it is read from its first line.

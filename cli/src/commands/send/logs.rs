@@ -84,7 +84,7 @@ impl TailInput {
                 )),
             }
         }
-        if let Some((_, command)) = command_place(args, target).filter(|_| args.follow) {
+        if let Some(command) = command_place(args, target).filter(|_| args.follow) {
             match saved.follower().filter(|pid| *pid != std::process::id()) {
                 Some(pid) => status.warn(format_args!(
                     "process {pid} follows {} for {target} already. No line is repeated, but one of the two may end with an error",
@@ -123,7 +123,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             "{log} is left to process {pid}, which sends it with --follow, and so are other logs that are followed"
         );
         logs.retain(|log| follower(log).is_none());
-        ensure!(!logs.is_empty() || !backlog.is_empty(), "{text}: nothing was sent");
+        ensure!(!args.seal && (!logs.is_empty() || !backlog.is_empty()), "{text}: nothing was sent");
         status.tell(format_args!("{text}; sending the other files"));
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
@@ -161,7 +161,7 @@ fn take_backlog(
     for path in paths.iter().filter(|_| !args.from_start) {
         Log::of_rotated(path).into_iter().for_each(|log| by_log.entry(log).or_default().push(path.clone()));
     }
-    let mut found = Vec::new();
+    let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
     for (log, mut files) in by_log {
         let Some(backlog) = backlog(&log, args, target).and_then(|saved| Backlog::load(log.clone(), &saved))
         else {
@@ -171,7 +171,15 @@ fn take_backlog(
         later.sort_by_age(&mut files);
         for file in files {
             match backlog.known_as(&file) {
-                Some(known_as) => found.push((file, known_as)),
+                Some(known_as) => match found.iter().find(|(_, other)| *other == known_as) {
+                    None => found.push((file, known_as)),
+                    Some((twin, _)) if follow::is_copy_of(&file, twin) => paths.retain(|path| *path != file),
+                    Some((other, _)) => bail!(
+                        "{} and {} begin alike and have the same time, so that they cannot be told apart: send them without --resume",
+                        other.display(),
+                        file.display()
+                    ),
+                },
                 None if paths.contains(&later.path) => {}
                 None => later.rotated.push(file),
             }
@@ -179,10 +187,13 @@ fn take_backlog(
         paths.retain(|path| !later.rotated.contains(path) && found.iter().all(|(file, _)| file != path));
         if let Some(files) = later.rotated_in_words() {
             let text = format!(
-                "{files} left out: the sender of {} sends all lines since its first run",
+                "{files} left out: what was written since the first run of {} is sent as lines of that log",
                 later.path.display()
             );
-            ensure!(!paths.is_empty() || !found.is_empty(), "{text}. To send them again, add --from-start");
+            ensure!(
+                !paths.is_empty() || !found.is_empty(),
+                "{text}. To send all their lines, add --from-start"
+            );
             status.tell(text);
         }
     }
@@ -200,10 +211,7 @@ pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target
         let Ok(file) = file.canonicalize() else { return false };
         let log = Log::of_rotated(&file).unwrap_or(file);
         saved_place(&log, args, target).is_some_and(|saved| saved.load().is_some())
-            || log
-                .parent()
-                .and_then(|dir| registry(dir, args, target))
-                .is_some_and(|saved| follow::is_registered(&log, &saved))
+            || registered_as(&log, args, target).is_some()
     };
     if let Some(file) = files.iter().take(MAX_TAILS).find(was_sent) {
         status.warn(format_args!(
@@ -230,6 +238,11 @@ pub(super) fn forget_file(log: &Path, args: &args::Send, target: &Target) {
     if let Some(saved) = log.parent().filter(|_| args.resume).and_then(|dir| registry(dir, args, target)) {
         follow::forget(log, &saved);
     }
+}
+
+/// The path by which the channel knows `log`, if a run with `--resume`, or one that follows its directory, has sent it.
+pub(super) fn registered_as(log: &Path, args: &args::Send, target: &Target) -> Option<PathBuf> {
+    follow::registered_as(log, &registry(log.parent()?, args, target)?)
 }
 
 /// Where the files of a directory are remembered, as if it were followed.
@@ -317,11 +330,11 @@ pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Opt
     Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
 }
 
-/// The first FILE of the command, and its place, which stands for the command.
-pub(super) fn command_place(args: &args::Send, target: &Target) -> Option<(PathBuf, SavedPlace)> {
-    let file = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).min()?;
-    let saved = saved_place(&file, args, target)?;
-    Some((file, saved))
+/// A place that stands for the command: for its channel, its `--source` and all its FILEs.
+pub(super) fn command_place(args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    let files: BTreeSet<_> = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).collect();
+    let command = format!("{target} {:?} {files:?}", args.via);
+    Some(SavedPlace::new(&args.home.data_dir().ok()?, &command, producer(args, target, files.first()?, 0)))
 }
 
 /// The path by which a file is known in all runs.

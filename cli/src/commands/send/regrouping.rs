@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use super::continuing::{Continuing, check_count};
 use super::logs::TailInput;
 use super::sender::ChannelSender;
-use crate::input::follow::{Known, Log, Role};
+use crate::input::follow::{Known, Log, Role, is_no_rotation, name_before_gzip};
 
 impl Continuing<'_> {
     /// Returns the files to send in order, each with the index of its sender. Adds to `senders`, which has
@@ -82,7 +82,17 @@ impl Continuing<'_> {
                 log.rotated.push(file);
             }
         }
-        if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
+        // `gzip` makes a newer file of an older rotation.
+        let is_own = |file: &&PathBuf| {
+            name_before_gzip(file).is_none() && !known.is_in(file) && is_no_rotation(file, &log.path)
+        };
+        if let Some(file) = log.rotated.iter().filter(|_| known.is_in(&log.path)).find(is_own) {
+            self.options.status.warn(format_args!(
+                "{} is not sent now: it is newer than {}, but has the name of a rotation of that. If its lines are new, rename it",
+                file.display(),
+                log.path.display()
+            ));
+        } else if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
                 "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, whichever file it is in",
@@ -92,7 +102,7 @@ impl Continuing<'_> {
         Ok(separate)
     }
 
-    async fn was_sent_alone(&self, file: &Path) -> Result<bool> {
+    pub(super) async fn was_sent_alone(&self, file: &Path) -> Result<bool> {
         let known = self.known(&mut self.sender(file, 0).await?, file).await?;
         Ok(known.is_in(file) || self.before_gzip(file).await?.is_some())
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::{Log, SavedPlace};
+use super::{Log, SavedPlace, is_copy_of};
 use crate::input::content::Content;
 
 /// Bytes of a file's beginning that are hashed.
@@ -18,33 +18,49 @@ const HEAD: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct Backlog {
     log: PathBuf,
-    marks: String,
+    /// The mark of each file, with its path if that is known.
+    files: Vec<(PathBuf, String)>,
 }
 
 impl Backlog {
-    /// The rotated files of `log` that have the usual names, as they are now: a rotation renames them.
+    /// The rotated files of `log` that have the usual names and are no copies of it, as they are now: a rotation renames them.
     pub(crate) fn look(log: &Log) -> Backlog {
-        let files = log.rotated.iter().filter(|file| log.has_usual_name(file));
-        let marks: Vec<String> = files.filter_map(|file| mark(file)).collect();
-        Backlog { log: log.path.clone(), marks: marks.join("\n") }
+        let files =
+            log.rotated.iter().filter(|file| log.has_usual_name(file) && !is_copy_of(file, &log.path));
+        Backlog {
+            log: log.path.clone(),
+            files: files.filter_map(|file| Some((file.clone(), mark(file)?))).collect(),
+        }
+    }
+
+    /// The paths that the files had at the [look](Self::look).
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        self.files.iter().map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Takes out a file that the channel has.
+    pub(crate) fn remove(&mut self, file: &Path) {
+        self.files.retain(|(path, _)| path != file);
     }
 
     /// Remembers the files. If that fails, `--resume` takes them for new ones.
     pub(crate) fn save(&self, saved: &SavedPlace) {
-        if self.marks.is_empty() {
+        if self.files.is_empty() {
             return saved.clear();
         }
-        let _ = saved.write(self.marks.as_bytes(), true);
+        let marks: Vec<&str> = self.files.iter().map(|(_, mark)| mark.as_str()).collect();
+        let _ = saved.write(marks.join("\n").as_bytes(), true);
     }
 
     /// `None` if no file of `log` was left out.
     pub(crate) fn load(log: PathBuf, saved: &SavedPlace) -> Option<Backlog> {
-        Some(Backlog { log, marks: String::from_utf8(saved.read()?.0).ok()? })
+        let marks = String::from_utf8(saved.read()?.0).ok()?;
+        Some(Backlog { log, files: marks.lines().map(|mark| (PathBuf::new(), mark.to_owned())).collect() })
     }
 
     /// The path by which the channel is to know `file`, if it was left out.
     pub(crate) fn known_as(&self, file: &Path) -> Option<PathBuf> {
-        let mark = mark(file).filter(|mark| self.marks.lines().any(|saved| saved == mark))?;
+        let mark = mark(file).filter(|mark| self.files.iter().any(|(_, saved)| saved == mark))?;
         Some(self.log.join(mark))
     }
 }

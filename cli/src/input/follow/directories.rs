@@ -480,10 +480,15 @@ impl Directories {
 
     /// The path by which the channel knows a log, or will.
     fn known_as(&self, log: &Path) -> PathBuf {
-        match self.logs.get(log) {
-            Some(known) => known.entry.known_as.clone(),
-            None => registry::unused_path(log, self.logs.values().map(|other| &other.entry)),
+        if let Some(known) = self.logs.get(log) {
+            return known.entry.known_as.clone();
         }
+        let entries = self.logs.values().map(|other| &other.entry);
+        // A pattern has its own registry, and `--resume` uses that of the directory.
+        let resumed =
+            log.parent().and_then(|dir| registry::registered_as(log, &(self.rules.place_of)(&dir.join(""))?));
+        let is_free = |known_as: &PathBuf| entries.clone().all(|other| other.known_as != *known_as);
+        resumed.filter(is_free).unwrap_or_else(|| registry::unused_path(log, entries))
     }
 
     fn open(&mut self, log: Log, of: usize, files: &BTreeMap<PathBuf, Listed>) -> Change {

@@ -36,6 +36,8 @@ impl Directory {
             }
             Ok(found)
         };
+        // Only these backups are reported.
+        let skips_backups = names.is_empty() && last.ends_with(b"*");
         let mut dirs = vec![self.path.clone()];
         for name in names {
             dirs = below(dirs, &|dir| matches(name, dir), Path::is_dir)?
@@ -46,7 +48,7 @@ impl Directory {
         below(
             dirs,
             &|file| {
-                let is_skipped = last.ends_with(b"*") && is_backup(file);
+                let is_skipped = skips_backups && is_backup(file);
                 matches(last, file) && !is_skipped
                     || file.strip_suffix(b".gz").is_some_and(|plain| matches(last, plain))
             },

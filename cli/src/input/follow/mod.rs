@@ -64,8 +64,8 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::registry::{Registered, forget, is_registered, register};
-pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of};
+pub(crate) use self::registry::{Registered, forget, register, registered_as};
+pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of, is_no_rotation};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
 pub(crate) use self::saved::SavedPlace;
 use self::series::Series;
@@ -232,6 +232,8 @@ pub(crate) struct Tail {
     lost: Option<String>,
     /// Since when the new file after a rotation has content.
     next_since: Option<Instant>,
+    /// The log, while the file before it is still read. It may be deleted meanwhile.
+    upcoming: Option<Content>,
     /// The newest rotated file that cannot be read here: when it was modified.
     unreadable: Option<i64>,
     /// The file that was empty when the last run saved its place there.
@@ -329,6 +331,7 @@ impl Tail {
             first_file: file,
             lost: None,
             next_since: None,
+            upcoming: None,
             unreadable: None,
             was_empty: None,
             has_mentioned_rest: false,
@@ -442,7 +445,7 @@ impl Tail {
             if let Some(old) = self.current.replace(Current { beside, ..new }) {
                 self.leave(old)?;
             }
-            (self.next_since, self.rotated_after) = (None, None);
+            (self.next_since, self.rotated_after, self.upcoming) = (None, None, None);
         }
     }
 
@@ -605,8 +608,11 @@ impl Tail {
         let log = fs::metadata(&self.path).ok();
         current.is_log = log.as_ref().is_some_and(|log| FileId::of(log) == current.content.id);
         if current.is_log || self.is_left.load(Ordering::Relaxed) {
+            self.upcoming = None;
             return Ok(Next::None);
         }
+        // Before the directory is read: gzip deletes a file that is there under another name.
+        let is_upcoming_deleted = self.upcoming.as_ref().is_some_and(Content::is_deleted);
         let log_created = log.as_ref().and_then(|log| log.created().ok());
         let is_younger = log_created.zip(current.content.created).is_some_and(|(log, file)| log <= file);
         current.is_copy = !current.content.is_gzip && (is_younger || current.is_log_truncated);
@@ -635,6 +641,21 @@ impl Tail {
             let has_just_gone = !was_gone && self.current.as_ref().is_some_and(Current::is_gone);
             return Ok(if has_just_gone { Next::Soon } else { Next::File(content, path) });
         }
+        // A new log may get its owner later.
+        let now = Content::open(&self.path, self.unpacks()).ok();
+        match &self.upcoming {
+            // Unless a longer version was renamed over it.
+            Some(deleted) if is_upcoming_deleted => {
+                if deleted.len()? > 0 && now.as_ref().is_none_or(|now| !backup::is_start_of(deleted, now)) {
+                    let mut name = self.path.clone();
+                    name.as_mut_os_string().push(" (deleted)");
+                    return Ok(Next::File(deleted.try_clone()?, name));
+                }
+                self.upcoming = now;
+            }
+            Some(_) => {}
+            None => self.upcoming = now,
+        }
         if log.is_none_or(|log| log.len() == 0) {
             return Ok(Next::None);
         }
@@ -654,7 +675,8 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost. The files that came after it are \
+        "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost, as are later files that are gone too. \
+         The files that are left are \
          sent from their first lines, so that after an edit lines come twice. If you moved it, `tail -n +{} FILE` gives the rest; {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
@@ -664,8 +686,7 @@ fn gone(path: &Path, lines: u64) -> String {
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited after {} of it: it is sent from its first line again. If it had more lines before that, they are not \
-         sent. Only append to a file that is followed",
+        "{} was emptied or edited after {} of it: it is sent from its first line again. Lines are missing only if it got any between the last read and that. Only append to a file that is followed",
         path.display(),
         counted(lines, "sent line")
     )

@@ -66,7 +66,10 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<Registered> {
         decode(&before).into_iter().partition(|(path, _)| path.exists());
     for log in logs {
         let moved = missing.iter().find(|(old, entry)| {
-            entry.has_moved(old, log, identity(log)) && !checksums.has_changed(&entry.known_as, log)
+            // Its rotated files would count as those of the next file with the old name.
+            entry.has_moved(old, log, identity(log))
+                && !has_rotated(old)
+                && !checksums.has_changed(&entry.known_as, log)
         });
         if let Some(old) = moved.filter(|_| !known.contains_key(*log)).map(|(old, _)| old.clone()) {
             known.extend(missing.remove(&old).map(|entry| (log.to_path_buf(), entry)));
@@ -81,11 +84,7 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<Registered> {
         paths.push(Registered { is_edited: checksums.update(&known_as, log), known_as });
     }
     // Between a rotation and the next line there may be no log.
-    known.extend(
-        missing
-            .into_iter()
-            .filter(|(path, _)| rotation::rotated(path, &[]).is_ok_and(|files| !files.is_empty())),
-    );
+    known.extend(missing.into_iter().filter(|(path, _)| has_rotated(path)));
     let bytes = encode(known.iter().map(|(path, entry)| (&**path, entry)));
     checksums.save(|path| known.values().any(|entry| entry.known_as == path));
     if bytes != before {
@@ -95,10 +94,13 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<Registered> {
     paths
 }
 
-/// Returns whether the registry has the file that `log` is now.
-pub(crate) fn is_registered(log: &Path, saved: &SavedPlace) -> bool {
-    let known = decode(&saved.read().map(|(bytes, _)| bytes).unwrap_or_default());
-    known.iter().any(|(_, entry)| entry.files.contains(&identity(log)))
+fn has_rotated(log: &Path) -> bool {
+    rotation::rotated(log, &[]).is_ok_and(|files| !files.is_empty())
+}
+
+/// The path by which the channel knows the file at `log`, if the registry has one there.
+pub(crate) fn registered_as(log: &Path, saved: &SavedPlace) -> Option<PathBuf> {
+    decode(&saved.read()?.0).into_iter().find(|(path, _)| path == log).map(|(_, entry)| entry.known_as)
 }
 
 /// Removes from the registry which file `log` is.

@@ -157,7 +157,7 @@ pub(crate) fn is_copy_of(file: &Path, original: &Path) -> bool {
 }
 
 /// Returns whether `file` has other lines than `log`, and was created after the last change of that: no rotation has made it.
-pub(super) fn is_no_rotation(file: &Path, log: &Path) -> bool {
+pub(crate) fn is_no_rotation(file: &Path, log: &Path) -> bool {
     // The log's time is read last, since a rotation may be under way.
     let is_newer = || {
         let file = file.metadata().ok().filter(|file| file.len() > 0)?;
