@@ -164,7 +164,7 @@ impl Limits {
             .and_then(|age| age.0)
             .map(|age| age.as_secs())
             .filter(|secs| secs.is_multiple_of(60));
-        if let Some(minutes @ 1..=3) = minutes.map(|secs| secs / 60) {
+        if let Some(minutes @ (1..=3 | 6 | 12)) = minutes.map(|secs| secs / 60) {
             return Some(format!(
                 "--keep-age {minutes}m is taken as minutes; for months, write {}d",
                 minutes * 30

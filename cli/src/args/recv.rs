@@ -82,17 +82,16 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
 the command runs again for each record after the position that --cursor or --position last saved.
 
 Loading a database:
-  Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash. Use the record's own ID if it has \
-one, and otherwise $NETCHAN_POSITION:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE NOT NULL, body TEXT)'
+  Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT)'
     netchan recv orders --from earliest --position orders.at --exec 'sh load.sh'
-  with this in load.sh, for records such as {\"id\":7}:
-    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders
-      SELECT body ->> 'id', body FROM (SELECT CAST(readfile('/dev/stdin') AS TEXT) AS body)
-      WHERE true ON CONFLICT (id) DO NOTHING\"
-  A record that load.sh refuses ends recv. --filter 'json.id exists' leaves out empty lines and others without an ID. Each line of a CSV \
-file is a record, its header too: --filter \"not payload contains 'id,item'\" leaves that out. Lines of a spreadsheet's \
-export end with a carriage return, which tr -d '\\r' in load.sh removes.
+  with this in load.sh:
+    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
+      SELECT coalesce(iif(json_valid(body), body ->> 'id', NULL), '$NETCHAN_POSITION'), body
+      FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
+  This keeps every line, without a carriage return or a byte-order mark. JSON such as {\"id\":7} is stored under its ID, the first version \
+only. Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
+readfile needs the stdin that recv gives it, not a pipe.
   If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
 need nothing then: delete none. With NETCHAN_POSITION as the key, store NETCHAN_EPOCH and NETCHAN_OFFSET too, and delete the rows that \
 the message names by these. That needs --position: a --cursor is restored with the backup.

@@ -106,7 +106,8 @@ pub(crate) struct Send {
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
-    /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it. Two different --follow
+    /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it (and fails if
+    /// it has no other). Two different --follow
     /// commands for one file and channel repeat no line, but one of them may end with an error.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.

@@ -94,7 +94,7 @@ pub(crate) fn differing(
     let mut text = Vec::new();
     if !changeable.is_empty() {
         let keeps = describe(&retention(&actual.settings));
-        text.push(format!("{}, which netchan set changes (it keeps {keeps})", listed(&changeable)));
+        text.push(format!("{}, which netchan set changes (the channel keeps {keeps})", listed(&changeable)));
     }
     if !fixed.is_empty() {
         text.push(format!("{}, fixed when a channel is created", listed(&fixed)));

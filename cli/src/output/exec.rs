@@ -96,6 +96,12 @@ impl Exec {
         }
         let what = if record.payload.trim_ascii().is_empty() { "empty record" } else { "record" };
         let failure = format!("{label}: the command {ended} for the {what} at offset {}", record.offset);
+        let failure = match ended.0.code() {
+            Some(126 | 127) => {
+                format!("{failure} (the shell could not find or start a program: correct the command)")
+            }
+            _ => failure,
+        };
         Ok(match self.on_failure {
             OnFailure::Stop => Outcome::Failed(failure),
             OnFailure::Skip => {

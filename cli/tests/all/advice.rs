@@ -495,3 +495,13 @@ fn from_earliest_says_that_the_filter_has_changed() {
     assert_eq!([recv(300), recv(300)], ["", ""]);
     assert_says(&recv(30), &["the last run had another filter", "delete at"]);
 }
+
+#[test]
+fn a_record_for_a_sealed_channel_is_not_in_doubt() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --seal", b"a\n").success();
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("serving");
+    let said = dir.run_with_stdin("send x", b"b\n").code(1).stderr;
+    assert!(said.contains("cannot be undone") && !said.contains("may or may not"), "{said}");
+}

@@ -47,7 +47,7 @@ fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     append(&dir, "a.log", "a3\n");
     rename(&dir, "b.csv.part", "b.csv");
     wait_for(&dir, "x", "a1 a2 a3 b1");
-    assert_eq!(sender.kill().stderr.lines().count(), 1);
+    assert_eq!(sender.kill().stderr.lines().count(), 3);
     // The next run finds rotated files without their log.
     append(&dir, "a.log", "a4\n");
     rename(&dir, "a.log.1", "a.log.2");
@@ -217,7 +217,7 @@ fn a_dated_export_is_a_file_of_its_own_unless_it_was_copied_from_the_one_without
     wait_for(&dir, "x", "1 id");
     append(&dir, "orders-2026-12-24.csv", "id\n2\n");
     wait_for(&dir, "x", "1 2 id id");
-    assert_eq!(sender.kill().stderr, "");
+    assert!(sender.kill().stderr.lines().all(|line| line.contains("following the new file")));
     append(&dir, "orders.csv", "3\n");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/orders-2026-12-25.csv")).unwrap();
     fs::write(dir.path("logs/orders.csv"), "id\n4\n").unwrap();
@@ -245,7 +245,7 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
     sender.wait_for_line("copy.csv has only lines that");
     wait_for(&dir, "x", "1 1 id id");
-    assert_eq!(sender.kill().stderr.lines().count(), 4);
+    assert_eq!(sender.kill().stderr.lines().count(), 5);
     assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));
 }
 
@@ -327,4 +327,18 @@ fn a_log_that_is_deleted_just_after_a_rotation_is_sent() {
     append(&dir, "a.log", "3\n");
     wait_for(&dir, "x", "1 2 3");
     assert_eq!(sender.kill().stderr, "");
+}
+
+#[test]
+fn a_copy_that_was_left_out_is_not_sent_when_it_is_rotated() {
+    let dir = with_directory();
+    append(&dir, "a.log", "1\n");
+    let mut sender = follow(&dir, "logs/*.log");
+    wait_for(&dir, "x", "1");
+    append(&dir, "a-copy.log", "1\n");
+    sender.wait_for_line("it is a copy of");
+    append(&dir, "new", "2\n");
+    fs::hard_link(dir.path("logs/a-copy.log"), dir.path("logs/a-copy.log.1")).unwrap();
+    rename(&dir, "new", "a-copy.log");
+    wait_for(&dir, "x", "1 2");
 }

@@ -249,3 +249,23 @@ fn a_node_with_a_token_closes_the_open_port_of_a_sender_and_succeeds_it_before_o
     let serves = || node.stderr().lines().any(|line| line.ends_with(&format!("on {address}"))).then_some(());
     crate::program::wait_until("the node to take over", serves);
 }
+
+#[test]
+fn a_receiver_gives_the_data_directory_back_to_serve_and_misses_nothing() {
+    for words in ["s/x", "s/*", "s/x --cursor c", "s/* --cursor c", "s/* --position at --filter size>0"] {
+        let dir = TestDir::new();
+        dir.run_with_stdin("send s/x", b"old\n").success();
+        let receiver = dir.spawn(&format!("recv {words} --last 1"));
+        receiver.wait_for_stdout(4);
+        let lines: String = (0..3000).map(|line| format!("{line}\n")).collect();
+        std::fs::write(dir.path("in"), &lines).unwrap();
+        let mut node = dir.spawn("serve --listen none");
+        node.wait_for_line("serve takes over");
+        dir.run("send s/x in --rate 1500 --listen none").success();
+        node.wait_for_line("to this machine");
+        dir.run_with_stdin("send s/x", b"last\n").success();
+        let expected = format!("old\n{lines}last\n");
+        crate::program::assert_same(&receiver.wait_for_stdout(expected.len()), expected.as_bytes(), words);
+        assert_eq!(receiver.kill().stderr, "", "{words}");
+    }
+}

@@ -19,13 +19,19 @@ const MIN_NAME: usize = 3;
 /// Names the fields that a recent record lacks, if it has one of nearly the same name.
 pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     let paths = paths(&args);
-    if paths.is_empty() || args.via.is_some() || status.is_quiet() {
+    let compares_payload = args.filter.as_ref().zip(Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").ok());
+    let compares_payload =
+        compares_payload.is_some_and(|(filter, comparison)| comparison.is_match(filter.text()));
+    if paths.is_empty() && !compares_payload || args.via.is_some() || status.is_quiet() {
         return;
     }
     let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await else { return };
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };
+    if compares_payload && json.is_object() {
+        status.tell(format_args!("the latest record is a JSON object, and no number: compare one of its fields, as json.NAME.{effect}"));
+    }
     if let Some((field, number)) = args.filter.as_ref().and_then(|filter| quoted_number(&json, filter.text()))
     {
         status.tell(format_args!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));

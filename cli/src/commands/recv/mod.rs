@@ -3,8 +3,10 @@
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
 //! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`misspelt`] say why records may be missing.
+//! [`handover`] gives the data directory back to `serve`.
 
 mod event_time;
+mod handover;
 mod last;
 mod misspelt;
 mod notices;
@@ -22,7 +24,8 @@ use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, 
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use self::receiving::Receiving;
+use self::handover::Handover;
+use self::receiving::{Ended, Receiving};
 use self::source::Source;
 use self::writer::Writer;
 use crate::args::{self, From, time};
@@ -175,7 +178,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let watched = args.output.is_none().then(|| stdout.try_clone()).transpose()?;
     let mut reader_gone = pin!(reader_gone(watched)?);
 
-    let node = start_node(args, is_remote).await?;
+    let mut node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
     let begins_at_end = args.start.place().is_none() && default_start(args) == Start::Latest;
     let explains_start = status.is_verbose() && args.start.place().is_some() && args.via.is_none();
@@ -187,6 +190,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if has_exact_start && continues {
         status
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
+    }
+    if ignores_start && args.start.last.is_some() {
+        status.say(format_args!("{}: continuing at the saved position, which overrides --last", args.target));
     }
     if let Some(why) = writer.passed_over().filter(|_| args.start.from == Some(From::Earliest)) {
         status.tell(format_args!(
@@ -220,7 +226,18 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
-    let ended = match receiving.run(reader_gone).await {
+    let received = async {
+        while receiving.run(&mut reader_gone, Handover::new(&node, args, is_remote)).await?
+            == Ended::ForHandover
+        {
+            node.shutdown(SHUTDOWN).await?;
+            // It lets the waiting program go first.
+            node = start_node(args, is_remote).await?;
+            receiving.reopen_source(&node, args).await?;
+        }
+        Ok(())
+    };
+    let ended = match received.await {
         Err(error) if is_output_closed(&error) => {
             if args.cursor.is_some() || args.position.is_some() {
                 status.warn(format_args!(

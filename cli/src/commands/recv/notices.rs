@@ -49,7 +49,7 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     let asks_once = args.cursor.is_none() && args.position.is_none();
     let text = filter.text().replace("header.event-time", "");
     (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
-        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares all of it (--file-header gives an absolute path), \
+        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares the whole value, \
          and a number that the filter has in quotes is text"
             .to_owned()
     })

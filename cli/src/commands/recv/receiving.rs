@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Offset, Pattern, Position, Record,
-    parse_names,
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Pattern, Position,
+    Record, Start, parse_names,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::handover::Handover;
 use super::source::Source;
 use super::writer::Writer;
 use crate::args;
@@ -58,7 +59,16 @@ enum Next {
     CommitIsDue,
     /// Output files are to be opened again.
     Reopen,
+    Handover,
     Stopped,
+}
+
+/// Why receiving has ended, other than by an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ended {
+    Done,
+    /// All is written and committed, and receiving is to go on with another node.
+    ForHandover,
 }
 
 /// Records being received.
@@ -182,9 +192,13 @@ impl Receiving {
     ///
     /// # Errors
     /// What ended it, or [`OutputClosed`].
-    pub(super) async fn run(&mut self, mut reader_gone: Pin<&mut impl Future<Output = ()>>) -> Result<()> {
+    pub(super) async fn run(
+        &mut self,
+        reader_gone: &mut Pin<&mut impl Future<Output = ()>>,
+        mut handover: Handover,
+    ) -> Result<Ended> {
         while self.left != Some(0) {
-            let next = self.next(&mut reader_gone).await?;
+            let next = self.next(reader_gone, &mut handover).await?;
             if let (Next::Record(Ok(Some(first))), 0) = (&next, self.received) {
                 self.save_start(first.offset)?;
             }
@@ -205,6 +219,15 @@ impl Receiving {
                 Next::MayHaveMoved => {}
                 Next::CommitIsDue => self.commit().await?,
                 Next::Reopen => self.reopen()?,
+                // Until it is known where reading begins, a new source could begin later.
+                Next::Handover if self.source.positions().is_empty() => {}
+                Next::Handover => {
+                    self.write()?;
+                    self.commit().await?;
+                    if self.left != Some(0) {
+                        return Ok(Ended::ForHandover);
+                    }
+                }
                 Next::Event(event) => {
                     if matches!(event, Event::Waiting) {
                         self.source.set_absent();
@@ -223,11 +246,25 @@ impl Receiving {
                 events::print(&event, &self.target, self.status);
             }
         }
-        self.write()
+        self.write().map(|()| Ended::Done)
+    }
+
+    /// Continues through another node, after [`Ended::ForHandover`].
+    ///
+    /// # Errors
+    /// The receiver cannot be opened.
+    pub(super) async fn reopen_source(&mut self, node: &Node, args: &args::Recv) -> Result<()> {
+        let positions = self.cursor.is_none().then(|| self.source.positions());
+        self.source = Source::open(node, args, Start::Earliest, positions).await?;
+        Ok(())
     }
 
     /// A record that is available; or, once all that came before is written, whatever comes first.
-    async fn next(&mut self, reader_gone: &mut Pin<&mut impl Future<Output = ()>>) -> Result<Next> {
+    async fn next(
+        &mut self,
+        reader_gone: &mut Pin<&mut impl Future<Output = ()>>,
+        handover: &mut Handover,
+    ) -> Result<Next> {
         let source = &mut self.source;
         let available = poll_fn(|cx| Poll::Ready(source.poll_recv(cx))).await;
         if let Some(error) = self.ended.take() {
@@ -272,6 +309,7 @@ impl Receiving {
             next = next => Ok(next),
             () = reader_gone => Err(OutputClosed.into()),
             () = self.hangup.wait() => Ok(Next::Reopen),
+            () = handover.due() => Ok(Next::Handover),
             () = save_is_due => Ok(Next::SaveIsDue),
             () = commit_is_due => Ok(Next::CommitIsDue),
             error = self.timeout.expired(self.status) => Err(error),
@@ -341,9 +379,8 @@ impl Receiving {
                 (self.exit, self.left) = (Exit::Command, Some(0));
                 match self.source.offset_to_continue(Some(record.offset)) {
                     Some(offset) if self.keeps_place => status::fail(format_args!(
-                        "{failure}; `netchan recv {} --from {offset} --count 1` shows it; to continue with this record, run the same \
-                         command again; to skip it, add --on-failure skip --count 1 once",
-                        self.target
+                        "{failure}; to continue with this record, run the same command again; to skip it, add --on-failure skip --count 1 \
+                         once; to see it, use --from {offset} --count 1 without a saved position"
                     )),
                     // Another channel's record may come first.
                     None if self.keeps_place => status::fail(format_args!(

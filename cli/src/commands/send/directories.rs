@@ -255,8 +255,14 @@ impl Opener<'_> {
         }
         let known = known.or_local(unreached);
         continuing.mention_skipped(skipped, &known).await?;
+        let is_new = known.sequence == 0;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known).await?;
-        continuing.options.status.say(format_args!("following {}", log.path.display()));
+        match is_new {
+            true => {
+                continuing.options.status.tell(format_args!("following the new file {}", log.path.display()))
+            }
+            false => continuing.options.status.say(format_args!("following {}", log.path.display())),
+        }
         (begin.log, begin.saved) = (Some(log.path.clone()), saved);
         // If one of the two has ended, sending returns its error.
         let _ = self.out.send(Ok(Message::Open(*next, Box::new((sender, begin))))).await;

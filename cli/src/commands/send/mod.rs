@@ -145,7 +145,11 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 let _ = timeout(SHUTDOWN, sending.close()).await;
             }
             let next = if args.follow || args.resume { "; the next run sends whatever is left" } else { "" };
-            status.tell(format_args!("stopped after {}, all safely in the channel{next}", sending.sent()));
+            let lost = if sending.has_lost() { ". Other lines may be lost, as reported above" } else { "" };
+            status.tell(format_args!(
+                "stopped after {}, all safely in the channel{next}{lost}",
+                sending.sent()
+            ));
             Ok(exit)
         }
         Ok(End::Unconfirmed(exit)) => {

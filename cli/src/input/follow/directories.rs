@@ -116,6 +116,8 @@ pub(crate) struct Directories {
     candidates: Vec<PathBuf>,
     /// Directories that a pattern matches, and that could not be read.
     unread: Vec<PathBuf>,
+    /// Files that waited as copies of others. Their rotated files have the same lines.
+    copies: BTreeSet<PathBuf>,
     is_first_scan: bool,
     gone_time: Duration,
     status: Status,
@@ -146,6 +148,7 @@ impl Directories {
             waiting,
             candidates,
             unread,
+            copies: BTreeSet::new(),
             is_first_scan: true,
             gone_time: GONE_TIME,
             status,
@@ -464,11 +467,16 @@ impl Directories {
                 files::original_of(log).filter(|_| !self.logs.contains_key(log)).map(Obstacle::Copy)
             }),
         };
+        if let Some(Obstacle::Copy(_)) = obstacle {
+            self.copies.insert(log.to_owned());
+        }
         let why = match &obstacle {
             None => return true,
             Some(Obstacle::Growing) => None,
             Some(Obstacle::Damaged) => Some("it is incomplete or damaged".to_owned()),
-            Some(Obstacle::Copy(original)) => Some(format!("it is a copy of {}", original.display())),
+            Some(Obstacle::Copy(original)) => {
+                Some(format!("it is a copy of {}, until it gets other lines", original.display()))
+            }
             Some(Obstacle::Other(why)) => Some(why.clone()),
         };
         if let Some(why) = why.filter(|_| obstacle != reported) {
@@ -500,6 +508,9 @@ impl Directories {
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
         self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
+        if self.copies.remove(&log.path) {
+            log.rotated.clear();
+        }
         // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
         let skips = self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path;
         let skipped = if skips { std::mem::take(&mut log.rotated) } else { Vec::new() };

@@ -222,6 +222,14 @@ impl PublisherCore {
             self.is_sealed = true;
             return self.queue.set_refusal(Some(why));
         }
+        // The error answers a batch or a note. A batch before that one may have come before the seal.
+        let mut before_last = self.outgoing.iter().take(self.sent.saturating_sub(1));
+        if error.code == ErrorCode::SEALED
+            && self.sent == self.outgoing.len()
+            && before_last.all(|item| matches!(item, Outgoing::Note(_)))
+        {
+            self.queue.clear_doubt();
+        }
         if !(error.retryable || error.code.is_retryable()) {
             return self.finish(why);
         }

@@ -406,6 +406,12 @@ impl SendQueue {
         state.written..state.unsent.max(state.written)
     }
 
+    /// None of the records [in doubt](Self::in_doubt) is in the log.
+    pub(super) fn clear_doubt(&self) {
+        let mut state = lock(&self.state);
+        state.unsent = state.written;
+    }
+
     /// The node has reported what it has of this producer.
     pub(super) fn begin(&self, producer: Producer) {
         let mut state = lock(&self.state);
