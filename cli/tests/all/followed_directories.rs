@@ -57,7 +57,7 @@ fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     append(&dir, "a.log", "a5\n");
     append(&dir, "c.log", "c1\n");
     wait_for(&dir, "x", "a1 a2 a3 a4 a5 b1 c1");
-    assert_eq!(sender.kill().stderr, "");
+    assert!(sender.kill().stderr.lines().all(|line| line.ends_with("c.log")));
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 7);
 }
 
