@@ -93,8 +93,8 @@ Loading a database:
 only. Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
   If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
-need nothing then: delete none. With NETCHAN_POSITION as the key, store NETCHAN_EPOCH and NETCHAN_OFFSET too, and delete the rows that \
-the message names by these. That needs --position: a --cursor is restored with the backup.
+need nothing then: delete none. Of the rows that are stored under a position, which reads LOG:EPOCH:NEXT with NEXT one above the offset, \
+delete those that the message names. That needs --position: a --cursor is restored with the backup.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
@@ -133,7 +133,7 @@ Examples:
   netchan recv jobs --from earliest --cursor worker --commit-every 5s
   netchan recv jobs --cursor mail --from earliest --exec 'wc -c' --commit-every 0s
   netchan recv app --from earliest --raw                                # keeps the colours
-  netchan recv 'logs/*' --last 1 --each --no-follow                     # the latest of each
+  netchan recv 'logs/*' --last 1 --each --no-follow -f '%c %s'          # the latest of each
   netchan recv build7:4747/app --last 5 --no-follow --wait 10s
   netchan recv app --last 5 --join build7:4747
   netchan recv app --last 5 --via 'ssh build7 netchan serve --stdio'";

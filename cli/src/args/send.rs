@@ -113,7 +113,7 @@ pub(crate) struct Send {
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
     pub(crate) follow: bool,
-    /// Send only what earlier runs have not sent of FILE
+    /// Send only what earlier runs with --resume or --follow have not sent of FILE
     ///
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
     /// first or the last 4 KiB of what was sent have changed or moved since, the command fails. Other edits are not sent; a warning names them in

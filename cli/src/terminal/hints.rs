@@ -75,6 +75,8 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
     if error.kind() != clap::error::ErrorKind::UnknownArgument || !words.iter().any(|word| word == "recv") {
         return error;
     }
+    let is_like_tail =
+        words.windows(2).any(|pair| pair[0] == "-f" && pair[1].as_encoded_bytes().starts_with(b"--"));
     let offset = words.windows(2).find(|pair| pair[0] == "-o").and_then(|pair| pair[1].to_str());
     // Of `-10`, clap names only `-1`.
     let last = offset
@@ -84,6 +86,7 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
         Some(count) => format!("kcat's -o -{count} is --last {count} here"),
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
         None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
+        None if is_like_tail => "-f is --format here, and takes a value: recv follows by default".to_owned(),
         None => return error,
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));

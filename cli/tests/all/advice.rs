@@ -494,6 +494,13 @@ fn from_earliest_says_that_the_filter_has_changed() {
     };
     assert_eq!([recv(300), recv(300)], ["", ""]);
     assert_says(&recv(30), &["the last run had another filter", "delete at"]);
+    let recv = |limit| {
+        dir.run(&format!("recv x --no-follow --cursor c --from earliest --filter payload>{limit}"))
+            .success()
+            .stderr
+    };
+    assert_eq!(recv(300), "");
+    assert_says(&recv(30), &["overrides --from", "cursor reset"]);
 }
 
 #[test]

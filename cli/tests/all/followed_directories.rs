@@ -337,6 +337,10 @@ fn a_copy_that_was_left_out_is_not_sent_when_it_is_rotated() {
     wait_for(&dir, "x", "1");
     append(&dir, "a-copy.log", "1\n");
     sender.wait_for_line("it is a copy of");
+    sender.kill();
+    fs::remove_file(dir.path("logs/a.log")).unwrap();
+    let mut sender = follow(&dir, "logs/*.log");
+    sender.wait_for_line("it is a copy of");
     append(&dir, "new", "2\n");
     fs::hard_link(dir.path("logs/a-copy.log"), dir.path("logs/a-copy.log.1")).unwrap();
     rename(&dir, "new", "a-copy.log");

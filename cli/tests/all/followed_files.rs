@@ -52,7 +52,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"5\n");
     sender.wait_for_stdout(2);
     assert!(
-        stop(sender).stderr.contains("Lines are missing only if"),
+        stop(sender).stderr.contains("If unsent lines were removed"),
         "a copy may have been moved away, so --quiet says it too"
     );
 }

@@ -269,3 +269,15 @@ fn a_receiver_gives_the_data_directory_back_to_serve_and_misses_nothing() {
         assert_eq!(receiver.kill().stderr, "", "{words}");
     }
 }
+
+#[test]
+fn a_handover_waits_until_all_partitions_are_open() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send p --partitions 200 --durability os", "old\n".repeat(400).as_bytes()).success();
+    let mut receiver = dir.spawn("recv p -v");
+    receiver.wait_for_line("receiving from");
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("to this machine");
+    dir.run_with_stdin("send p@199", b"new\n").success();
+    assert_eq!(receiver.wait_for_stdout(4), b"new\n");
+}

@@ -440,3 +440,12 @@ fn a_second_download_is_not_called_sent() {
     let said = shell(&dir, "echo 2 >d/a.csv.1; $NC send x d --resume").success().stderr;
     assert!(said.contains("a.csv.1 is not sent now"), "{said}");
 }
+
+#[test]
+fn a_missing_newest_rotation_is_reported() {
+    let dir = begun();
+    let said = shell(&dir, "mv d/a d/a.2; echo 4 >d/a; $NC send x d/a --resume").code(3).stderr;
+    assert!(said.contains("is missing between"), "{said}");
+    shell(&dir, "$NC send x d/a --resume").success();
+    assert_eq!(received(&dir), "124");
+}

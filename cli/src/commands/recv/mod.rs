@@ -20,7 +20,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use netchan::{ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, parse_names, parse_pattern};
+use netchan::{
+    ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, Timestamp, parse_names, parse_pattern,
+};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -43,6 +45,9 @@ use crate::terminal::status::{self, Status};
 
 /// How long the node of this process, if there is one, may take to close its connections.
 const SHUTDOWN: Duration = Duration::from_secs(1);
+
+/// While a cursor is this new, somebody may be trying filters with it. Later a job that finds nothing is to be silent.
+const TRIAL_TIME: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
     let args = args::Recv { wanted_from: notices::wanted_from(&args), ..args };
@@ -184,8 +189,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let explains_start = status.is_verbose() && args.start.place().is_some() && args.via.is_none();
     let has_exact_start = notices::has_exact_start(args) && args.via.is_none();
     // The node is asked for the cursor only if a message depends on it.
-    let continues = (begins_at_end || explains_start || has_exact_start || args.wanted_from.is_some())
-        && (writer.saved_positions().is_some() || has_cursor(&node, args).await);
+    let searches = args.start.from == Some(From::Earliest) && args.filter.is_some() && args.no_follow;
+    let depends =
+        begins_at_end || explains_start || has_exact_start || searches || args.wanted_from.is_some();
+    let created = if depends { cursor_created(&node, args).await } else { None };
+    let continues = depends && (writer.saved_positions().is_some() || created.is_some());
     let (is_first_run, ignores_start) = (begins_at_end && !continues, explains_start && continues);
     if has_exact_start && continues {
         status
@@ -271,9 +279,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             how_to_start_earlier(args)
         ));
     }
-    if receiving.is_empty() && ended.is_ok() && ignores_start {
-        status.say(format_args!(
-            "{}: there is nothing new after the saved position, which overrides --from, --since and --last; {}",
+    let is_trial =
+        searches && created.is_some_and(|created| created > time::When::Ago(TRIAL_TIME).at(time::now()));
+    if receiving.is_empty() && ended.is_ok() && (ignores_start || is_trial) {
+        status.tell(format_args!(
+            "{}: there is nothing new after the saved position, which overrides --from, --since and --last; to begin again, {}",
             args.target,
             how_to_start_again(args)
         ));
@@ -302,7 +312,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
 fn with_advice(error: anyhow::Error, args: &args::Recv) -> anyhow::Error {
     match error.downcast_ref().map(Error::kind) {
         Some(ErrorKind::OtherLog) if args.cursor.is_some() || args.position.is_some() => anyhow!(
-            "{error}; the channel was created again, or is a copy. To begin with its first record, {}{}",
+            "{}: the channel was created again, or is a copy. To begin with its first record, {}{} ({error})",
+            args.target,
             how_to_start_again(args),
             if args.position.is_some() { " and use --from earliest" } else { "" }
         ),
@@ -370,11 +381,14 @@ fn default_start(args: &args::Recv) -> Start {
     if args.until.is_some_and(|until| until.at(now) <= now) { Start::Earliest } else { Start::Latest }
 }
 
-/// Returns whether an earlier run, or a command, has made the cursor.
-async fn has_cursor(node: &Node, args: &args::Recv) -> bool {
-    let Some(name) = &args.cursor else { return false };
-    // Through --via there are no requests.
-    args.via.is_some() || source::has_cursor(node, &args.target, name.as_str()).await
+/// When an earlier run, or a command, has made the cursor.
+async fn cursor_created(node: &Node, args: &args::Recv) -> Option<Timestamp> {
+    let name = args.cursor.as_ref()?;
+    match args.via {
+        // Through --via there are no requests.
+        Some(_) => Some(Timestamp::MIN),
+        None => source::cursor_created(node, &args.target, name.as_str()).await,
+    }
 }
 
 fn how_to_start_earlier(args: &args::Recv) -> String {

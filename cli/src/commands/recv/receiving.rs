@@ -116,7 +116,7 @@ impl Receiving {
         let cursor = args.cursor.as_ref().map(|name| Cursor {
             name: name.clone(),
             schedule: CommitSchedule::new(args.commit_every),
-            timeout: args.wait.or(args.no_follow.then_some(COMMIT_TIMEOUT)),
+            timeout: args.wait.map(|wait| wait.max(SLOW_COMMIT)).or(args.no_follow.then_some(COMMIT_TIMEOUT)),
         });
         Receiving {
             first: if args.start.last.is_some() && writer.saved_positions().is_none() && args.cursor.is_none()
@@ -219,8 +219,7 @@ impl Receiving {
                 Next::MayHaveMoved => {}
                 Next::CommitIsDue => self.commit().await?,
                 Next::Reopen => self.reopen()?,
-                // Until it is known where reading begins, a new source could begin later.
-                Next::Handover if self.source.positions().is_empty() => {}
+                Next::Handover if !handover.can_continue_at(&self.source.positions()).await => {}
                 Next::Handover => {
                     self.write()?;
                     self.commit().await?;

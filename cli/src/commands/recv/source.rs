@@ -114,19 +114,22 @@ pub(super) async fn check_partitions(node: &Node, args: &args::Recv) -> Result<(
     }
 }
 
-/// Whether the channel, or one that matches the pattern, has a cursor of this name. `true` if the node does not say.
-pub(super) async fn has_cursor(node: &Node, target: &str, name: &str) -> bool {
+/// When the cursor was created, if it exists for the channel or for one that matches. The earliest time if the node does not say.
+pub(super) async fn cursor_created(node: &Node, target: &str, name: &str) -> Option<Timestamp> {
     let (place, pattern) = match parse_pattern(target) {
         Ok((remote, pattern)) if Pattern::is_meant(target) => {
             (remote.map(|remote| remote.to_string()).unwrap_or_default(), Some(pattern))
         }
         _ => (target.to_owned(), None),
     };
-    let Ok(Ok(cursors)) = timeout(INFO_TIMEOUT, node.cursors(place)).await else { return true };
-    cursors.iter().any(|cursor| {
+    let Ok(Ok(cursors)) = timeout(INFO_TIMEOUT, node.cursors(place)).await else {
+        return Some(Timestamp::MIN);
+    };
+    let own = cursors.iter().filter(|cursor| {
         cursor.key.cursor.as_str() == name
             && pattern.as_ref().is_none_or(|pattern| pattern.matches(&cursor.key.channel))
-    })
+    });
+    own.map(|cursor| cursor.created).min()
 }
 
 /// Stores the cursor of a run that found no channel, so that the next run starts with the first record (NC-CUR-010).

@@ -288,8 +288,8 @@ fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> 
         tail.finish(&mut |step| give(out, sender, step))?;
         if let Some(path) = tail.rest() {
             status.warn(format_args!(
-                "the last line of {} has no end yet and was not sent: end it with a newline, or with --delimiter if given, and the next run sends it. \
-                 If the file is complete, add --complete (--seal does so too, and closes the channel for good)",
+                "the last line of {} has no end yet and was not sent. If the file is complete, add --complete (--seal does so too, and \
+                 closes the channel for good). Otherwise a later run sends it, once it has its newline or --delimiter",
                 path.display()
             ));
         }

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use super::continuing::{Continuing, check_count};
 use super::logs::TailInput;
 use super::sender::ChannelSender;
-use crate::input::follow::{Known, Log, Role, is_no_rotation, name_before_gzip};
+use crate::input::follow::{Known, Log, Role, is_no_rotation, name_after_gzip, name_before_gzip};
 
 impl Continuing<'_> {
     /// Returns the files to send in order, each with the index of its sender. Adds to `senders`, which has
@@ -84,7 +84,10 @@ impl Continuing<'_> {
         }
         // `gzip` makes a newer file of an older rotation.
         let is_own = |file: &&PathBuf| {
-            name_before_gzip(file).is_none() && !known.is_in(file) && is_no_rotation(file, &log.path)
+            name_before_gzip(file).is_none()
+                && !name_after_gzip(file).exists()
+                && !known.is_in(file)
+                && is_no_rotation(file, &log.path)
         };
         if let Some(file) = log.rotated.iter().filter(|_| known.is_in(&log.path)).find(is_own) {
             self.options.status.warn(format_args!(

@@ -463,9 +463,9 @@ impl Directories {
             (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
             (Ok(_), _) if last == version && reported == Some(Obstacle::Damaged) => Some(Obstacle::Damaged),
             (Ok(_), _) if last == version && matches!(reported, Some(Obstacle::Copy(_))) => reported.clone(),
-            (Ok(content), _) => packed::damage(&content, log).map(|_| Obstacle::Damaged).or_else(|| {
-                files::original_of(log).filter(|_| !self.logs.contains_key(log)).map(Obstacle::Copy)
-            }),
+            (Ok(content), _) => packed::damage(&content, log)
+                .map(|_| Obstacle::Damaged)
+                .or_else(|| self.original_of(log, version).map(Obstacle::Copy)),
         };
         if let Some(Obstacle::Copy(_)) = obstacle {
             self.copies.insert(log.to_owned());
@@ -484,6 +484,22 @@ impl Directories {
         }
         self.waiting.insert(log.to_owned(), Waiting { version, obstacle });
         false
+    }
+
+    /// The file of which a new log is a copy. That is remembered until the copy changes: the original may be edited or rotated.
+    fn original_of(&self, log: &Path, version: Option<Version>) -> Option<PathBuf> {
+        let original = files::name_of_original(log).filter(|_| !self.logs.contains_key(log))?;
+        let (saved, version) = (
+            (self.rules.place_of)(log).map(|saved| saved.beside("copy")),
+            version.map(|it| format!("{} {}", it.len, it.modified))?,
+        );
+        if saved.as_ref().and_then(SavedPlace::read).is_some_and(|(bytes, _)| bytes == version.as_bytes()) {
+            return Some(original);
+        }
+        let original = files::original_of(log)?;
+        // Without it, the copy is sent once its original has changed.
+        let _ = saved.map(|saved| saved.write(version.as_bytes(), false));
+        Some(original)
     }
 
     /// The path by which the channel knows a log, or will.

@@ -686,7 +686,7 @@ fn gone(path: &Path, lines: u64) -> String {
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited after {} of it: it is sent from its first line again. Lines are missing only if it got any between the last read and that. Only append to a file that is followed",
+        "{} was emptied or edited after {} of it: it is sent from its first line again. If unsent lines were removed, they are not sent. Only append to a file that is followed",
         path.display(),
         counted(lines, "sent line")
     )

@@ -20,6 +20,8 @@ use crate::input::split::Split;
 const SECOND: i64 = 1_000_000_000;
 /// Rotations are counted below this. A higher number in a name may be a time or a process id.
 const MAX_COUNT: u64 = 100;
+/// If the newest rotated file has a higher number than this, numbers most likely rise.
+const MAX_FIRST: u64 = 3;
 
 impl Tail {
     /// Finds out which rotated files are older than what was sent last, and how many are not. `place` is what was saved of that.
@@ -252,13 +254,26 @@ impl Tail {
             _ => None,
         };
         let mut pairs = series.files.windows(2).skip_while(|pair| pair[0].id != current);
-        let pair = pairs
-            .find(|pair| number(&pair[0]).zip(number(&pair[1])).is_some_and(|(a, b)| a.abs_diff(b) > 1))?;
+        let gap =
+            pairs.find(|pair| number(&pair[0]).zip(number(&pair[1])).is_some_and(|(a, b)| a.abs_diff(b) > 1));
+        // Where numbers fall, the newest file has 1 or 0.
+        let lacks_first = |newest: &&Neighbour| {
+            let falls = series.files.iter().all(|file| number(file) >= number(newest));
+            let is_unsent = series.files.iter().any(|file| file.id == current);
+            falls
+                && is_unsent
+                && log.exists()
+                && number(newest).is_some_and(|number| (2..=MAX_FIRST).contains(&number))
+        };
+        let (before, after) = match gap {
+            Some(pair) => (&pair[0].path, &pair[1].path),
+            None => (&series.files.last().filter(lacks_first)?.path, &self.path),
+        };
         Some(format!(
-            "a number is missing between the rotated files {} and {}: if there was one, its lines are lost. Keep rotated files in the same \
-             directory until they are sent",
-            pair[0].path.display(),
-            pair[1].path.display()
+            "a number is missing between the files {} and {}: if there was one, its lines are not sent. If you have that file, send it \
+             alone. Keep rotated files in the same directory until they are sent",
+            before.display(),
+            after.display()
         ))
     }
 
