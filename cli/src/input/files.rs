@@ -170,7 +170,15 @@ pub(crate) fn is_backup(name: &[u8]) -> bool {
 
 /// The file beside `copy` that begins with all its lines, and has [its name](name_of_original).
 pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
-    name_of_original(copy).filter(|original| is_copy_of(copy, original))
+    let original = name_of_original(copy)?;
+    if original.exists() {
+        return is_copy_of(copy, &original).then_some(original);
+    }
+    // The first copy stands for an original that is gone.
+    let dir = copy.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let others = fs::read_dir(dir).ok()?.flatten().map(|entry| copy.with_file_name(entry.file_name()));
+    let first = others.filter(|other| name_of_original(other).as_ref() == Some(&original)).min()?;
+    (first != copy && is_copy_of(copy, &first)).then_some(first)
 }
 
 /// The path of the original, if browsers, file managers and people give such a name to a copy: `a (1).csv`, `a - Copy.csv`, `a-backup.log`.

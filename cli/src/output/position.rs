@@ -168,7 +168,7 @@ impl PositionFile {
             },
         };
         saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
-            format!("{path} is not a position file; name another file, or, to start over, remove it and choose where to start with --from")
+            format!("{path} is not a position file; name another file, and choose where to start with --from")
         })
     }
 

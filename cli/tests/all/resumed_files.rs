@@ -134,7 +134,7 @@ fn rotated_files_are_not_sent_again_while_their_log_is_missing() {
 #[test]
 fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
     let said = shell(&begun(), "echo 0 >d/a.7; $NC send x d --resume").success().stderr;
-    assert!(said.contains("a.7 is not sent now"), "{said}");
+    assert!(said.contains("a.7 is not sent"), "{said}");
 }
 
 #[test]
@@ -348,7 +348,11 @@ fn a_file_that_has_changed_is_new_under_another_name() {
 #[test]
 fn a_copy_is_not_sent_when_its_original_is_gone() {
     let dir = begun();
-    shell(&dir, "cp d/a 'd/a (1)'; $NC send x d --resume; rm d/a; $NC send x d --resume").success();
+    shell(
+        &dir,
+        "cp d/a 'd/a (1)'; cp d/a 'd/a - Copy'; $NC send x d --resume; rm d/a; $NC send x d --resume",
+    )
+    .success();
     assert_eq!(received(&dir), "12");
 }
 
@@ -448,4 +452,19 @@ fn a_missing_newest_rotation_is_reported() {
     assert!(said.contains("is missing between"), "{said}");
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "124");
+}
+
+#[test]
+fn a_log_that_was_compressed_or_copied_by_hand_is_sent_once() {
+    let dir = TestDir::new();
+    let resume = "$NC send x a.log* --resume";
+    shell(
+        &dir,
+        &format!(
+            "echo 1 >a.log; {resume}; cp a.log a.log.bak; echo 2 >>a.log; gzip a.log; echo 3 >a.log; {resume}"
+        ),
+    )
+    .success();
+    shell(&dir, &format!("echo 4 >>a.log; {resume}")).success();
+    assert_eq!(received(&dir), "1234");
 }

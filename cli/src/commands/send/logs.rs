@@ -111,6 +111,7 @@ impl TailInput {
 /// One cannot be read, or not from its beginning.
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
     let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
+    leave_out_copies(&mut paths, args, target, status);
     let backlog = take_backlog(&mut paths, args, target, status)?;
     let (mut logs, paths) = group(paths, &named, args)?;
     let registered = register(&paths, args, target);
@@ -144,6 +145,35 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         })
     };
     logs.into_iter().map(open).collect()
+}
+
+/// Removes the files that a shell's `app.log*` gives with the log, and whose lines are sent as its own: a backup, and what `gzip app.log` has left.
+fn leave_out_copies(paths: &mut Vec<PathBuf>, args: &args::Send, target: &Target, status: Status) {
+    let given = paths.clone();
+    let is_known = |log: &Path| {
+        registered_as(log, args, target).is_some()
+            || saved_place(log, args, target).is_some_and(|saved| saved.load().is_some())
+    };
+    paths.retain(|path| {
+        let is_copy_of = |log: &&PathBuf| {
+            let Some(added) =
+                path.as_os_str().as_encoded_bytes().strip_prefix(log.as_os_str().as_encoded_bytes())
+            else {
+                return false;
+            };
+            let is_packed = added == b".gz" && log.extension().is_some_and(|ending| ending == "log");
+            (is_packed || files::is_backup(added)) && is_known(log) && !is_known(path)
+        };
+        let Some(log) = given.iter().filter(|_| !args.from_start && !args.whole).find(is_copy_of) else {
+            return true;
+        };
+        status.warn(format_args!(
+            "{} is left out as a copy or an earlier file of {}: if it has other lines, send it alone",
+            path.display(),
+            log.display()
+        ));
+        false
+    });
 }
 
 /// Removes from `paths` the rotated files that the first run of their log has left out, and returns them, oldest first, each with the path by

@@ -98,7 +98,8 @@ impl Continuing<'_> {
         } else if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
-                "{files} not sent separately, but read as rotated or copied from {}: each line of that log since its first run is sent once, whichever file it is in",
+                "{files} not sent separately, but read as rotated or copied from {}: this run goes on where the last one \
+                 ended. If an earlier run has missed such a file, send it alone",
                 log.path.display()
             ));
         }

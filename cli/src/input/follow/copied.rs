@@ -53,6 +53,12 @@ impl Tail {
             return Ok(Truncation::Overwritten);
         }
         if path == self.path && self.is_replaced_by(current, next)? {
+            if !backup::is_start_of(&current.content, next) {
+                self.options.status.warn(format_args!(
+                    "{} was edited in its middle, and only what follows the sent lines is sent",
+                    path.display()
+                ));
+            }
             return Ok(Truncation::Overwritten);
         }
         let truncation = if path == self.path && !self.history.is_new(path) {

@@ -677,7 +677,7 @@ fn gone(path: &Path, lines: u64) -> String {
     format!(
         "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost, as are later files that are gone too. \
          The files that are left are \
-         sent from their first lines, so that after an edit lines come twice. If you moved it, `tail -n +{} FILE` gives the rest; {KEEP_ROTATED}. {SHARED_SOURCE}",
+         sent from their first lines, so that after an edit lines come twice. If you moved it, `zcat -f FILE | tail -n +{}` gives the rest; {KEEP_ROTATED}. {SHARED_SOURCE}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
         lines + 1
@@ -686,7 +686,7 @@ fn gone(path: &Path, lines: u64) -> String {
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited after {} of it: it is sent from its first line again. If unsent lines were removed, they are not sent. Only append to a file that is followed",
+        "{} was emptied or edited, with {} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. Only append to a file that is followed",
         path.display(),
         counted(lines, "sent line")
     )

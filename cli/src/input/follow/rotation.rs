@@ -72,10 +72,12 @@ pub(super) fn find(
 ) -> io::Result<Option<(Content, PathBuf)>> {
     let (dir, name) = place_of(log);
     let is_rotated = rotated_names(log, &name);
+    // `gzip app.log` is a rotation by hand.
+    let packed = name_after_gzip(&dir.join(&name));
     let mut files = neighbours(&dir, |other, other_inode| {
         other == name
             || identity.is_some_and(|identity| identity.may_have(other_inode))
-            || is_rotated(other) && !others.contains(&dir.join(other))
+            || (is_rotated(other) || dir.join(other) == packed) && !others.contains(&dir.join(other))
     })?;
     files.sort_by_key(|file| {
         let is_log = file.path.file_name() == Some(&name);
