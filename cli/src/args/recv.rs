@@ -91,8 +91,8 @@ Loading a database:
       SELECT coalesce(iif(json_valid(body), body ->> 'id', NULL), '$NETCHAN_POSITION'),
         body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
       FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
-  This keeps every line, without a carriage return or a byte-order mark. JSON such as {\"id\":7} is stored under its ID, the first version \
-only. Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
+  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
+ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
   If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
 need nothing then: delete none. Of the others, delete those that the message names: WHERE id LIKE '%:%:%' AND epoch <= EPOCH AND pos >= OFFSET. That needs --position: a --cursor is restored with the backup.
@@ -250,8 +250,7 @@ pub(crate) struct Recv {
     /// Save the position on the channel's node under this name, and continue there
     ///
     /// A cursor is like a committed offset: the node stores it, so the next run can be on another machine.
-    /// A new cursor starts where --from, --since or --last say; an existing one ignores them. After a crash, records since
-    /// the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
+    /// A new cursor starts where --from, --since or --last say; an existing one ignores them. After a crash or a takeover, records since the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
     ///
     /// A backup of the node restores its cursors too. A later run then continues where the cursor was at that time, and is told no
     /// roll-back; --position is.

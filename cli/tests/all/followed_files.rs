@@ -44,7 +44,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"4\n");
     sender.wait_for_stdout(2);
     let done = stop(sender);
-    assert!(!done.stderr.contains("lost") && done.stderr.contains("after 1 sent line"), "{}", done.stderr);
+    assert!(!done.stderr.contains("lost") && done.stderr.contains("with 1 sent line"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n3\n4\n");
 
     fs::write(dir.path("app.log"), "").unwrap();

@@ -29,6 +29,14 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };
+    if json.is_number()
+        && !compares_payload
+        && args.filter.as_ref().is_some_and(|filter| filter.text().contains("json."))
+    {
+        status.tell(format_args!(
+            "the latest record is a number, and has no fields: compare it as in `payload > 30`.{effect}"
+        ));
+    }
     if compares_payload && json.is_object() {
         status.tell(format_args!("the latest record is a JSON object, and no number: compare one of its fields, as json.NAME.{effect}"));
     }

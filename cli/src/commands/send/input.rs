@@ -1,7 +1,6 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::mpsc as thread_channel;
 
 use anyhow::{Result, anyhow};
@@ -10,13 +9,14 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, followed};
-use super::logs::{TailInput, forget_file, mention_sent, resumed, split, written};
+use super::logs::{TailInput, mention_sent, split, written};
 use super::message::{Message, Out, Steps};
+use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::Step;
 use crate::input::files::{self, Reading, Source};
-use crate::input::follow::{self, Log, POLL_INTERVAL, Pauses, Reached, Tail};
+use crate::input::follow::{self, Backlog, Log, POLL_INTERVAL, Pauses, Reached, Tail};
 use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
 use crate::input::split::on_a_thread;
 use crate::terminal::progress::{Progress, Unit};
@@ -169,7 +169,6 @@ impl Input {
         ) in inputs
         {
             let mut known = continuing.known(&mut senders[at], &known_as).await?;
-            let is_backlog = known_as.parent().is_some_and(Path::is_file);
             if let Some(link) = link.as_ref().filter(|_| !args.from_start && !args.whole) {
                 for (sender, tail, begin) in
                     continuing.earlier_targets(link, &path, known.note.is_empty(), &mut lost).await?
@@ -184,7 +183,7 @@ impl Input {
                     (at, known) = (senders.len(), before);
                     senders.push(sender);
                     begins.push(Begin::default());
-                } else if path.metadata().is_ok_and(|file| file.len() > 0) && !is_backlog {
+                } else if path.metadata().is_ok_and(|file| file.len() > 0) && !Backlog::has_named(&known_as) {
                     continuing.check_unsent(&path)?;
                     new.push(path.clone());
                 }

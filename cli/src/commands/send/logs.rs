@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use netchan::Target;
 use regex::bytes::Regex;
 
@@ -12,7 +12,7 @@ use super::continuing::{MAX_TAILS, check_count};
 use super::sender::producer;
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Beginning, Log, Place, Registered, SavedPlace};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -105,131 +105,6 @@ impl TailInput {
     }
 }
 
-/// The logs of `--resume`.
-///
-/// # Errors
-/// One cannot be read, or not from its beginning.
-pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
-    let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
-    leave_out_copies(&mut paths, args, target, status);
-    let backlog = take_backlog(&mut paths, args, target, status)?;
-    let (mut logs, paths) = group(paths, &named, args)?;
-    let registered = register(&paths, args, target);
-    let mut renamed: BTreeMap<_, _> =
-        registered.iter().map(|(log, it)| (log.clone(), it.known_as.clone())).collect();
-    let follower =
-        |log: &Log| saved_place(renamed.get(&log.path).unwrap_or(&log.path), args, target)?.follower();
-    if let Some((log, pid)) = logs.iter().find_map(|log| Some((log.path.display(), follower(log)?))) {
-        let text = format!(
-            "{log} is left to process {pid}, which sends it with --follow, and so are other logs that are followed"
-        );
-        logs.retain(|log| follower(log).is_none());
-        ensure!(!args.seal && (!logs.is_empty() || !backlog.is_empty()), "{text}: nothing was sent");
-        status.tell(format_args!("{text}; sending the other files"));
-    }
-    let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
-    let logs: Vec<Log> = older.chain(logs).collect();
-    let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
-    check_count(paths.len(), args)?;
-    renamed.extend(backlog);
-    let open = |log: Log| {
-        let (link, known_as) = (links.remove(&log.path), renamed.remove(&log.path));
-        let known_as = known_as.unwrap_or_else(|| log.path.clone());
-        let mut skipped = log.clone().with_all_rotated(&paths).rotated;
-        // A run that is given rotated files also sends those after them.
-        skipped.retain(|file| log.rotated.is_empty() && log.has_usual_name(file));
-        Ok(TailInput {
-            link,
-            is_edited: registered.get(&log.path).is_some_and(|it| it.is_edited),
-            ..TailInput::new(log, known_as, &paths, args, target, status)?.skipping(skipped)
-        })
-    };
-    logs.into_iter().map(open).collect()
-}
-
-/// Removes the files that a shell's `app.log*` gives with the log, and whose lines are sent as its own: a backup, and what `gzip app.log` has left.
-fn leave_out_copies(paths: &mut Vec<PathBuf>, args: &args::Send, target: &Target, status: Status) {
-    let given = paths.clone();
-    let is_known = |log: &Path| {
-        registered_as(log, args, target).is_some()
-            || saved_place(log, args, target).is_some_and(|saved| saved.load().is_some())
-    };
-    paths.retain(|path| {
-        let is_copy_of = |log: &&PathBuf| {
-            let Some(added) =
-                path.as_os_str().as_encoded_bytes().strip_prefix(log.as_os_str().as_encoded_bytes())
-            else {
-                return false;
-            };
-            let is_packed = added == b".gz" && log.extension().is_some_and(|ending| ending == "log");
-            (is_packed || files::is_backup(added)) && is_known(log) && !is_known(path)
-        };
-        let Some(log) = given.iter().filter(|_| !args.from_start && !args.whole).find(is_copy_of) else {
-            return true;
-        };
-        status.warn(format_args!(
-            "{} is left out as a copy or an earlier file of {}: if it has other lines, send it alone",
-            path.display(),
-            log.display()
-        ));
-        false
-    });
-}
-
-/// Removes from `paths` the rotated files that the first run of their log has left out, and returns them, oldest first, each with the path by
-/// which the channel knows it. The later rotations of such a log go too, unless the log is given: their lines are sent as its own.
-///
-/// # Errors
-/// Only such later ones are given.
-fn take_backlog(
-    paths: &mut Vec<PathBuf>,
-    args: &args::Send,
-    target: &Target,
-    status: Status,
-) -> Result<Vec<(PathBuf, PathBuf)>> {
-    let mut by_log = BTreeMap::<PathBuf, Vec<PathBuf>>::new();
-    for path in paths.iter().filter(|_| !args.from_start) {
-        Log::of_rotated(path).into_iter().for_each(|log| by_log.entry(log).or_default().push(path.clone()));
-    }
-    let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
-    for (log, mut files) in by_log {
-        let Some(backlog) = backlog(&log, args, target).and_then(|saved| Backlog::load(log.clone(), &saved))
-        else {
-            continue;
-        };
-        let mut later = Log::alone(log);
-        later.sort_by_age(&mut files);
-        for file in files {
-            match backlog.known_as(&file) {
-                Some(known_as) => match found.iter().find(|(_, other)| *other == known_as) {
-                    None => found.push((file, known_as)),
-                    Some((twin, _)) if follow::is_copy_of(&file, twin) => paths.retain(|path| *path != file),
-                    Some((other, _)) => bail!(
-                        "{} and {} begin alike and have the same time, so that they cannot be told apart: send them without --resume",
-                        other.display(),
-                        file.display()
-                    ),
-                },
-                None if paths.contains(&later.path) => {}
-                None => later.rotated.push(file),
-            }
-        }
-        paths.retain(|path| !later.rotated.contains(path) && found.iter().all(|(file, _)| file != path));
-        if let Some(files) = later.rotated_in_words() {
-            let text = format!(
-                "{files} left out: what was written since the first run of {} is sent as lines of that log",
-                later.path.display()
-            );
-            ensure!(
-                !paths.is_empty() || !found.is_empty(),
-                "{text}. To send all their lines, add --from-start"
-            );
-            status.tell(text);
-        }
-    }
-    Ok(found)
-}
-
 /// Where the [`Backlog`] of a log is saved on this machine.
 pub(super) fn backlog(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
     saved_place(log, args, target).map(|saved| saved.beside("backlog"))
@@ -251,32 +126,13 @@ pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target
     }
 }
 
-/// Has this machine remember `logs`, and returns what it knew of them.
-fn register(logs: &[PathBuf], args: &args::Send, target: &Target) -> BTreeMap<PathBuf, Registered> {
-    let mut found = BTreeMap::new();
-    for dir in logs.iter().filter_map(|log| log.parent()).collect::<BTreeSet<_>>() {
-        let Some(saved) = registry(dir, args, target) else { continue };
-        let inside: Vec<&Path> =
-            logs.iter().map(PathBuf::as_path).filter(|log| log.parent() == Some(dir)).collect();
-        found.extend(inside.iter().map(|log| log.to_path_buf()).zip(follow::register(&inside, &saved)));
-    }
-    found
-}
-
-/// Has a file that `--resume` cannot continue count as a new one once it is renamed.
-pub(super) fn forget_file(log: &Path, args: &args::Send, target: &Target) {
-    if let Some(saved) = log.parent().filter(|_| args.resume).and_then(|dir| registry(dir, args, target)) {
-        follow::forget(log, &saved);
-    }
-}
-
 /// The path by which the channel knows `log`, if a run with `--resume`, or one that follows its directory, has sent it.
 pub(super) fn registered_as(log: &Path, args: &args::Send, target: &Target) -> Option<PathBuf> {
     follow::registered_as(log, &registry(log.parent()?, args, target)?)
 }
 
 /// Where the files of a directory are remembered, as if it were followed.
-fn registry(dir: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
+pub(super) fn registry(dir: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
     saved_place(&dir.join(""), args, target)
 }
 
@@ -319,7 +175,7 @@ pub(super) struct Given {
     /// Those that are not from a directory.
     pub(super) named: Vec<PathBuf>,
     /// See [`TailInput::link`].
-    links: BTreeMap<PathBuf, PathBuf>,
+    pub(super) links: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Given {

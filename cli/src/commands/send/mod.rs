@@ -5,7 +5,7 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
-//! [`logs`] finds the files for these, and [`directories`] adds [`sources`] while it runs.
+//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs.
 
 mod acks;
 mod connections;
@@ -22,6 +22,7 @@ mod named_fields;
 mod namesake;
 mod order;
 mod regrouping;
+mod resumed;
 mod sender;
 mod sending;
 mod sources;

@@ -63,6 +63,11 @@ impl Backlog {
         let mark = mark(file).filter(|mark| self.files.iter().any(|(_, saved)| saved == mark))?;
         Some(self.log.join(mark))
     }
+
+    /// Returns whether a path is from [`known_as`](Self::known_as): no real one is below a file.
+    pub(crate) fn has_named(known_as: &Path) -> bool {
+        known_as.parent().is_some_and(Path::is_file)
+    }
 }
 
 fn mark(file: &Path) -> Option<String> {

@@ -387,7 +387,7 @@ impl Tail {
 
     fn changed(&self) -> String {
         format!(
-            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. Nothing was sent now, nor of the other files. To send \
+            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. This run has sent no file. To send \
              all that it has now, rename it, or give it alone and add --from-start; lines that it had before too then come twice. To skip it, \
              leave it out, or move it out of a given directory. {SHARED_SOURCE}",
             self.path.display()
