@@ -82,7 +82,7 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies (a (1).csv), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
+    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
     /// .part wait for their final names.
     ///
     /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such

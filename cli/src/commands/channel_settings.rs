@@ -1,11 +1,11 @@
-//! `netchan create`, `set` and `truncate`, and how `info` describes a channel's retention.
+//! `netchan create`, `set` and `truncate`.
 
 use anyhow::{Result, bail};
-use netchan::{Before, ErrorKind, LogInfo, LogOptions, Node, Offset, Retention, Settings, Target, WhenFull};
-use serde_json::{Value, json};
+use netchan::{Before, ErrorKind, LogInfo, Node, Offset, Settings, Target, WhenFull};
 
 use crate::args::{self, time};
 use crate::commands::kept_settings;
+use crate::commands::retention::{describe, retention};
 use crate::connect::partitions::{apply, infos};
 use crate::connect::selection::{Selection, select};
 use crate::exit::Exit;
@@ -187,62 +187,4 @@ fn records_before(infos: &[LogInfo], name: &str, before: Before) -> Option<Strin
             has_some.then(|| format!("the records of {name} from before {}", time::rfc3339(time)))
         }
     }
-}
-
-pub(crate) fn retention(settings: &Settings) -> Retention {
-    settings.apply_to(&LogOptions::default()).retention
-}
-
-/// What a channel keeps, as words: limits, what is never trimmed, and what happens without space.
-pub(crate) fn describe(retention: &Retention) -> String {
-    let Retention {
-        max_age,
-        max_bytes,
-        max_records,
-        min_free,
-        keep_bytes,
-        keep_records,
-        ceiling,
-        hold_cursors,
-        when_full,
-    } = *retention;
-    let full = match when_full {
-        WhenFull::Block => Some("senders wait when it is full".to_owned()),
-        WhenFull::TrimOldest => Some("the oldest records are trimmed when it is full".to_owned()),
-        _ => None,
-    };
-    let above_ceiling =
-        |size| if ceiling.is_some_and(|ceiling| size > ceiling) { " (the ceiling comes first)" } else { "" };
-    let parts = [
-        max_age.map(|max| format!("about {}", age(max))),
-        max_bytes.map(|size| format!("about {}{}", bytes(size), above_ceiling(size))),
-        max_records.map(|count| format!("about {}", counted(count, "record"))),
-        min_free.map(|size| format!("leaves {} free", bytes(size))),
-        keep_bytes.map(|size| format!("at least {}", bytes(size))),
-        keep_records.map(|count| format!("at least {}", counted(count, "record"))),
-        ceiling.map(|size| format!("never more than {}", bytes(size))),
-        hold_cursors.map(|size| format!("holds up to {} for cursors{}", bytes(size), above_ceiling(size))),
-        full,
-    ];
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
-    if parts.is_empty() { "everything".to_owned() } else { parts.join(", ") }
-}
-
-/// Retention as JSON. A limit that is not set is null.
-pub(crate) fn json(retention: &Retention) -> Value {
-    json!({
-        "max_age_ns": retention.max_age.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
-        "max_bytes": retention.max_bytes,
-        "max_records": retention.max_records,
-        "min_free": retention.min_free,
-        "least_bytes": retention.keep_bytes,
-        "least_records": retention.keep_records,
-        "ceiling": retention.ceiling,
-        "hold_cursors": retention.hold_cursors,
-        "when_full": match retention.when_full {
-            WhenFull::Block => "block",
-            WhenFull::TrimOldest => "trim-oldest",
-            _ => "fail",
-        },
-    })
 }

@@ -10,7 +10,7 @@ use netchan::{
 use serde_json::{Value, json};
 
 use crate::args::{self, time};
-use crate::commands::{channel_settings, groups};
+use crate::commands::{groups, retention};
 use crate::connect::existing;
 use crate::connect::members;
 use crate::connect::partitions::{apply, has_partitions, infos, partitions};
@@ -172,7 +172,7 @@ async fn described(node: &Node, target: &Target, is_elsewhere: bool, is_json: bo
     }
     rows.extend(stored.content.map(|content| ("content", content.to_string())));
     rows.extend(stored.digest.map(|digest| ("digest", digest.to_string())));
-    rows.push(("keeps", channel_settings::describe(&options.retention)));
+    rows.push(("keeps", retention::describe(&options.retention)));
     if options.unsealable {
         rows.push(("seal", "it can never be sealed".to_owned()));
     }
@@ -192,7 +192,7 @@ fn json_with_settings(info: &LogInfo, stored: &Description) -> Value {
     value["digest"] = json!(stored.digest.map(|digest| digest.to_string()));
     value["unsealable"] = json!(options.unsealable);
     value["content"] = json!(stored.content.as_ref().map(Content::as_str));
-    value["retention"] = channel_settings::json(&options.retention);
+    value["retention"] = retention::json(&options.retention);
     value
 }
 
@@ -214,10 +214,8 @@ async fn described_partitions(
     }
     let (records, size) = total(&infos);
     let mut lines = vec![format!("{} has {count} partitions: {records}, {size}", target.name)];
-    let keeps: Vec<_> = stored
-        .iter()
-        .map(|stored| channel_settings::describe(&channel_settings::retention(&stored.settings)))
-        .collect();
+    let keeps: Vec<_> =
+        stored.iter().map(|stored| retention::describe(&retention::retention(&stored.settings))).collect();
     let keeps = match keeps.first() {
         Some(all) if keeps.iter().all(|keeps| keeps == all) => vec![format!("each keeps {all}")],
         _ => infos.iter().zip(&keeps).map(|(info, keeps)| format!("{} keeps {keeps}", info.name)).collect(),

@@ -5,7 +5,7 @@ use netchan::{Description, ErrorKind, LogOptions, Node, Partitions, Settings, Ta
 use netchan_proto::settings::Setting;
 
 use crate::args::Keeping;
-use crate::commands::channel_settings::{describe, retention};
+use crate::commands::retention::{describe, retention};
 use crate::terminal::status::Status;
 
 /// The settings of a channel that the command creates.

@@ -15,6 +15,7 @@ pub(crate) mod manual;
 pub(crate) mod members;
 pub(crate) mod recv;
 pub(crate) mod repair;
+mod retention;
 pub(crate) mod send;
 pub(crate) mod serve;
 pub(crate) mod token;

@@ -10,27 +10,13 @@ use anyhow::{Result, ensure};
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
-use super::logs::{backlog, saved_place};
+use super::logs::{MAX_TAILS, backlog, saved_place};
 use super::sender::{Channel, ChannelSender};
-use crate::args;
 use crate::input::files;
 use crate::input::follow::{
     Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, is_copy_of,
     name_after_gzip, name_before_gzip,
 };
-
-/// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
-pub(super) const MAX_TAILS: usize = 256;
-
-/// Fails if `count` files are too many to send over several runs.
-pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
-    let flag = if args.follow { "--follow" } else { "--resume" };
-    ensure!(
-        count <= MAX_TAILS,
-        "{flag} takes at most {MAX_TAILS} files, and these are {count}: give fewer, or move those that were sent elsewhere"
-    );
-    Ok(())
-}
 
 /// Where a sender begins.
 #[derive(Clone, Debug, Default)]

@@ -15,8 +15,10 @@ use anyhow::{Result, anyhow, ensure};
 use netchan::Target;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::continuing::{Continuing, MAX_TAILS};
-use super::logs::{Given, TailInput, command_place, group, registered_as, resolved, saved_place, written};
+use super::continuing::Continuing;
+use super::logs::{
+    Given, MAX_TAILS, TailInput, command_place, group, registered_as, resolved, saved_place, written,
+};
 use super::message::{Message, Out};
 use crate::args;
 use crate::connect::holder;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::sender::ChannelSender;
 use super::sources::OpenLogs;
-use crate::commands::channel_settings::retention;
+use crate::commands::retention::retention;
 use crate::terminal::status::Status;
 use crate::terminal::units::{age, bytes};
 

@@ -4,17 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use netchan::Target;
 use regex::bytes::Regex;
 
-use super::continuing::{MAX_TAILS, check_count};
 use super::sender::producer;
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
+
+/// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
+pub(super) const MAX_TAILS: usize = 256;
+
+/// Fails if `count` files are too many to send over several runs.
+pub(super) fn check_count(count: usize, args: &args::Send) -> Result<()> {
+    let flag = if args.follow { "--follow" } else { "--resume" };
+    ensure!(
+        count <= MAX_TAILS,
+        "{flag} takes at most {MAX_TAILS} files, and these are {count}: give fewer, or move those that were sent elsewhere"
+    );
+    Ok(())
+}
 
 /// A file that is sent over several runs.
 #[derive(Debug)]

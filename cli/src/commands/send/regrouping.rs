@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use tokio::task::spawn_blocking;
 
-use super::continuing::{Continuing, check_count};
-use super::logs::TailInput;
+use super::continuing::Continuing;
+use super::logs::{TailInput, check_count};
 use super::sender::ChannelSender;
 use crate::input::follow::{Known, Log, Role, is_no_rotation, name_after_gzip, name_before_gzip};
 

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
-use super::continuing::check_count;
-use super::logs::{Given, TailInput, backlog, group, registered_as, registry, saved_place};
+use super::logs::{Given, TailInput, backlog, check_count, group, registered_as, registry, saved_place};
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered};
