@@ -463,11 +463,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Connects to the program that holds the data directory now, which may be this one.
     async fn connect_local(self: &Arc<Self>, dir: &Path) -> Result<Rt::Stream, DisconnectReason> {
-        let found = self.find(dir).await.map_err(|error| match error.kind() {
-            ErrorKind::Closed if self.node().store().is_some() => DisconnectReason::Failed(error),
-            _ => DisconnectReason::Io(error.to_string()),
-        });
-        if let Some(socket) = found? {
+        if let Some(socket) = self.find(dir).await.map_err(|error| DisconnectReason::Io(error.to_string()))? {
             let connected = self.in_time(Rt::connect_unix(&socket)).await;
             return connected.map_err(|error: io::Error| match self.settings.guest {
                 // Perhaps no program has it open.
