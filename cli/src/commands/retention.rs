@@ -9,7 +9,7 @@ pub(crate) fn retention(settings: &Settings) -> Retention {
     settings.apply_to(&LogOptions::default()).retention
 }
 
-/// What a channel keeps, as words: limits, what is never trimmed, and what happens without space.
+/// Describes a channel's limits, the records that are never trimmed, and its behaviour without space.
 pub(crate) fn describe(retention: &Retention) -> String {
     let Retention {
         max_age,

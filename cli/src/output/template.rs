@@ -1,8 +1,7 @@
 //! Writes a record by the template of `recv --format`.
 
-use std::sync::Once;
-
 use std::io::Write;
+use std::sync::Once;
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;

@@ -70,7 +70,7 @@ impl Status {
 
     /// Prints what matters in a script too.
     pub(crate) fn warn(self, text: impl Display) {
-        print(YELLOW, text);
+        warn(text);
     }
 
     /// As [`say`](Self::say), for lines that may repeat often: those of one `kind` are limited.

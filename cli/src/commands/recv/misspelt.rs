@@ -1,27 +1,24 @@
 //! Finds JSON fields in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
-use std::time::Duration;
-
 use netchan::{Node, Pattern, Record, Start};
 use regex::Regex;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::notices::ANSWER_TIME;
 use crate::args;
 use crate::args::format::{Field, Part};
 use crate::terminal::status::Status;
 
-/// How long to wait for the node. Receiving says why it does not answer.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
 /// Names the fields that a recent record lacks, if it has one of nearly the same name.
 pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     let paths = paths(&args);
-    let compares_payload = args.filter.as_ref().zip(Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").ok());
-    let compares_payload =
-        compares_payload.is_some_and(|(filter, comparison)| comparison.is_match(filter.text()));
+    let compares_payload = args.filter.as_ref().is_some_and(|filter| {
+        Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").is_ok_and(|comparison| comparison.is_match(filter.text()))
+    });
     if paths.is_empty() && !compares_payload || args.via.is_some() || status.is_quiet() {
         return;
     }
@@ -61,7 +58,9 @@ fn paths(args: &args::Recv) -> Vec<Vec<String>> {
         _ => None,
     });
     let mut paths: Vec<_> = in_format.collect();
-    if let (Some(filter), Ok(field)) = (&args.filter, Regex::new(r"(?:^|[\s(])json\.([\w.]+)")) {
+    if let Some(filter) = &args.filter
+        && let Ok(field) = Regex::new(r"(?:^|[\s(])json\.([\w.]+)")
+    {
         let found = field.captures_iter(filter.text());
         paths.extend(found.map(|found| found[1].split('.').map(String::from).collect()));
     }

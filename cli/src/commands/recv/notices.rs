@@ -10,7 +10,7 @@ use crate::args::{self, From, time};
 use crate::terminal::status::Status;
 
 /// How long to wait for the node. Receiving says why it does not answer.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// `value > 30` is valid, but compares the whole payload.
 pub(super) fn mention_value(args: &args::Recv, status: Status) {

@@ -2,17 +2,14 @@
 //!
 //! This machine saves a line for each: a hash of its beginning, which neither a rotation nor gzip changes, and its time, which they keep.
 
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
+use super::place::WINDOW;
 use super::{Log, SavedPlace, is_copy_of};
 use crate::input::content::Content;
-
-/// Bytes of a file's beginning that are hashed.
-const HEAD: u64 = 4096;
 
 /// The files that were rotated before the first run of a log.
 #[derive(Debug)]
@@ -71,8 +68,7 @@ impl Backlog {
 }
 
 fn mark(file: &Path) -> Option<String> {
-    let (content, mut head) = (Content::open(file, true).ok()?, Vec::new());
-    content.from(0).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
+    let head = Content::open(file, true).ok()?.bytes(0, WINDOW).ok()?;
     let hash: String = Sha256::digest(head).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
     Some(format!("{hash}-{}", file.metadata().ok()?.mtime()))
 }

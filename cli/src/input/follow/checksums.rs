@@ -32,7 +32,7 @@ pub(super) struct Checksums {
 }
 
 impl Checksums {
-    /// What is damaged is left out.
+    /// Reads the checksums, without damaged entries.
     pub(super) fn load(saved: SavedPlace) -> Checksums {
         let bytes = saved.read().map(|(bytes, _)| bytes).unwrap_or_default();
         let fields: Vec<&[u8]> = bytes.split(|byte| *byte == 0).collect();

@@ -202,7 +202,7 @@ impl Current {
             .is_some_and(|ending| ["csv", "tsv"].iter().any(|table| ending.eq_ignore_ascii_case(table)))
     }
 
-    /// Whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.
+    /// Returns whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());

@@ -64,15 +64,14 @@ impl Directory {
     /// Warnings of the directories and backups in it that are not followed. `mentioned` has those that were there before, and then those of now.
     pub(super) fn mention_skipped(&self, mentioned: &mut Vec<PathBuf>) -> Vec<String> {
         let pattern = self.pattern.as_os_str().as_bytes();
+        if !pattern.is_empty() && !pattern.ends_with(b"*") {
+            return Vec::new();
+        }
         let is_dir = |name: &[u8]| pattern.is_empty() && matches(b"*", name);
         let dirs = entries(&self.path, is_dir, Path::is_dir).unwrap_or_default();
         let pattern = if pattern.is_empty() { b"*" } else { pattern };
-        let backups = entries(
-            &self.path,
-            |name| pattern.ends_with(b"*") && matches(pattern, name) && is_backup(name),
-            Path::is_file,
-        )
-        .unwrap_or_default();
+        let backups = entries(&self.path, |name| matches(pattern, name) && is_backup(name), Path::is_file)
+            .unwrap_or_default();
         let new = |found: &[PathBuf]| {
             let mut new = found.iter().filter(|path| !mentioned.contains(path));
             let (first, more) = (new.next()?.display(), new.count());

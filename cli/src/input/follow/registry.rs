@@ -1,4 +1,4 @@
-//! What this machine remembers of the logs in a directory that is followed or resumed, so that the next run knows them under other names too.
+//! This machine's list of the logs in a directory that is followed or resumed, so that the next run knows them under other names too.
 //!
 //! The file has a header, and then three fields for each log, each ended by a NUL byte: its path, the path by which the channel knows it,
 //! and the identities of its directory and its files in decimal.
@@ -49,7 +49,7 @@ pub(super) fn unused_path<'a>(log: &Path, known: impl Iterator<Item = &'a Entry>
     known_as
 }
 
-/// What the registry knows of a file of `--resume`.
+/// The registry's answer for a file of `--resume`.
 #[derive(Debug)]
 pub(crate) struct Registered {
     /// The path by which the channel knows it: another one, if it was renamed.
