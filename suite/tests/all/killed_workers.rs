@@ -208,8 +208,11 @@ fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() 
         drop(program);
         program = Program::start("node", port, dir.path());
     }
-    let lost: u64 = calling.into_iter().map(|caller| caller.join().unwrap()).sum();
-    assert!(lost <= kills, "{lost} results were lost in {kills} kills");
+    for caller in calling {
+        // Each has one call under way, and one kill can meet those of all.
+        let lost: u64 = caller.join().unwrap();
+        assert!(lost <= kills, "a caller lost {lost} results in {kills} kills");
+    }
     assert_eq!(sender.seal().unwrap().0, calls + 1);
     working.join().unwrap().unwrap();
 }
