@@ -84,9 +84,9 @@ fn data(criterion: &mut Criterion) {
             receiver.grant(stream, received + RANGE as u64);
             transfer(&mut receiver, &mut sender, drop);
         });
+        assert!(received > 0);
     });
     group.finish();
-    assert!(received > 0);
 }
 
 criterion_group!(benches, data);
