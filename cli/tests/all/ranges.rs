@@ -153,7 +153,10 @@ fn the_last_record_of_busy_channels_is_one() {
     let _senders = ["s/a", "s/b"]
         .map(|name| dir.spawn(&format!("send {name} in --rate 1000 --durability os --listen none")));
     dir.run("recv s/a --from earliest --count 1").success();
+    dir.run("recv s/b --from earliest --count 1").success();
     for _ in 0..10 {
         assert_eq!(dir.run("recv s/* --last 1 --no-follow").success().lines(), ["line"]);
+        assert_eq!(dir.run("recv s/* --last 1 --each --no-follow").success().lines(), ["line", "line"]);
+        assert_eq!(dir.run("recv s/a --last 1 --no-follow").success().lines(), ["line"]);
     }
 }

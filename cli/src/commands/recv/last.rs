@@ -66,6 +66,28 @@ pub(super) async fn find(
     }
 }
 
+/// Leaves out what was sent after `--last` had counted back: `--no-follow` ends only when it has caught up.
+pub(super) enum Bound {
+    /// Where the search has ended in each channel.
+    Ends(ChannelPositions),
+    /// The node has counted back by so many records in each channel: they end that far after the first.
+    Count(u64, BTreeMap<ChannelName, Offset>),
+}
+
+impl Bound {
+    pub(super) fn excludes(&mut self, channel: &ChannelName, offset: Offset) -> bool {
+        match self {
+            Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
+            Bound::Count(count, ends) => match ends.get(channel) {
+                Some(end) => offset >= *end,
+                None => {
+                    offset >= *ends.entry(channel.clone()).or_insert(Offset(offset.0.saturating_add(*count)))
+                }
+            },
+        }
+    }
+}
+
 /// Whether the error says that there is no such channel.
 pub(super) fn is_absent(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<netchan::Error>();

@@ -14,6 +14,7 @@ mod receiving;
 mod source;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::os::fd::OwnedFd;
 use std::pin::pin;
@@ -27,6 +28,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use self::handover::Handover;
+use self::last::Bound;
 use self::receiving::{Ended, Receiving};
 use self::source::Source;
 use self::writer::Writer;
@@ -226,11 +228,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         }
         source::keep_start(&node, args, status).await;
     }
-    let (source, ends) = source.map_err(|error| with_advice(error, args))?;
+    let (source, bound) = source.map_err(|error| with_advice(error, args))?;
     let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
-    ends.into_iter().filter(|_| args.no_follow).for_each(|ends| receiving.end_at(ends));
+    bound.into_iter().filter(|_| args.no_follow).for_each(|bound| receiving.end_at(bound));
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
@@ -345,14 +347,14 @@ async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receive
     }
 }
 
-/// Opens the receiver at the saved positions, or else where the arguments say. Also returns where `--last` has counted back from.
+/// Opens the receiver at the saved positions, or else where the arguments say. Also returns where the records of `--last` end.
 async fn open(
     node: &Node,
     args: &args::Recv,
     saved: Option<ChannelPositions>,
     timeout: &mut ConnectTimeout,
     status: Status,
-) -> Result<(Source, Option<ChannelPositions>)> {
+) -> Result<(Source, Option<Bound>)> {
     let mut start = args.start.place().unwrap_or_else(|| default_start(args));
     let waits = args.wait.is_some_and(|wait| !wait.is_zero());
     if args.no_follow
@@ -368,8 +370,13 @@ async fn open(
         None if start != Start::Earliest => last::find(node, args, timeout, status).await?.unzip(),
         saved => (saved, None),
     };
+    let bound = match (ends, start) {
+        (Some(ends), _) => Some(Bound::Ends(ends)),
+        (None, Start::Last(count)) if start_at.is_none() => Some(Bound::Count(count, BTreeMap::new())),
+        (None, _) => None,
+    };
     tokio::select! {
-        source = Source::open(node, args, start, start_at) => Ok((source?, ends)),
+        source = Source::open(node, args, start, start_at) => Ok((source?, bound)),
         error = no_answer(&args.target, args.wait) => Err(error),
         error = timeout.expired(status) => Err(error),
     }

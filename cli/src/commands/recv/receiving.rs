@@ -13,6 +13,7 @@ use netchan::{
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::handover::Handover;
+use super::last::Bound;
 use super::source::Source;
 use super::writer::Writer;
 use crate::args;
@@ -97,8 +98,7 @@ pub(super) struct Receiving {
     keeps_place: bool,
     /// Where it began. Empty if `--last` has looked through the earlier records too.
     first: ChannelPositions,
-    /// Records from here on are left out.
-    ends: Option<ChannelPositions>,
+    bound: Option<Bound>,
     /// Advice for a filter that matches no record.
     filter_advice: Option<String>,
 }
@@ -126,7 +126,7 @@ impl Receiving {
                 source.positions()
             },
             filter_advice: super::notices::filter_advice(args),
-            ends: None,
+            bound: None,
             source,
             writer,
             cursor,
@@ -146,17 +146,14 @@ impl Receiving {
         }
     }
 
-    /// Leaves out what was sent after `--last` had counted back from `ends`, unless a saved position would pass it.
-    pub(super) fn end_at(&mut self, ends: ChannelPositions) {
-        self.ends = Some(ends).filter(|_| !self.keeps_place);
+    /// Leaves out the records after `bound`, unless a saved position would pass them.
+    pub(super) fn end_at(&mut self, bound: Bound) {
+        self.bound = Some(bound).filter(|_| !self.keeps_place);
     }
 
-    fn is_after_end(&self, record: &Record) -> bool {
-        let Some((ends, channel)) = self.ends.as_ref().and_then(|ends| Some((ends, self.source.channel()?)))
-        else {
-            return false;
-        };
-        ends.get(channel).is_none_or(|end| record.offset >= end.offset)
+    fn is_after_end(&mut self, record: &Record) -> bool {
+        let Some(bound) = &mut self.bound else { return false };
+        self.source.channel().is_some_and(|channel| bound.excludes(channel, record.offset))
     }
 
     /// Says what the filter may have been meant to be, if none of the records matched.
@@ -230,6 +227,8 @@ impl Receiving {
                 Next::Event(event) => {
                     if matches!(event, Event::Waiting) {
                         self.source.set_absent();
+                        // All records of a channel that comes later are new.
+                        self.bound = None;
                     }
                     self.timeout.see(&event, Instant::now());
                     events::print(&event, &self.target, self.status);
