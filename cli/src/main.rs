@@ -32,6 +32,7 @@ mod args;
 mod commands;
 mod connect;
 mod exit;
+mod hex;
 mod input;
 mod limits;
 mod metrics;

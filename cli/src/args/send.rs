@@ -92,16 +92,20 @@ pub(crate) struct Send {
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
     ///
-    /// The first run begins with the first line of FILE, without the files that were rotated before. `netchan send CHANNEL app.log.* --resume` adds
-    /// those, at any time, and repeats no line. Each later run continues where the last one ended, even if that was killed.
-    /// Rotated files (app.log.1, app.log-20261219.gz) are finished first; they must stay in the same directory until then, under the log's name with a
-    /// number or a date. With logrotate's olddir, lines can be missed without a message. With its `copy`, which does not
-    /// empty the log, lines are repeated if it happens while this command is down. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds. Only append to FILE, or, if it is never rotated, rename a longer
-    /// version over it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, and other edits may go unnoticed. To follow worker-1.log beside worker.log, name it too, or give a pattern or the directory.
+    /// The first run begins with the first line of FILE, or after what a plain `send` has sent of it. Each later run continues where the last
+    /// one ended, even if that was killed. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds.
     ///
-    /// Lines that a program still appends to the newest rotated file are sent, but not those to an older or compressed one. A rotated
-    /// file in xz, bzip2 or zstd is left out with a warning.
+    /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume` adds them
+    /// at any time, and repeats no line. It also adds files that this command has reported as lost, once they are back.
+    ///
+    /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
+    /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd is left out with a
+    /// warning. logrotate's `copy`, which does not empty the log, repeats lines if it happens while this command is down. Lines that a program
+    /// still appends to the newest rotated file are sent, but not those to an older or compressed one. To follow worker-1.log beside
+    /// worker.log, name it too, or give a pattern or the directory.
+    ///
+    /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
+    /// sent again, with a warning; other edits may go unnoticed.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
@@ -113,14 +117,17 @@ pub(crate) struct Send {
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
     pub(crate) follow: bool,
-    /// Send only what earlier runs with --resume or --follow have not sent of FILE
+    /// Send only what earlier runs have not sent of FILE
     ///
-    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time. A last line without a newline waits for the next run, unless --complete or --seal is given. If the
-    /// first or the last 4 KiB of what was sent have changed or moved since, the command fails. Other edits are not sent; a warning names them in
-    /// a file of up to 64 MiB that is no .log.
+    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time.
+    /// A last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
-    /// FILE is known by its path, also after `gzip FILE` or gunzip, and after it was renamed within its directory other than by a rotation (this machine's data
-    /// directory remembers that). In another directory it is a new file, and is sent again. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
+    /// A new export under the same name (.csv, .tsv, or with --complete) is sent from its first line. If FILE was edited instead, so that the first or
+    /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
+    /// names them in a file of up to 64 MiB that is no .log. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
+    ///
+    /// FILE is known by its path. This machine's data directory also knows it after it was renamed, moved or compressed by gzip, and after a
+    /// plain `send`. A copy under another name is a new file.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the
     /// last run, the rest of its previous file and the files with dates in between are sent first. That needs targets that
@@ -128,9 +135,7 @@ pub(crate) struct Send {
     ///
     /// Rotated files that are given with their log, as by app.log*, are parts of it: the first run sends the oldest one first.
     ///
-    /// A given file such as orders-20260101.csv is sent on its own, unless orders.csv was renamed or copied to it. If you archive exports that way,
-    /// send a late .gz export that has an old modification time with a command of its own, and unpack archived ones in another directory. The command says when it
-    /// reads given files as rotations. Lines that were sent from the log are not sent again from those files, and rotations that are older than the first run are sent once.
+    /// A given file such as orders-20260101.csv is sent on its own, unless it is an earlier orders.csv, whose lines are sent once.
     #[arg(long, requires = "files", conflicts_with = "follow")]
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
@@ -146,7 +151,7 @@ pub(crate) struct Send {
     pub(crate) from_start: bool,
     /// With --follow or --resume: recognize FILE by NAME and file name, not its path
     ///
-    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id), so a file that was moved to another directory is sent again from its first line. Give each machine its own NAME, the same from the first run on:
+    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id). Give each machine its own NAME, the same from the first run on:
     /// adding or changing it sends FILE again too. Use it when different files share a path.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,

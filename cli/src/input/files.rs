@@ -12,7 +12,7 @@ use regex::Regex;
 use crate::input::Step;
 use crate::input::content::{Content, FileId};
 use crate::input::encoding::{Kind, Utf8Reader};
-use crate::input::follow::{RECORD_TIME, is_copy_of};
+use crate::input::follow::{Measured, RECORD_TIME, is_copy_of};
 use crate::input::split::{Found, Split, Splitter};
 use crate::terminal::blocking::{Blocking, Impatient};
 use crate::terminal::closed_stream::was_closed;
@@ -240,51 +240,73 @@ pub(crate) fn read(
 ) -> Result<()> {
     for source in sources {
         out(Step::File { name: source.name.clone(), lines: 0 })?;
-        let input = open(source.input, reading).map_err(|error| error.context(source.name.clone()))?;
-        let input = Checked { input, name: source.name.clone(), reading, is_checked: false };
-        let input: Box<dyn Read> =
-            if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
-        for (at, found) in
-            Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips).enumerate()
-        {
-            match found {
-                Ok(Found::Records(chunk)) => {
-                    if at == 0
-                        && let Some(warning) = reading.split.unmatched(chunk.bytes(), &source.name)
-                    {
-                        reading.status.warn(warning);
-                    }
-                    out(Step::Chunk(chunk))?;
+        match source.input {
+            Input::Open(file) if reading.split.is_multiline() => {
+                read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;
+            }
+            Input::Open(file) => {
+                read_one(Blocking(file), &source.name, reading, out)?;
+            }
+            Input::Regular { path, .. } => {
+                let name = || source.name.clone();
+                // As one record, a compressed file stays as it is.
+                let content = Content::open(&path, reading.split != Split::Whole).with_context(name)?;
+                let mut input = Measured::new(content.from(0).with_context(name)?);
+                let lines = read_one(&mut input, &source.name, reading, out)?;
+                if let (Ok(path), Ok(place)) =
+                    (path.canonicalize(), input.place(&content, lines, &reading.split))
+                {
+                    out(Step::End { path, place })?;
                 }
-                Ok(Found::Excess(bytes)) => out(Step::Excess(bytes))?,
-                Err(error) if error.can_be_skipped() => {
-                    let why = anyhow!("{error}");
-                    out(Step::TooLong(error))?;
-                    // Who ignores the step gets an error.
-                    if !reading.skips {
-                        return Err(why.context(source.name));
-                    }
-                }
-                Err(error) => return Err(anyhow::Error::from(error).context(source.name.clone())),
             }
         }
     }
     Ok(())
 }
 
-fn open(input: Input, reading: &Reading) -> Result<Box<dyn Read + Send>> {
-    Ok(match input {
-        Input::Open(file) if reading.split.is_multiline() => Box::new(Impatient(file, RECORD_TIME)),
-        Input::Open(file) => Box::new(Blocking(file)),
-        // As one record, a compressed file stays as it is.
-        Input::Regular { path, .. } => Content::open(&path, reading.split != Split::Whole)?.from(0)?,
-    })
+/// Returns the number of its records.
+fn read_one(
+    mut input: impl Read,
+    name: &str,
+    reading: &Reading,
+    out: &mut dyn FnMut(Step) -> Result<()>,
+) -> Result<u64> {
+    let input = Checked { input: &mut input, name, reading, is_checked: false };
+    let input: Box<dyn Read> =
+        if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
+    let mut count = 0;
+    for (at, found) in
+        Splitter::new(input, reading.split.clone(), reading.limit).skipping(reading.skips).enumerate()
+    {
+        match found {
+            Ok(Found::Records(chunk)) => {
+                if at == 0
+                    && let Some(warning) = reading.split.unmatched(chunk.bytes(), name)
+                {
+                    reading.status.warn(warning);
+                }
+                count += chunk.count();
+                out(Step::Chunk(chunk))?;
+            }
+            Ok(Found::Excess(bytes)) => out(Step::Excess(bytes))?,
+            Err(error) if error.can_be_skipped() => {
+                let why = anyhow!("{error}");
+                out(Step::TooLong(error))?;
+                // Who ignores the step gets an error.
+                if !reading.skips {
+                    return Err(why.context(name.to_owned()));
+                }
+            }
+            Err(error) => return Err(anyhow::Error::from(error).context(name.to_owned())),
+        }
+    }
+    Ok(count)
 }
 
 /// Warns if the input cannot be meant to be sent as lines.
 struct Checked<'a> {
-    input: Box<dyn Read + Send>,
-    name: String,
+    input: &'a mut dyn Read,
+    name: &'a str,
     reading: &'a Reading,
     is_checked: bool,
 }

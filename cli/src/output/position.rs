@@ -16,6 +16,7 @@ use netchan_proto::{ChannelName, Epoch, LogId, Offset, Position};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::hex::hex;
 use crate::output::file::lock;
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
@@ -91,8 +92,7 @@ impl PositionFile {
     pub(crate) fn begin(&mut self, begins_at_end: bool, filter: Option<&str>) -> Option<&'static str> {
         let saved = fs::read(&self.path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
         self.began_at_end = saved.as_ref().map_or(begins_at_end, |saved| saved["began_at_end"] == true);
-        self.filter = filter
-            .map(|text| Sha256::digest(text).iter().take(8).map(|byte| format!("{byte:02x}")).collect());
+        self.filter = filter.map(|text| hex(&Sha256::digest(text)[..8]));
         match saved?["filter"].as_str() {
             Some(before) if Some(before) != self.filter.as_deref() => Some("the last run had another filter"),
             _ => self.began_at_end.then_some("the first run began at the end of the channel"),

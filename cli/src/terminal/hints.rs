@@ -122,7 +122,7 @@ pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<St
     let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();
     (has("--token") && is_local && !serves).then(|| {
         format!(
-            "{0} is a channel of this machine, which takes no token; one of another machine is HOST:PORT/{0}",
+            "{0} is a channel of this machine, so the token is not needed here; one of another machine is HOST:PORT/{0}",
             send.target
         )
     })

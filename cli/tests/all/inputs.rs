@@ -52,7 +52,7 @@ fn plain_lines_are_sent_byte_for_byte_with_a_warning_if_they_are_no_text() {
         [("a", utf16("one\n"), "is UTF-16"), ("b", b"\x28\xb5\x2f\xfd\n".to_vec(), "zstd -dc")]
     {
         fs::write(dir.path("in"), &content).unwrap();
-        for words in ["in", "in --resume"] {
+        for words in ["in --resume", "in"] {
             let done = send(&dir, &format!("{name} {words}")).success();
             assert!(done.stderr.contains(why), "{words}: {}", done.stderr);
         }

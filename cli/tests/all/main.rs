@@ -46,6 +46,7 @@ mod resumed_files;
 mod resumed_receivers;
 mod round_trip;
 mod send_order;
+mod sent_before;
 mod sigkill;
 mod starts;
 mod system_calls;

@@ -26,10 +26,10 @@ fn a_stack_trace_is_one_record_with_the_time_of_its_first_line() {
     let dir = TestDir::new();
     append(&dir, "10:01 one\n10:02 failed\n  at a\n\nCaused by: b\n  at c\n10:03 two\n  at d\n");
     let expected = ["10:01 one", "10:02 failed|  at a||Caused by: b|  at c", "10:03 two|  at d"];
-    for words in ["", "--resume", "--resume"] {
+    for words in ["--resume", "--resume", ""] {
         dir.run(&format!("send x app.log {FIRST} {words} --event-time %H:%M")).success();
     }
-    assert_eq!(received(&dir, "x"), [expected, expected].concat(), "once without --resume, once with it");
+    assert_eq!(received(&dir, "x"), [expected, expected].concat(), "once with --resume, once without it");
     let times =
         dir.run("recv x --from earliest --no-follow --delimiter \\0 --format %e{%M}").success().stdout;
     assert_eq!(times, b"01\x0002\x0003\x0001\x0002\x0003\0");

@@ -36,7 +36,7 @@ fn resume_stays_before_a_rotated_file_until_it_is_unpacked() {
             assert!(said.contains(&packed) && said.contains(&format!("`{tool} -d /")), "{said}");
         }
         dir.spawn("send x d/a --follow --listen none --data-dir copy")
-            .wait_for_line(&format!("`{tool} -dc /"));
+            .wait_for_line(&format!("`{tool} -d /"));
         shell(&dir, &format!("rm {packed}; cp {name} d; $NC send x d/a --resume")).success();
         assert_eq!(received(&dir), "1234");
     }
@@ -287,7 +287,7 @@ fn a_delimiter_of_windows_warns_of_utf16_and_of_other_line_ends() {
     let dir = TestDir::new();
     std::fs::write(dir.path("wide"), b"\xff\xfea\0\r\0\n\0").unwrap();
     std::fs::write(dir.path("unix"), "a\nb\n").unwrap();
-    for mode in ["", "--resume --complete"] {
+    for mode in ["--resume --complete", ""] {
         for (file, warning) in [("wide", "UTF-16"), ("unix", "without a carriage return")] {
             let stderr = dir.run(&format!(r"send x {file} {mode} -d \r\n --listen none")).success().stderr;
             assert!(stderr.contains(warning), "{file} {mode}: {stderr}");
@@ -366,7 +366,9 @@ fn a_rotated_file_that_was_followed_is_not_sent_again_on_its_own() {
     dir.run("recv x --from earliest --count 4").success();
     sender.signal("TERM");
     sender.wait();
-    assert!(dir.run("send x a.log.1 --resume").code(1).stderr.contains("was sent when it was"));
+    assert!(dir.run("send x a.log.1 --resume").success().stderr.contains("was sent to x before"));
+    shell(&dir, "echo 5 >>a.log; mv a.log a.log.2; echo 6 >a.log").success();
+    assert!(dir.run("send x a.log.2 --resume").code(1).stderr.contains("sends its rest"));
     assert_eq!(received(&dir), "1234");
 }
 

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 use super::input::Input;
 use super::processes::Workspace;
 use crate::args::{time, time::When};
+use crate::hex::hex;
 
 /// Size and checksum of some lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ impl Sum {
         Sum {
             lines: memchr::memchr_iter(b'\n', content).count() as u64,
             bytes: content.len() as u64,
-            sha256: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
+            sha256: hex(&digest),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use netchan::{Event, Sender};
+use netchan::{Event, LogId, Sender};
 use tokio::sync::{mpsc, watch};
 
 /// Events that wait to be handled. More wait in their connections.
@@ -19,6 +19,7 @@ pub(super) struct Connections {
     count: Arc<AtomicUsize>,
     events: mpsc::Sender<Numbered>,
     lost: watch::Receiver<Option<usize>>,
+    log: watch::Sender<Option<LogId>>,
 }
 
 /// The events that stand for all connections: those of one that is lost, or else those of the first.
@@ -35,7 +36,10 @@ impl Connections {
     pub(super) fn new() -> (Connections, Events) {
         let (events, all) = mpsc::channel(MAX_EVENTS);
         let (lost, seen) = watch::channel(None);
-        (Connections { count: Arc::default(), events, lost: seen }, Events { all, lost, passed_over: None })
+        (
+            Connections { count: Arc::default(), events, lost: seen, log: watch::Sender::default() },
+            Events { all, lost, passed_over: None },
+        )
     }
 
     /// Ready while one of them is lost.
@@ -43,14 +47,22 @@ impl Connections {
         let _ = self.lost.clone().wait_for(Option::is_some).await;
     }
 
+    /// The log that was opened last. Waits for the first.
+    pub(super) async fn log(&self) -> Option<LogId> {
+        *self.log.subscribe().wait_for(Option::is_some).await.ok()?
+    }
+
     /// Takes the events of a sender, if it has a connection, until it ends.
     pub(super) fn add(&self, sender: &Sender) {
         let Some(publisher) = sender.publisher() else { return };
-        let (events, all) = (publisher.events(), self.events.clone());
+        let (events, all, opened) = (publisher.events(), self.events.clone(), self.log.clone());
         let number = self.count.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
             loop {
                 let event = poll_fn(|cx| events.poll_next(cx)).await;
+                if let Some(Event::Opened { log, .. }) = event {
+                    opened.send_replace(Some(log));
+                }
                 let is_last = event.is_none();
                 if all.send((number, event)).await.is_err() || is_last {
                     return;

@@ -6,16 +6,16 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
-use super::logs::{MAX_TAILS, backlog, saved_place};
+use super::logs::{MAX_TAILS, saved_place};
 use super::sender::{Channel, ChannelSender};
 use crate::input::files;
 use crate::input::follow::{
-    Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, Start, Tail, is_copy_of,
-    name_after_gzip, name_before_gzip,
+    Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, SentLog, Start, Tail,
+    is_copy_of, name_after_gzip, name_before_gzip,
 };
 
 /// Where a sender begins.
@@ -32,6 +32,8 @@ pub(super) struct Begin {
     pub(super) place: Option<Place>,
     /// Where its place is saved on this machine.
     pub(super) saved: Option<SavedPlace>,
+    /// This machine's list of its files.
+    pub(super) sent: Option<SentLog>,
     /// The end of what was sent before, if event times are in the text.
     pub(super) before: Vec<u8>,
 }
@@ -76,7 +78,8 @@ impl Continuing<'_> {
         &self,
         path: PathBuf,
         beginning: Beginning,
-        known: Known,
+        mut known: Known,
+        sent: Option<SentLog>,
     ) -> Result<(Tail, Begin)> {
         let (options, from_start, has_times) = (self.options.clone(), self.from_start, self.has_times);
         let is_first_run = known.note.is_empty() || from_start;
@@ -85,11 +88,13 @@ impl Continuing<'_> {
             let (tail, start) = if from_start {
                 (Tail::from_start(path, options, beginning), Start::default())
             } else {
+                known.is_replaced =
+                    !known.is_in(&path) && sent.as_ref().is_some_and(|sent| sent.is_replaced(&options));
                 Tail::open(path, options, beginning, &known)?
             };
             let before = if has_times { tail.before()? } else { Vec::new() };
             let (sequence, passed, place) = (known.sequence, rotated_len + start.offset, tail.place());
-            Ok((tail, Begin { log: None, sequence, start, passed, place, saved: None, before }))
+            Ok((tail, Begin { sequence, start, passed, place, sent, before, ..Begin::default() }))
         })
         .await?
     }
@@ -119,8 +124,9 @@ impl Continuing<'_> {
                 None => self.sender(&file.known_as, 0).await?,
             };
             let known = self.known(&mut sender, &file.known_as).await?;
-            let open =
-                async { complete.open(file.path.clone(), file.beginning(&self.options.files)?, known).await };
+            let open = async {
+                complete.open(file.path.clone(), file.beginning(&self.options.files)?, known, None).await
+            };
             match open.await {
                 // The progress bar counts the given files alone.
                 Ok((tail, begin)) => opened.push((sender, tail, Begin { log: Some(link.to_owned()), passed: 0, ..begin })),
@@ -166,23 +172,6 @@ impl Continuing<'_> {
         Ok(None)
     }
 
-    /// Checks that a file which is new to the channel is not the last rotation of a log, whose lines were sent as those of that.
-    ///
-    /// # Errors
-    /// It is.
-    pub(super) fn check_unsent(&self, path: &Path) -> Result<()> {
-        let Some(log) = Log::of_rotated(path).filter(|_| self.channel.args.resume) else { return Ok(()) };
-        // To ask for a producer takes it from a sender that is running, so that only this machine's place is read.
-        let saved = saved_place(&log, self.channel.args, self.channel.target).and_then(|saved| saved.load());
-        ensure!(
-            !saved.is_some_and(|saved| saved.has_lines_of(path)),
-            "{} was sent when it was {}: nothing was sent now. To send its lines again, add --from-start",
-            path.display(),
-            log.display()
-        );
-        Ok(())
-    }
-
     /// Warns of the `skipped` files of a log, and remembers them. Unless this is its first run, those with the usual names are rotations since.
     ///
     /// # Errors
@@ -202,7 +191,7 @@ impl Continuing<'_> {
                 files.remove(&file);
             }
         }
-        backlog(&log.path, args, target).inspect(|saved| files.save(saved));
+        saved_place(&log.path, args, target).into_iter().for_each(|saved| files.save(saved));
         let log = Log { rotated: files.paths(), ..log };
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
@@ -280,9 +269,9 @@ impl Continuing<'_> {
         self.channel.open(Some((path, generation))).await
     }
 
-    async fn ask(&self, sender: &ChannelSender) -> Result<Known> {
+    pub(super) async fn ask(&self, sender: &ChannelSender) -> Result<Known> {
         let producer = sender.producer().await?;
         let note = String::from_utf8_lossy(producer.note.bytes()).into_owned();
-        Ok(Known { sequence: producer.next_sequence, note, is_local: false })
+        Ok(Known { sequence: producer.next_sequence, note, ..Known::default() })
     }
 }

@@ -243,7 +243,7 @@ impl Opener<'_> {
 
     async fn open(&mut self, input: TailInput) -> Result<()> {
         let Opener { continuing, next, changes, .. } = self;
-        let TailInput { log, known_as, beginning, saved, unreached, skipped, .. } = input;
+        let TailInput { log, known_as, mut beginning, saved, unreached, skipped, .. } = input;
         let mut sender = continuing.sender(&known_as, 0).await?;
         let mut known = continuing.known(&mut sender, &known_as).await?;
         if beginning.is_left.load(Ordering::Relaxed) {
@@ -255,10 +255,14 @@ impl Opener<'_> {
         {
             (sender, known) = before;
         }
-        let known = known.or_local(unreached);
-        continuing.mention_skipped(skipped, &known).await?;
-        let is_new = known.sequence == 0;
-        let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known).await?;
+        let mut sent = continuing.sent_log(&sender, (&log.path, &known_as), &known).await?;
+        let earlier = match known.note.is_empty() {
+            true => continuing.earlier(sent.as_mut(), &mut beginning, unreached.as_deref()).await?,
+            false => None,
+        };
+        let is_new = known.sequence == 0 && earlier.is_none();
+        let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
+        let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known, sent).await?;
         match is_new {
             true => {
                 continuing.options.status.tell(format_args!("following the new file {}", log.path.display()))

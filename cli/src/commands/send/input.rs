@@ -16,7 +16,7 @@ use super::sender::{Channel, ChannelSender};
 use crate::args;
 use crate::input::Step;
 use crate::input::files::{self, Reading, Source};
-use crate::input::follow::{self, Backlog, Log, POLL_INTERVAL, Pauses, Reached, Tail};
+use crate::input::follow::{self, Backlog, Known, Log, POLL_INTERVAL, Pauses, Reached, Tail};
 use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
 use crate::input::split::on_a_thread;
 use crate::terminal::progress::{Progress, Unit};
@@ -152,14 +152,14 @@ impl Input {
             None => inputs.iter().map(|(_, input)| input.log.path.clone()).collect(),
         };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
-        let (mut lost, mut new) = (Vec::new(), Vec::new());
+        let (mut lost, mut new, mut failed) = (Vec::new(), Vec::new(), None);
         for (
             mut at,
             TailInput {
                 log: Log { path, .. },
                 known_as,
                 link,
-                beginning,
+                mut beginning,
                 saved,
                 unreached,
                 skipped,
@@ -178,20 +178,36 @@ impl Input {
                     begins.push(begin);
                 }
             }
-            if known.note.is_empty() && link.is_none() && !args.from_start {
-                if let Some((sender, before)) = continuing.before_gzip(&path).await? {
-                    (at, known) = (senders.len(), before);
-                    senders.push(sender);
-                    begins.push(Begin::default());
-                } else if path.metadata().is_ok_and(|file| file.len() > 0) && !Backlog::has_named(&known_as) {
-                    continuing.check_unsent(&path)?;
-                    new.push(path.clone());
-                }
+            let is_new = |known: &Known| known.note.is_empty() && link.is_none() && !args.from_start;
+            if is_new(&known)
+                && let Some((sender, before)) = continuing.before_gzip(&path).await?
+            {
+                (at, known) = (senders.len(), before);
+                senders.push(sender);
+                begins.push(Begin::default());
             }
-            let known = known.or_local(unreached);
-            continuing.mention_skipped(skipped, &known).await?;
-            let opened = continuing.open(path.clone(), beginning, known).await;
-            let (tail, begin) = opened.inspect_err(|_| forget_file(&path, args, channel.target))?;
+            let mut sent = continuing.sent_log(&senders[at], (&path, &known_as), &known).await?;
+            let earlier = match is_new(&known) {
+                true => continuing.earlier(sent.as_mut(), &mut beginning, unreached.as_deref()).await?,
+                false => None,
+            };
+            let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
+            if is_new(&known) && earlier.is_none() && has_lines && !Backlog::has_named(&known_as) {
+                new.push(path.clone());
+            }
+            let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
+            let (tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
+                Ok(opened) => opened,
+                Err(error) => {
+                    forget_file(&path, args, channel.target);
+                    if follows || seals {
+                        return Err(error);
+                    }
+                    // The other files are sent all the same.
+                    failed.replace(error).inspect(|error| status.warn(format_args!("{error:#}")));
+                    continue;
+                }
+            };
             // After a rotation it is read from its first line.
             if is_edited && begin.start.offset > 0 && tail.is_in_log() {
                 status.warn(format_args!(
@@ -203,6 +219,9 @@ impl Input {
             begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
             tails.push((at, tail));
         }
+        if let Some(error) = failed.take_if(|_| tails.is_empty()) {
+            return Err(error);
+        }
         continuing.mention_copies(&new);
         continuing.mention_new(&senders[0], &new).await;
         let ((orders, ordered), (opened, opener_out)) = (thread_channel::channel(), oneshot::channel());
@@ -213,7 +232,7 @@ impl Input {
                 if follows {
                     follow_all(tails, paths.as_ref(), &ordered, &out)
                 } else {
-                    read_all(tails, &out, status)
+                    read_all(tails, &out, status).and_then(|()| failed.map_or(Ok(()), Err))
                 }
             });
             if let Err(error) = read {

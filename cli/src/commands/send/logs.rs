@@ -117,11 +117,6 @@ impl TailInput {
     }
 }
 
-/// Where the [`Backlog`] of a log is saved on this machine.
-pub(super) fn backlog(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
-    saved_place(log, args, target).map(|saved| saved.beside("backlog"))
-}
-
 /// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
 pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target, status: Status) {
     let was_sent = |file: &&PathBuf| {

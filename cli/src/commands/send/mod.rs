@@ -4,13 +4,14 @@
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
-//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent.
+//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs.
 
 mod acks;
 mod connections;
 mod continuing;
 mod directories;
+mod earlier;
 mod failures;
 mod full;
 mod input;
@@ -25,6 +26,7 @@ mod regrouping;
 mod resumed;
 mod sender;
 mod sending;
+mod sent_files;
 mod sources;
 
 use std::future::Future;
@@ -133,6 +135,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
     let done = match end {
         Ok(End::Complete) => {
+            sending.remember_files(channel).await;
             if let Some(applying) = applying
                 && !applying.await??
             {

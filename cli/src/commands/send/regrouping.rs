@@ -6,9 +6,9 @@ use anyhow::Result;
 use tokio::task::spawn_blocking;
 
 use super::continuing::Continuing;
-use super::logs::{TailInput, check_count};
+use super::logs::{TailInput, check_count, saved_place};
 use super::sender::ChannelSender;
-use crate::input::follow::{Known, Log, Role, is_no_rotation, name_after_gzip, name_before_gzip};
+use crate::input::follow::{Known, Log, Role, SentLog, is_no_rotation, name_after_gzip, name_before_gzip};
 
 impl Continuing<'_> {
     /// Returns the files to send in order, each with the index of its sender. Adds to `senders`, which has
@@ -72,7 +72,8 @@ impl Continuing<'_> {
     async fn take_separate(&self, log: &mut Log, known: &Known) -> Result<Vec<PathBuf>> {
         let roles = spawn_blocking({
             let (log, known) = (log.clone(), known.clone());
-            move || log.roles(&known)
+            let saved = saved_place(&log.path, self.channel.args, self.channel.target);
+            move || log.roles(&known, saved.and_then(SentLog::load).as_ref())
         });
         let mut separate = Vec::new();
         for (file, role) in std::mem::take(&mut log.rotated).into_iter().zip(roles.await?) {

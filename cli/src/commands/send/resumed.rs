@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
-use super::logs::{Given, TailInput, backlog, check_count, group, registered_as, registry, saved_place};
+use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place};
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered};
@@ -100,7 +100,8 @@ fn take_backlog(
     }
     let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
     for (log, mut files) in by_log {
-        let Some(backlog) = backlog(&log, args, target).and_then(|saved| Backlog::load(log.clone(), &saved))
+        let Some(backlog) =
+            saved_place(&log, args, target).and_then(|saved| Backlog::load(log.clone(), saved))
         else {
             continue;
         };

@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use netchan::{
-    AckFuture, AsRecord, Error, ErrorKind, Node, Note, PartitionedSender, Producer, Sender, Sent, Target,
-    Tokio,
+    AckFuture, AsRecord, Error, ErrorKind, LogId, Node, Note, PartitionedSender, Producer, Sender, Sent,
+    Target, Tokio,
 };
 use netchan_proto::ProducerId;
 
@@ -44,10 +44,18 @@ impl Channel<'_> {
     /// # Errors
     /// It could not be opened.
     pub(super) async fn open(&self, file: Option<(&Path, u32)>) -> Result<ChannelSender> {
+        self.open_as(file.map(|(path, generation)| producer(self.args, self.target, path, generation))).await
+    }
+
+    /// The same with this producer, or a new one.
+    ///
+    /// # Errors
+    /// It could not be opened.
+    pub(super) async fn open_as(&self, producer: Option<ProducerId>) -> Result<ChannelSender> {
         let Channel { node, args, target, connections } = *self;
         let mut builder = node.sender(target.to_string()).settings(args.keeping.settings());
-        if let Some((path, generation)) = file {
-            builder = builder.producer(producer(args, target, path, generation));
+        if let Some(producer) = producer {
+            builder = builder.producer(producer);
         }
         if let Some(command) = args.via.clone() {
             builder = builder.connect_with(move || via::run(command.clone()));
@@ -58,6 +66,17 @@ impl Channel<'_> {
         };
         sender.logs().iter().for_each(|log| connections.add(log));
         Ok(sender)
+    }
+
+    /// The id of the log that `sender` has reached; of partitions, that of one.
+    ///
+    /// # Errors
+    /// The log is closed.
+    pub(super) async fn id(&self, sender: &ChannelSender) -> Result<LogId> {
+        match sender.logs().first().filter(|log| log.publisher().is_none()) {
+            Some(local) => Ok(local.info().await?.id),
+            None => self.connections.log().await.context("the channel was not reached"),
+        }
     }
 }
 

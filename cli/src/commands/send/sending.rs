@@ -15,10 +15,11 @@ use super::lag::Lag;
 use super::logs::split;
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
-use super::sender::ChannelSender;
+use super::sender::{Channel, ChannelSender};
+use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
-use crate::input::follow::{ChunkStart, Place, SavedPlace};
+use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece};
@@ -60,6 +61,7 @@ pub(super) struct Sending {
     acks_error: Option<anyhow::Error>,
     rate: Option<RateLimit>,
     lag: Lag,
+    files: SentFiles,
     progress: Progress,
     status: Status,
     /// Records of the input are gone, and were not sent.
@@ -125,6 +127,7 @@ impl Sending {
             acks_error: None,
             rate,
             lag,
+            files: SentFiles::default(),
             progress,
             status,
             has_lost: false,
@@ -138,6 +141,7 @@ impl Sending {
 
     fn add(&mut self, at: usize, sender: ChannelSender, begin: &Begin) {
         self.lag.open(at, begin);
+        begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
         let source = Source {
             sender,
             builder: match (&self.file_header, &begin.log) {
@@ -166,6 +170,7 @@ impl Sending {
         saved.iter().for_each(SavedPlace::remove);
         self.sources.remove(at);
         self.lag.close(at);
+        self.files.close(at);
         Ok(())
     }
 
@@ -241,7 +246,8 @@ impl Sending {
                         times.begin(b"");
                     }
                 }
-                Step::Place { place, when } => self.save_place(at, &place, when).await?,
+                Step::Place { place, when, rows } => self.save_place(at, place, when, rows).await?,
+                Step::End { path, place } => self.files.add_once(path, place),
                 Step::ChunkStart(next) => start = Some(next),
                 Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
                 Step::Excess(bytes) => {
@@ -256,6 +262,7 @@ impl Sending {
                 }
                 Step::Lost(text) => {
                     self.has_lost = true;
+                    self.files.add_gap(at);
                     self.status.warn(text);
                 }
             }
@@ -312,10 +319,10 @@ impl Sending {
         Ok(())
     }
 
-    async fn save_place(&mut self, at: usize, place: &Place, when: PlaceWhen) -> Result<()> {
+    async fn save_place(&mut self, at: usize, place: Place, when: PlaceWhen, rows: Rows) -> Result<()> {
         // A place in the target of a link tells the next run that the earlier targets are sent.
         self.turn_to(at).await?;
-        self.lag.set_place(at, place);
+        self.lag.set_place(at, &place);
         let source = &mut self.sources[at];
         source.lines = place.line();
         match when {
@@ -338,6 +345,9 @@ impl Sending {
         if let Some(saved) = &source.saved {
             // The channel has it: without it only SIGUSR1 knows less after a restart.
             let _ = saved.save(&text);
+        }
+        if let Some(durable) = source.sender.durable() {
+            self.files.add(at, (source.sequence, place, rows), durable);
         }
         Ok(())
     }
@@ -375,7 +385,7 @@ impl Sending {
                         let Err(error) = self.refuse_line(at, &why, piece.payload) else { continue };
                         if let Some(place) = start.and_then(|start| start.after(chunk.before(piece)?, index))
                         {
-                            self.save_place(at, &place, PlaceWhen::Due).await?;
+                            self.save_place(at, place, PlaceWhen::Due, Rows::default()).await?;
                         }
                         return Err(error);
                     }
@@ -487,10 +497,25 @@ impl Sending {
                 }
             })?;
         }
+        self.files.save();
         if let Some(acks) = self.acks.take() {
             self.acks_error = acks.finish().await.err();
         }
         Ok(())
+    }
+
+    /// Has this machine remember the files that were sent whole, for a later `--resume` or `--follow`. All records must be durable.
+    pub(super) async fn remember_files(&mut self, channel: Channel<'_>) {
+        // Skipped lines may be sent with other options next.
+        let is_whole = self.invalid.as_ref().is_none_or(InvalidLines::is_empty);
+        if is_whole
+            && self.files.has_once()
+            && channel.args.partitions.is_none()
+            && !channel.args.seal
+            && let Ok(id) = channel.id(&self.first).await
+        {
+            self.files.save_once(channel, id);
+        }
     }
 
     /// Ends the senders, and waits until the node has the places that no record followed: a flush waits for records alone.

@@ -8,15 +8,20 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use super::place::WINDOW;
-use super::{Log, SavedPlace, is_copy_of};
+use super::{Log, SavedPlace, SentLog, is_copy_of};
+use crate::hex::hex;
 use crate::input::content::Content;
 
-/// The files that were rotated before the first run of a log.
+const EXTENSION: &str = "backlog";
+
+/// The files that were rotated before the first run of a log, or that a later run has reported as lost.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     log: PathBuf,
     /// The mark of each file, with its path if that is known.
     files: Vec<(PathBuf, String)>,
+    /// It tells which later ones were missed.
+    sent: Option<SentLog>,
 }
 
 impl Backlog {
@@ -27,6 +32,7 @@ impl Backlog {
         Backlog {
             log: log.path.clone(),
             files: files.filter_map(|file| Some((file.clone(), mark(file)?))).collect(),
+            sent: None,
         }
     }
 
@@ -41,7 +47,8 @@ impl Backlog {
     }
 
     /// Remembers the files. If that fails, `--resume` takes them for new ones.
-    pub(crate) fn save(&self, saved: &SavedPlace) {
+    pub(crate) fn save(&self, saved: SavedPlace) {
+        let saved = saved.beside(EXTENSION);
         if self.files.is_empty() {
             return saved.clear();
         }
@@ -50,14 +57,20 @@ impl Backlog {
     }
 
     /// `None` if no file of `log` was left out.
-    pub(crate) fn load(log: PathBuf, saved: &SavedPlace) -> Option<Backlog> {
-        let marks = String::from_utf8(saved.read()?.0).ok()?;
-        Some(Backlog { log, files: marks.lines().map(|mark| (PathBuf::new(), mark.to_owned())).collect() })
+    pub(crate) fn load(log: PathBuf, saved: SavedPlace) -> Option<Backlog> {
+        let marks =
+            saved.clone().beside(EXTENSION).read().and_then(|(bytes, _)| String::from_utf8(bytes).ok());
+        let files: Vec<_> =
+            marks.unwrap_or_default().lines().map(|mark| (PathBuf::new(), mark.to_owned())).collect();
+        let sent = SentLog::load(saved).filter(|sent| !sent.gaps.is_empty());
+        (!files.is_empty() || sent.is_some()).then_some(Backlog { log, files, sent })
     }
 
     /// The path by which the channel is to know `file`, if it was left out.
     pub(crate) fn known_as(&self, file: &Path) -> Option<PathBuf> {
-        let mark = mark(file).filter(|mark| self.files.iter().any(|(_, saved)| saved == mark))?;
+        let is_missed = self.sent.as_ref().is_some_and(|sent| sent.has_missed(file));
+        let mark =
+            mark(file).filter(|mark| is_missed || self.files.iter().any(|(_, saved)| saved == mark))?;
         Some(self.log.join(mark))
     }
 
@@ -69,6 +82,6 @@ impl Backlog {
 
 fn mark(file: &Path) -> Option<String> {
     let head = Content::open(file, true).ok()?.bytes(0, WINDOW).ok()?;
-    let hash: String = Sha256::digest(head).iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex(&Sha256::digest(head)[..16]);
     Some(format!("{hash}-{}", file.metadata().ok()?.mtime()))
 }

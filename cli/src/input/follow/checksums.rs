@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use super::{SavedPlace, rotation};
+use crate::hex::hex;
 
 /// A larger file has no checksum: each run that finds it changed would read all of it.
 const MAX_LEN: u64 = 64 << 20;
@@ -89,7 +90,7 @@ fn hash(file: &Path, len: u64) -> Option<String> {
         (File::open(file).ok()?.take(len), Sha256::new(), vec![0; 64 << 10]);
     loop {
         match input.read(&mut buffer).ok()? {
-            0 => return Some(hash.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()),
+            0 => return Some(hex(&hash.finalize()[..16])),
             read => hash.update(&buffer[..read]),
         }
     }

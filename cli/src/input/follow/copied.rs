@@ -11,7 +11,7 @@ use anyhow::Result;
 use super::current::Current;
 use super::place::Place;
 use super::series::Series;
-use super::{KEEP_ROTATED, Options, Tail, backup, emptied, gone, rotation};
+use super::{KEEP_ROTATED, Options, Tail, backup, emptied, gone, replaced, rotation, rows};
 use crate::input::content::{Content, Version};
 
 /// The state of a log after a copy of it was read to its end.
@@ -128,7 +128,10 @@ impl Tail {
         } else if current.has_lines_in(&current.content, &self.options)? {
             self.options.status.warn(edited(&self.path));
         } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
-            self.options.status.warn(emptied(&self.path, current.line));
+            match rows::is_export(&self.path, &self.options) {
+                true => self.options.status.tell(replaced(&self.path)),
+                false => self.options.status.warn(emptied(&self.path, current.line)),
+            }
         } else {
             self.lost = Some(gone(&self.path, current.line));
         }
@@ -148,11 +151,8 @@ impl Tail {
         }
         if current.has_lines_in(log, &self.options)? {
             self.options.status.warn(edited(&self.path));
-        } else if current.is_table() && current.content.is_deleted() {
-            self.options.status.tell(format_args!(
-                "{} was replaced: sending the new file from its first line",
-                self.path.display()
-            ));
+        } else if rows::is_export(&self.path, &self.options) && current.content.is_deleted() {
+            self.options.status.tell(replaced(&self.path));
         } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
@@ -196,17 +196,11 @@ impl Current {
         })
     }
 
-    fn is_table(&self) -> bool {
-        self.path
-            .extension()
-            .is_some_and(|ending| ["csv", "tsv"].iter().any(|table| ending.eq_ignore_ascii_case(table)))
-    }
-
     /// Returns whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
-        let header = line_end(&self.head).filter(|_| self.is_table()).unwrap_or(0);
+        let header = line_end(&self.head).filter(|_| rows::is_table(&self.path)).unwrap_or(0);
         let first = line_end(&self.head[header..]).map_or(&self.head[..], |end| &self.head[..header + end]);
         if log.bytes(0, first.len())? == first {
             return Ok(true);

@@ -11,6 +11,7 @@ use super::chunk_start::ChunkStart;
 use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
+use super::rows::Rows;
 use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
 use crate::input::encoding::Kind;
@@ -181,7 +182,8 @@ impl Current {
         self.see_head()?;
         self.placed = Some((self.offset, Instant::now()));
         self.is_place_due = len.is_some();
-        out(Step::Place { place: Place { len, ..self.place(options) }, when })
+        let rows = Rows::new(&self.path, (&self.head, &self.tail), self.offset, options);
+        out(Step::Place { place: Place { len, ..self.place(options) }, when, rows })
     }
 
     /// The file may have got more of its first bytes.

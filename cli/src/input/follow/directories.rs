@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use super::identity::Identity;
 use super::registry::{self, Entry};
 use super::rotation::{self, Name};
-use super::{Directory, Log, SavedPlace, is_compressed_twin, packed, roles};
+use super::{Directory, Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::files;
 use crate::terminal::status::Status;
@@ -384,6 +384,12 @@ impl Directories {
         for mut log in Log::group_around(paths.into_iter().collect(), &[], &own) {
             log.rotated.retain(|file| unknown.contains(file));
             if logs.contains(&log.path) {
+                let separate = self.take_separate(&mut log, files);
+                to_open.extend(
+                    separate
+                        .into_iter()
+                        .filter_map(|file| Some((Log::alone(file.clone()), files.get(&file)?.of))),
+                );
                 self.leave_out_rotated(&log, files, earlier);
             } else {
                 let of =
@@ -417,6 +423,27 @@ impl Directories {
             |path: &Path| rotation::unpacked(path).is_some() && !rotation::excludes_numbers(path, log);
         let mut others = files.iter().filter(|(path, _)| is_doubtful(path) && !self.logs.contains_key(*path));
         !others.any(|(path, listed)| was_log(path, listed) || is_packed(path))
+    }
+
+    /// Removes the dated files from `log` that no rotation of it has made, as `--resume` decides it, and returns them.
+    fn take_separate(&self, log: &mut Log, files: &BTreeMap<PathBuf, Listed>) -> Vec<PathBuf> {
+        // An empty file may become a copy in a moment.
+        let may_be_separate = |file: &PathBuf| {
+            rotation::date(file, &log.path).is_some()
+                && !log.has_usual_name(file)
+                && files.get(file).is_some_and(|listed| listed.version.len > 0)
+        };
+        let new: Vec<PathBuf> = log.rotated.iter().filter(|file| may_be_separate(file)).cloned().collect();
+        let known_as = self.logs.get(&log.path).map_or(&log.path, |known| &known.entry.known_as);
+        let saved = (self.rules.place_of)(known_as).filter(|_| !new.is_empty());
+        let Some(last) = saved.as_ref().and_then(SavedPlace::load) else { return Vec::new() };
+        let all = log.clone().with_all_rotated(&self.logs());
+        let roles = all.roles(&Known::local(last.note), saved.and_then(SentLog::load).as_ref());
+        let is_separate = |(file, role): &(PathBuf, Role)| *role == Role::Separate && new.contains(file);
+        let separate: Vec<PathBuf> =
+            all.rotated.into_iter().zip(roles).filter(is_separate).map(|(file, _)| file).collect();
+        log.rotated.retain(|file| !separate.contains(file));
+        separate
     }
 
     fn leave_out_rotated(&mut self, log: &Log, files: &BTreeMap<PathBuf, Listed>, earlier: &[Identity]) {

@@ -10,6 +10,8 @@
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
 //! [`directories`]. The [`backlog`] is what a first run leaves out, and [`checksums`] find edits.
+//!
+//! This machine also lists the files that were [`sent`], for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
 
 mod backlog;
 mod backup;
@@ -28,11 +30,14 @@ mod logs;
 mod packed;
 mod past;
 mod place;
+mod recognition;
 mod registry;
 mod resume;
 mod roles;
 mod rotation;
+mod rows;
 mod saved;
+mod sent;
 mod series;
 #[cfg(test)]
 mod tests;
@@ -64,10 +69,13 @@ pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
+pub(crate) use self::recognition::Measured;
 pub(crate) use self::registry::{Registered, forget, register, registered_as};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of, is_no_rotation};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
+pub(crate) use self::rows::Rows;
 pub(crate) use self::saved::SavedPlace;
+pub(crate) use self::sent::SentLog;
 use self::series::Series;
 use crate::input::content::{Content, FileId};
 use crate::input::split::Split;
@@ -92,6 +100,7 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
 const KEEP_ROTATED: &str = "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
+const FILL_GAP: &str = "If you still have the files, put them back and run the command with --resume for";
 const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
@@ -162,6 +171,8 @@ pub(crate) struct Known {
     pub(crate) note: String,
     /// The note was saved on this machine alone, before the channel was reached.
     pub(crate) is_local: bool,
+    /// The file is an export that has none of the rows that were sent last.
+    pub(crate) is_replaced: bool,
 }
 
 impl Known {
@@ -174,7 +185,12 @@ impl Known {
     /// The same, or the place where a run began that never reached the channel, if the channel knows nothing.
     pub(crate) fn or_local(self, unreached: Option<String>) -> Known {
         let note = unreached.filter(|_| self.sequence == 0 && self.note.is_empty());
-        note.map_or(self, |note| Known { sequence: 0, note, is_local: true })
+        note.map_or(self, Known::local)
+    }
+
+    /// A place that the channel does not have yet.
+    pub(crate) fn local(note: String) -> Known {
+        Known { note, is_local: true, ..Known::default() }
     }
 
     /// Whether the channel had more records when the note was saved: it remembers a limited number of producers.
@@ -277,7 +293,7 @@ impl Tail {
             }
             note => {
                 (tail.rotated_after, tail.is_first_run, tail.first_file) = (None, known.is_local, None);
-                let start = tail.go_to(note.parse()?, known.sequence)?;
+                let start = tail.go_to(note.parse()?, known)?;
                 if let Some(current) = tail.current.as_mut().filter(|_| known.is_local) {
                     // The channel needs a place before its first record.
                     current.placed = None;
@@ -675,13 +691,15 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{}: the file of which {} sent is gone, or was edited. If it had more lines, they are lost, as are later files that are gone too. \
-         The files that are left are \
-         sent from their first lines, so that after an edit lines come twice. If you moved it, `zcat -f FILE | tail -n +{}` gives the rest; {KEEP_ROTATED}. {SHARED_SOURCE}",
+        "{0}: the file of which {1} sent is gone, or was edited. Its unsent lines, and rotated files that are gone too, are lost; the files \
+         that are left are sent from their first lines. {FILL_GAP} {0}*. To avoid this, {KEEP_ROTATED}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
-        lines + 1
     )
+}
+
+fn replaced(path: &Path) -> String {
+    format!("{} was replaced: sending the new file from its first line", path.display())
 }
 
 fn emptied(path: &Path, lines: u64) -> String {

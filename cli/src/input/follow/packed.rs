@@ -8,11 +8,11 @@ use crate::input::encoding::Kind;
 /// If the file is compressed in this way, says so and what to do. A run that `follows` goes on; any other ends before the file.
 pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<String> {
     let first = content.bytes(0, 8).ok()?;
-    let Kind::Packed { format, print, unpack } = Kind::of(&first)? else { return None };
+    let Kind::Packed { format, unpack, .. } = Kind::of(&first)? else { return None };
     let path = path.display();
     let cure = if follows {
         format!(
-            "Going on without it: `{print} {path}` prints its lines, of which the first may have been sent"
+            "Going on without it. To add its lines, run `{unpack} {path}`, and the command with --resume for the log and its rotated files"
         )
     } else {
         format!("Run `{unpack} {path}`, then this command again")

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use super::identity::Identity;
 use super::rotation::{self, Neighbour};
 use super::series::{Age, Series};
+use crate::hex::hex;
 use crate::input::content::Content;
 use crate::input::split::Split;
 
@@ -86,6 +87,13 @@ impl Beside {
         })
     }
 
+    /// The same as a place of its own.
+    pub(super) fn place(&self, modified: i64, split: Hash) -> Place {
+        let Beside { file, offset, line, head, tail, .. } = *self;
+        let head = (offset.min(WINDOW as u64), head);
+        Place { file, modified, offset, line, head, tail, split, len: None, beside: None }
+    }
+
     /// Whether `content` is this file.
     ///
     /// # Errors
@@ -130,6 +138,17 @@ impl Place {
         content.sync()?;
         let head = head_until(content, content.synced())?;
         Ok(Place { file: Identity::of(content), head: (head.len() as u64, Hash::of(&head)), ..self })
+    }
+
+    /// The same after what `end` says was sent.
+    pub(crate) fn at(self, end: &Place) -> Place {
+        Place { offset: end.offset, line: end.line, tail: end.tail, ..self }
+    }
+
+    /// Whether `later` is a place further on in the same file, which was not truncated in between.
+    pub(super) fn leads_to(&self, later: &Place) -> bool {
+        let has_same_head = self.head == later.head || self.head.0 < later.head.0;
+        self.file == later.file && self.offset <= later.offset && has_same_head
     }
 
     /// Nothing of the file was sent, and nothing was in it.
@@ -197,6 +216,11 @@ impl Place {
         let len_of = |file: &Neighbour| file.open(true).and_then(|(content, _)| content.len());
         let later: u64 = series.after(last, place.modified).filter_map(|file| len_of(file).ok()).sum();
         Ok(rest + later + len)
+    }
+
+    /// Of two places in one log, the later one has the greater value.
+    pub(crate) fn progress(&self) -> (i64, u64) {
+        (self.modified, self.offset)
     }
 
     /// Lines of the file before it.
@@ -322,9 +346,7 @@ impl Prefix {
             hash.update(&buffer[..read]);
             hashed += read as u64;
         }
-        let digest: [u8; 32] = hash.finalize().into();
-        let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(hashed == self.bytes && hex == self.sha256)
+        Ok(hashed == self.bytes && hex(&hash.finalize()) == self.sha256)
     }
 }
 

@@ -12,7 +12,7 @@ use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packed, rotation};
+use super::{Known, SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packed, replaced, rotation};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -159,8 +159,8 @@ impl Tail {
         find(&may_be_it)
     }
 
-    pub(super) fn go_to(&mut self, note: Note, next: u64) -> Result<Start> {
-        let path = self.path.clone();
+    pub(super) fn go_to(&mut self, note: Note, known: &Known) -> Result<Start> {
+        let (path, next) = (self.path.clone(), known.sequence);
         let what = || cannot_list(&path);
         let split = Hash::of_split(&self.options.split);
         let is_same_split = match &note {
@@ -185,7 +185,7 @@ impl Tail {
                 let (sent, passed) = sent.map_or((0, 0), |len| (1, len));
                 let (offset, line) = (place.offset + passed, place.line + sent);
                 let Some(current) = self.open_at(&place, is_empty_record, offset, line)? else {
-                    self.miss(&place, place.line + next.saturating_sub(sequence))?;
+                    self.miss(&place, place.line + next.saturating_sub(sequence), known.is_replaced)?;
                     return Ok(Start::default());
                 };
                 if next < sequence {
@@ -298,6 +298,7 @@ impl Tail {
             .iter()
             .any(|file| file.id == current.content.id)
             || rotation::is_rotated(&current.path, &rotation::real(&self.path))
+            || current.path == rotation::name_after_gzip(&self.path)
         {
             return Ok(());
         }
@@ -361,7 +362,7 @@ impl Tail {
     }
 
     /// No file has the content before the place. Of the file that had it, so many `lines` were sent.
-    fn miss(&mut self, place: &Place, lines: u64) -> Result<()> {
+    fn miss(&mut self, place: &Place, lines: u64, is_replaced: bool) -> Result<()> {
         let is_rotated = self.set_past(Some(place)).with_context(|| cannot_list(&self.path))? > 0;
         // A file of which `--resume` has sent nothing may be written anew.
         let is_unsent = lines == 0 && !self.options.follows && !is_rotated;
@@ -370,6 +371,8 @@ impl Tail {
         {
             ensure!(self.options.follows, advice);
             (self.lost, self.unreadable) = (Some(advice), Some(modified));
+        } else if is_replaced && !is_rotated && !is_unsent {
+            self.options.status.tell(replaced(&self.path));
         } else if !place.is_blank() && !is_unsent {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
             let is_same_file = fs::metadata(&self.path)
@@ -387,7 +390,7 @@ impl Tail {
 
     fn changed(&self) -> String {
         format!(
-            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent. This run has sent no file. To send \
+            "{} has changed since it was sent: neither it nor a rotated file begins with what was sent, so this run leaves it out. To send \
              all that it has now, rename it, or give it alone and add --from-start; lines that it had before too then come twice. To skip it, \
              leave it out, or move it out of a given directory. {SHARED_SOURCE}",
             self.path.display()

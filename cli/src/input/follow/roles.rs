@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::past::Mark;
 use super::place::{Note, Place};
 use super::rotation::{self, Name, date, has_counter_at_end, modified};
-use super::{Known, Log, backup};
+use super::{Known, Log, SentLog, backup};
 use crate::input::content::Content;
 
 /// A first run takes more files than this beside one log for its rotations: a command has only so many connections.
@@ -26,8 +26,8 @@ pub(crate) enum Role {
 }
 
 impl Log {
-    /// Returns the role of each of its rotated files, given what the channel knows of the log. Blocks.
-    pub(crate) fn roles(&self, known: &Known) -> Vec<Role> {
+    /// Returns the role of each of its rotated files, given what the channel knows of the log, and this machine's list. Blocks.
+    pub(crate) fn roles(&self, known: &Known, sent: Option<&SentLog>) -> Vec<Role> {
         let files = self.rotated.iter();
         let place = match known.note.parse() {
             Ok(Note::Place { place, .. }) => place,
@@ -70,10 +70,17 @@ impl Log {
         };
         let is_copy =
             |file| is_copy_of(file, &self.path) || holder.is_some_and(|holder| is_copy_of(file, holder));
+        let is_unsent = |file| {
+            date(file, &self.path).is_some()
+                && !self.has_usual_name(file)
+                && sent.is_some_and(|sent| sent.lacks(file))
+                && !self.rotated.iter().any(|other| other != file && is_copy_of(file, other))
+        };
         let role = |file| match is_after_rotations(file) {
             _ if has_counter_at_end(file, &self.path) || is_archive(file) => Role::Rotation,
             true if (!is_rotated || is_between_rotations(file)) && !is_copy(file) => Role::Separate,
             false if self.has_usual_name(file) => Role::Rotation,
+            _ if is_unsent(file) && !is_copy(file) => Role::Separate,
             _ => Role::Doubtful,
         };
         files.map(|file| role(file)).collect()

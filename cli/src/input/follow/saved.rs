@@ -9,7 +9,7 @@ use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
 use super::place::{Note, Place};
-use crate::input::content::Content;
+use crate::hex::hex;
 
 /// The folder in the data directory.
 const DIR: &str = "followed";
@@ -18,7 +18,7 @@ const LOCK: &str = "lock";
 const FOLLOWER: &str = "follower";
 
 /// Where the place of one file in one channel is saved.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedPlace {
     path: PathBuf,
 }
@@ -33,11 +33,6 @@ pub(crate) struct Saved {
 }
 
 impl Saved {
-    /// Returns whether `file` begins as the one with the place, or as the one before it.
-    pub(crate) fn has_lines_of(&self, file: &Path) -> bool {
-        !self.is_first && Content::open(file, true).is_ok_and(|file| self.place.names_start_of(&file))
-    }
-
     /// `None` if the text is not that of a place.
     fn parse(note: &str) -> Option<Saved> {
         let Ok(Note::Place { sequence, place }) = note.parse() else { return None };
@@ -49,13 +44,28 @@ impl SavedPlace {
     /// `channel` is the channel as it is reached, and `producer` that of the file.
     pub(crate) fn new(data_dir: &Path, channel: &str, producer: ProducerId) -> SavedPlace {
         let digest: [u8; 32] = Sha256::new().chain_update(channel).chain_update(producer.0).finalize().into();
-        let name: String = digest[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = hex(&digest[..16]);
         SavedPlace { path: data_dir.join(DIR).join(name) }
     }
 
     /// Another file of the same log.
     pub(crate) fn beside(self, extension: &str) -> SavedPlace {
         SavedPlace { path: self.path.with_extension(extension) }
+    }
+
+    /// The files of all logs that have this extension.
+    pub(super) fn all(&self, extension: &str) -> Vec<SavedPlace> {
+        let entries = self.path.parent().and_then(|dir| fs::read_dir(dir).ok()).into_iter().flatten();
+        let paths = entries.flatten().map(|entry| entry.path());
+        paths
+            .filter(|path| path.extension().is_some_and(|it| it == extension))
+            .map(|path| SavedPlace { path })
+            .collect()
+    }
+
+    /// When the file was written, in nanoseconds since 1970.
+    pub(super) fn modified(&self) -> Option<i64> {
+        super::rotation::modified(&self.path)
     }
 
     /// `None` if there is no place that can be read.
@@ -130,7 +140,7 @@ impl SavedPlace {
 
     /// The bytes of the file, which for a followed directory are its registry, and when they were written.
     pub(super) fn read(&self) -> Option<(Vec<u8>, i64)> {
-        fs::read(&self.path).ok().zip(super::rotation::modified(&self.path))
+        fs::read(&self.path).ok().zip(self.modified())
     }
 
     fn create_dir(&self) -> io::Result<&Path> {

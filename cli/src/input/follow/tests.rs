@@ -11,6 +11,7 @@ use flate2::read::GzEncoder;
 
 use super::place::Hash;
 use super::*;
+use crate::hex::hex;
 
 mod alike;
 mod backups;
@@ -29,7 +30,7 @@ struct Channel {
 
 impl Channel {
     fn known(&self) -> Known {
-        Known { sequence: self.records.len() as u64, note: self.note.clone(), is_local: false }
+        Known { sequence: self.records.len() as u64, note: self.note.clone(), ..Known::default() }
     }
 }
 
@@ -96,7 +97,7 @@ impl Run {
                 writeln!(OpenOptions::new().append(true).open(log)?, "written meanwhile")?;
             }
             match step {
-                Step::Place { place, when } => {
+                Step::Place { place, when, .. } => {
                     match when {
                         PlaceWhen::NewFile => assert_eq!(*skip, 0),
                         PlaceWhen::Due if *skip > 0 => return Ok(()),
@@ -119,7 +120,7 @@ impl Run {
                 }
                 Step::Lost(text) => lost.push(text),
                 Step::File { .. } | Step::ChunkStart(_) => {}
-                Step::Excess(_) | Step::TooLong(_) => panic!("{step:?}"),
+                Step::Excess(_) | Step::TooLong(_) | Step::End { .. } => panic!("{step:?}"),
             }
             Ok(())
         });
@@ -379,7 +380,6 @@ fn a_file_that_was_edited_is_refused_unless_it_is_followed() {
 #[test]
 fn a_note_of_the_first_version_is_continued() {
     use sha2::{Digest, Sha256};
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let sha = hex(&Sha256::digest(b"one\ntwo\nthr"));
     let split = Hash::of_split(&Split::At(vec![b'\n'])).to_string();
     let note = format!("file1 3 11 {sha} open {split}");

@@ -1,0 +1,119 @@
+//! Finds the lines of a new file that this machine has sent before: from another path, or without `--resume` and `--follow`.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+
+use super::continuing::Continuing;
+use super::logs::saved_place;
+use super::sender::ChannelSender;
+use crate::input::follow::{Backlog, Beginning, Known, Log, SentLog};
+use crate::terminal::units::counted;
+
+/// Where a file goes on that is new to the channel.
+pub(super) struct Earlier {
+    known: Known,
+    /// It is no first run of the log.
+    is_continued: bool,
+}
+
+impl Continuing<'_> {
+    /// This machine's list for the log at `path`. `None` without a data directory.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn sent_log(
+        &self,
+        sender: &ChannelSender,
+        (path, known_as): (&Path, &Path),
+        known: &Known,
+    ) -> Result<Option<SentLog>> {
+        let Some(saved) = saved_place(known_as, self.channel.args, self.channel.target) else {
+            return Ok(None);
+        };
+        let (producer, channel) = (sender.producer().await?.id, self.channel.id(sender).await?);
+        Ok(Some(SentLog::open(saved, channel, producer, path, known)))
+    }
+
+    /// Looks for the beginning of a new log in the other lists. `unreached` is where a run began that never reached the channel.
+    ///
+    /// # Errors
+    /// The channel cannot be asked, or the file is a rotation that its log has not finished.
+    pub(super) async fn earlier(
+        &self,
+        own: Option<&mut SentLog>,
+        beginning: &mut Beginning,
+        unreached: Option<&str>,
+    ) -> Result<Option<Earlier>> {
+        // A source says by itself which files are the same.
+        let Some(own) = own.filter(|_| self.channel.args.source.is_none()) else { return Ok(None) };
+        let (log, options) = (own.path.clone(), &self.options);
+        let mut lists = own.others();
+        // A run that is given rotated files begins with those, unless it continues the log.
+        let begins_earlier = beginning.rotated_len > 0;
+        let may_continue =
+            |list: &&mut SentLog| (list.producer.is_some() || !begins_earlier) && !list.is_followed();
+        let mut found = Vec::new();
+        for list in
+            lists.iter_mut().filter(may_continue).filter(|list| list.place_in(&log, options).is_some())
+        {
+            if let Some(producer) = list.producer {
+                let known = self.ask(&self.channel.open_as(Some(producer)).await?).await?;
+                if !known.is_forgotten() {
+                    list.correct(&known);
+                }
+            }
+            found.extend(list.place_in(&log, options).map(|place| (place, list.clone())));
+        }
+        if let Some((place, list)) = found.into_iter().max_by_key(|(place, _)| place.progress()) {
+            self.mention_earlier(&log, &list, None);
+            let is_continued = list.producer.is_some();
+            own.inherit(list);
+            return Ok(Some(Earlier { known: Known::local(place.note(0)), is_continued }));
+        }
+        if begins_earlier || unreached.is_some_and(|note| !Known::local(note.to_owned()).is_in(&log)) {
+            return Ok(None);
+        }
+        let parts = lists.iter().filter_map(|list| Some((list.part_of(&log, options)?, list)));
+        let Some((part, list)) = parts.max_by_key(|(part, _)| part.end.line()) else { return Ok(None) };
+        ensure!(
+            !part.is_current || self.channel.args.follow,
+            "{} was sent when it was {1}, and the next run for {1} sends its rest: nothing was sent now. To send its lines again, add --from-start",
+            log.display(),
+            list.path.display()
+        );
+        self.mention_earlier(&log, list, Some(part.end.line()));
+        let place = beginning.place(&log, &options.files, &options.split)?.at(&part.end);
+        Ok(Some(Earlier { known: Known::local(place.note(0)), is_continued: false }))
+    }
+
+    /// Returns what the log begins with, and mentions the rotated files that a first run leaves out.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn choose(
+        &self,
+        known: Known,
+        earlier: Option<Earlier>,
+        skipped: Option<(Log, Backlog)>,
+    ) -> Result<Known> {
+        let continued = earlier.as_ref().filter(|earlier| earlier.is_continued);
+        self.mention_skipped(skipped, continued.map_or(&known, |earlier| &earlier.known)).await?;
+        Ok(earlier.map_or(known, |earlier| earlier.known))
+    }
+
+    fn mention_earlier(&self, log: &Path, list: &SentLog, lines: Option<u64>) {
+        let how = match list.producer {
+            None if list.path == log => "without --follow or --resume".to_owned(),
+            Some(_) if list.path == log => "with another address of the channel".to_owned(),
+            _ => format!("as {}", list.path.display()),
+        };
+        let part = lines.map(|lines| format!(" ({})", counted(lines, self.options.split.word())));
+        self.options.status.tell(format_args!(
+            "{} was sent to {} before, {how}{}: sending only what follows. --from-start sends all of it again",
+            log.display(),
+            self.channel.target,
+            part.unwrap_or_default()
+        ));
+    }
+}

@@ -1,0 +1,340 @@
+//! This machine's list of the files of a log whose lines are in a channel. The channel keeps only the last place of a log.
+//!
+//! The file has three parts, separated by NUL bytes: a header, the path of the log, and a line for each file and each gap.
+
+use std::ffi::OsStr;
+use std::fmt::Write;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use netchan::LogId;
+use netchan_proto::ProducerId;
+
+use super::place::{Note, Place, Relation, WINDOW, begins_with};
+use super::rows::Rows;
+use super::{Known, Options, SavedPlace, rotation};
+use crate::input::content::Content;
+
+/// The extension of the lists, and that for a file which was sent without `--resume` and `--follow`.
+const EXTENSION: &str = "sent";
+const ONCE: &str = "once.sent";
+/// Files of one log, and lists of one machine. The oldest are forgotten.
+const MAX_FILES: usize = 512;
+const MAX_LISTS: usize = 4096;
+/// How often a list is saved while only its last place moves: the channel has that too.
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// What was sent of a log. All of it was acknowledged.
+#[derive(Clone, Debug)]
+pub(crate) struct SentLog {
+    saved: SavedPlace,
+    pub(super) channel: LogId,
+    /// `None` if the file was sent without `--resume` and `--follow`.
+    pub(crate) producer: Option<ProducerId>,
+    pub(crate) path: PathBuf,
+    /// The newest last.
+    pub(super) files: Vec<SentFile>,
+    /// Files with these modification times were reported as lost.
+    pub(super) gaps: Vec<Range<i64>>,
+    /// No file that was sent is missing.
+    pub(super) is_whole: bool,
+    /// A gap ends at the next place.
+    is_in_gap: bool,
+    /// `None` if a change is to be saved at once.
+    saved_at: Option<Instant>,
+}
+
+/// How far one file was sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SentFile {
+    /// The sequence of the record at the place.
+    pub(super) sequence: u64,
+    pub(super) place: Place,
+    /// Records after the place that were sent too.
+    pub(super) more: u64,
+    rows: Rows,
+}
+
+impl SentLog {
+    /// The list of the log whose place is `saved` there, corrected by what the channel knows.
+    pub(crate) fn open(
+        saved: SavedPlace,
+        channel: LogId,
+        producer: ProducerId,
+        path: &Path,
+        known: &Known,
+    ) -> SentLog {
+        let earlier =
+            SentLog::load(saved.clone()).filter(|list| list.channel == channel && !known.note.is_empty());
+        let empty =
+            SentLog { is_whole: known.sequence == 0, ..SentLog::empty(saved.beside(EXTENSION), channel) };
+        let mut list =
+            SentLog { producer: Some(producer), path: path.to_owned(), ..earlier.unwrap_or(empty) };
+        list.correct(known);
+        list
+    }
+
+    /// The list of a file that was sent up to `place`, without `--resume` and `--follow`.
+    pub(crate) fn once(saved: SavedPlace, channel: LogId, path: PathBuf, place: Place) -> SentLog {
+        let mut list = SentLog { path, ..SentLog::empty(saved.beside(ONCE), channel) };
+        list.add(0, place, Rows::default());
+        list
+    }
+
+    fn empty(saved: SavedPlace, channel: LogId) -> SentLog {
+        SentLog {
+            saved,
+            channel,
+            producer: None,
+            path: PathBuf::new(),
+            files: Vec::new(),
+            gaps: Vec::new(),
+            is_whole: false,
+            is_in_gap: false,
+            saved_at: None,
+        }
+    }
+
+    /// The list of the log whose place is `saved` there, as the last run left it.
+    pub(crate) fn load(saved: SavedPlace) -> Option<SentLog> {
+        SentLog::read(saved.beside(EXTENSION))
+    }
+
+    /// The other lists of its channel.
+    pub(crate) fn others(&self) -> Vec<SentLog> {
+        let others = self.saved.all(EXTENSION).into_iter().filter(|other| *other != self.saved);
+        others.filter_map(SentLog::read).filter(|list| list.channel == self.channel).collect()
+    }
+
+    /// Returns whether a command follows the log now.
+    pub(crate) fn is_followed(&self) -> bool {
+        self.saved.follower().is_some()
+    }
+
+    /// Takes over what the channel knows of the producer: more after a kill, less after a restore.
+    pub(crate) fn correct(&mut self, known: &Known) {
+        let Ok(Note::Place { sequence, place }) = known.note.parse() else { return self.files.clear() };
+        while self.files.pop_if(|last| last.sequence > sequence).is_some() {}
+        self.add(sequence, place, Rows::default());
+        self.files
+            .last_mut()
+            .into_iter()
+            .for_each(|last| last.more = known.sequence.saturating_sub(sequence));
+    }
+
+    /// Begins with the files of a log that was moved here.
+    pub(crate) fn inherit(&mut self, earlier: SentLog) {
+        self.files = earlier.files.into_iter().map(|file| SentFile { sequence: 0, ..file }).collect();
+        (self.gaps, self.is_whole) = (earlier.gaps, earlier.is_whole);
+    }
+
+    /// Notes that lines were reported as lost, after the last place.
+    pub(crate) fn add_gap(&mut self) {
+        self.is_in_gap = true;
+    }
+
+    /// Notes that all before `place` is in the channel.
+    pub(crate) fn add(&mut self, sequence: u64, place: Place, rows: Rows) {
+        let before = self.files.last().map_or(i64::MIN, |last| last.place.modified);
+        if std::mem::take(&mut self.is_in_gap) && !self.files.is_empty() && before < place.modified {
+            self.gaps.push(before..place.modified);
+            self.saved_at = None;
+        }
+        // A file from before the first run is named too, without lines.
+        let finished =
+            place.beside.as_ref().filter(|beside| beside.relation == Relation::Older && beside.line > 0);
+        if let Some(end) = finished.map(|beside| beside.place(before, place.split))
+            && self.files.iter().all(|file| (file.place.offset, file.place.tail) != (end.offset, end.tail))
+        {
+            self.push(SentFile { sequence, place: end, more: 0, rows: Rows::default() });
+        }
+        self.push(SentFile { sequence, place, more: 0, rows });
+    }
+
+    fn push(&mut self, mut file: SentFile) {
+        match self.files.pop_if(|last| last.place.is_blank() || last.place.leads_to(&file.place)) {
+            Some(last) => {
+                self.saved_at.take_if(|_| last.place.line <= 1 && last.place.line < file.place.line);
+                file.rows = file.rows.or(last.rows);
+            }
+            None => self.saved_at = None,
+        }
+        self.files.push(file);
+        if self.files.len() > MAX_FILES {
+            let oldest = self.files.remove(0);
+            self.gaps.retain(|gap| gap.start > oldest.place.modified);
+            self.is_whole = false;
+        }
+    }
+
+    /// Returns whether `file` was reported as lost, or was rotated between such a one and the next that was sent.
+    pub(crate) fn has_missed(&self, file: &Path) -> bool {
+        rotation::modified(file).is_some_and(|time| self.gaps.iter().any(|gap| gap.contains(&time)))
+    }
+
+    /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
+    pub(super) fn lacks(&self, file: &Path) -> bool {
+        let (Some(last), Ok(content)) = (self.files.last(), Content::open(file, true)) else { return false };
+        // It may be a copy of the first lines alone.
+        let has_head_of = |sent: &SentFile| {
+            sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
+        };
+        self.is_whole
+            && content.len().is_ok_and(|len| len > 0)
+            && rotation::modified(file).is_some_and(|time| time < last.place.modified)
+            && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
+    }
+
+    /// Returns whether the log is a table or a complete file, and has none of the rows that were sent last.
+    pub(crate) fn is_replaced(&self, options: &Options) -> bool {
+        self.files.last().is_some_and(|last| last.rows.are_missing_in(&self.path, options))
+    }
+
+    /// Saves the list if it has a new file, or was not saved for a while. Blocks.
+    pub(crate) fn save_if_due(&mut self) {
+        if self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
+            self.save();
+        }
+    }
+
+    /// Without the list, a file is sent again under another name, with a notice. Blocks.
+    pub(crate) fn save(&mut self) {
+        let _ = self.saved.write(&self.encode(), false);
+        self.saved_at = Some(Instant::now());
+    }
+
+    /// Deletes the oldest lists of this machine, if there are too many. Blocks.
+    pub(crate) fn limit_all(&self) {
+        let mut all = self.saved.all(EXTENSION);
+        if let Some(excess) = all.len().checked_sub(MAX_LISTS) {
+            all.sort_by_cached_key(SavedPlace::modified);
+            all[..excess].iter().for_each(SavedPlace::clear);
+        }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let [channel, producer] =
+            [self.channel.0, self.producer.map_or([0; 16], |id| id.0)].map(u128::from_be_bytes);
+        let header = format!("sent1 {channel:x} {producer:x} {}", self.is_whole);
+        let mut lines = String::new();
+        for SentFile { sequence, place, more, rows } in &self.files {
+            let _ = writeln!(lines, "file {more} {rows} {}", place.note(*sequence));
+        }
+        for gap in &self.gaps {
+            let _ = writeln!(lines, "gap {} {}", gap.start, gap.end);
+        }
+        [header.as_bytes(), self.path.as_os_str().as_bytes(), lines.as_bytes(), b""].join(&0)
+    }
+
+    /// `None` if the list is missing, damaged or of another version.
+    fn read(saved: SavedPlace) -> Option<SentLog> {
+        let (bytes, _) = saved.read()?;
+        let parts: Vec<&[u8]> = bytes.split(|byte| *byte == 0).collect();
+        let [header, path, lines, b""] = parts[..] else { return None };
+        let header: Vec<&str> = std::str::from_utf8(header).ok()?.split(' ').collect();
+        let ["sent1", channel, producer, is_whole] = header[..] else { return None };
+        let id = |text| u128::from_str_radix(text, 16).ok().map(u128::to_be_bytes);
+        let mut list = SentLog {
+            producer: Some(ProducerId(id(producer)?)).filter(|id| id.0 != [0; 16]),
+            path: OsStr::from_bytes(path).into(),
+            is_whole: is_whole.parse().ok()?,
+            ..SentLog::empty(saved, LogId(id(channel)?))
+        };
+        for line in std::str::from_utf8(lines).ok()?.lines() {
+            match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+                ["gap", start, end] => list.gaps.push(start.parse().ok()?..end.parse().ok()?),
+                ["file", more, rows, note] => {
+                    let Ok(Note::Place { sequence, place }) = note.parse() else { return None };
+                    list.files.push(SentFile {
+                        sequence,
+                        place,
+                        more: more.parse().ok()?,
+                        rows: rows.parse().ok()?,
+                    });
+                }
+                _ => return None,
+            }
+        }
+        Some(list)
+    }
+}
+
+impl SentFile {
+    /// Returns whether `content` begins with what was sent. A header row alone proves nothing.
+    pub(super) fn is_start_of(&self, content: &Content) -> bool {
+        let SentFile { place, more, .. } = self;
+        let is_telling = || {
+            place.line + more > 1
+                || place.head.0 > place.offset
+                || place.file.is_surely_of(content)
+                || content.len().is_ok_and(|len| len == place.offset)
+        };
+        is_telling() && place.is_in(content).unwrap_or(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::follow::identity::Identity;
+    use crate::input::split::Split;
+
+    fn place(file: u64, offset: u64) -> Place {
+        let first = Place::first(file.cast_signed(), None, &Split::Whole);
+        Place { file: Identity(file), offset, line: offset, ..first }
+    }
+
+    fn open(dir: &Path, channel: u8, known: &Known) -> SentLog {
+        let saved = SavedPlace::new(dir, "x", ProducerId([1; 16]));
+        SentLog::open(saved, LogId([channel; 16]), ProducerId([1; 16]), Path::new("/a\n.log"), known)
+    }
+
+    fn offsets(list: &SentLog) -> Vec<(u64, u64)> {
+        list.files.iter().map(|file| (file.place.offset, file.more)).collect()
+    }
+
+    #[test]
+    fn a_list_has_no_more_than_its_channel() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut list = open(dir.path(), 1, &Known::default());
+        for (sequence, file, offset) in [(1, 1, 1), (5, 1, 5), (7, 2, 2), (9, 3, 2)] {
+            list.add(sequence, place(file, offset), Rows::default());
+        }
+        list.save();
+        let known = |sequence, note| Known { sequence, note, ..Known::default() };
+        let killed = known(12, place(3, 3).note(10));
+        assert_eq!(offsets(&open(dir.path(), 1, &killed)), [(5, 0), (2, 0), (3, 2)]);
+        assert_eq!(
+            offsets(&open(dir.path(), 1, &known(6, place(2, 1).note(6)))),
+            [(5, 0), (1, 0)],
+            "restored"
+        );
+        let other = open(dir.path(), 2, &killed);
+        assert_eq!((offsets(&other), other.is_whole), (vec![(3, 2)], false), "another channel");
+        let bytes = list.encode();
+        for len in 0..bytes.len() {
+            list.saved.write(&bytes[..len], false).unwrap();
+            assert!(SentLog::read(list.saved.clone()).is_none(), "{len}");
+        }
+    }
+
+    #[test]
+    fn the_oldest_files_and_lists_are_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut list = open(dir.path(), 1, &Known::default());
+        (1..=MAX_FILES as u64).for_each(|file| list.add(file, place(file, 1), Rows::default()));
+        assert!(list.is_whole);
+        list.add(1000, place(1000, 1), Rows::default());
+        assert_eq!((list.files.len(), list.is_whole), (MAX_FILES, false));
+        for number in 0..=MAX_LISTS {
+            SavedPlace::new(dir.path(), &number.to_string(), ProducerId([1; 16]))
+                .beside(ONCE)
+                .write(b"", false)
+                .unwrap();
+        }
+        list.limit_all();
+        assert_eq!(list.saved.all(EXTENSION).len(), MAX_LISTS);
+    }
+}
