@@ -40,8 +40,19 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
             &error,
             &format!("{error}; to search for this text, write \"payload contains '{text}'\""),
         ),
-        _ => marked(text, &error, &error.to_string()),
+        _ => match compared_name(text, &error) {
+            Some(name) => marked(text, &error, &format!("{error}; a field of JSON records is json.{name}")),
+            None => marked(text, &error, &error.to_string()),
+        },
     })
+}
+
+/// The word that stands where a field was expected, if it is compared with something.
+fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
+    let rest = text.get(error.at..).filter(|_| error.to_string().contains("expected a field"))?;
+    let (name, after) = rest.split_at(rest.find(|c: char| !c.is_alphanumeric() && !"_.".contains(c))?);
+    (name.starts_with(char::is_alphabetic) && after.trim_start().starts_with(['<', '>', '=', '!']))
+        .then_some(name)
 }
 
 /// Returns true for words without operators or quotes, as one gives them to grep.

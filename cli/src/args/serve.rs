@@ -36,7 +36,7 @@ Examples:
 ///
 /// Limits of size hold for each channel. To protect the disk as a whole, use --keep-free or --when-full trim-oldest.
 ///
-/// While serve is down, a running `send` takes its place, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
+/// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
 /// the limits hold then too, put them into the configuration file (`netchan config --example`).
 ///
 /// To end a grant, remove it from the configuration file, or replace the token in its file, and send SIGHUP. Senders notice both by themselves.

@@ -39,6 +39,11 @@ impl Kind {
             Kind::Utf16 { .. } => {
                 "is UTF-16; to send its text, convert it with: iconv -f UTF-16 -t UTF-8".into()
             }
+            Kind::Packed { format, unpack: "unzip", .. } => {
+                format!(
+                    "is not text but {format}; to send what is in it, unpack it with `unzip -p`, or save it as CSV"
+                )
+            }
             Kind::Packed { format, print, .. } => {
                 format!("is not text but {format}; to send what is in it, unpack it with: {print}")
             }

@@ -43,6 +43,8 @@ pub(crate) enum Step {
     Excess(Bytes),
     /// Here was a record that is too long.
     TooLong(InputError),
+    /// The next file may not be the one that came after the last.
+    Gap,
     /// Tell that some records cannot be sent any more.
     Lost(String),
 }

@@ -281,3 +281,26 @@ fn a_handover_waits_until_all_partitions_are_open() {
     dir.run_with_stdin("send p@199", b"new\n").success();
     assert_eq!(receiver.wait_for_stdout(4), b"new\n");
 }
+
+#[test]
+fn a_sender_gives_the_data_directory_back_to_serve_and_loses_nothing() {
+    let lines: String = (0..3000).map(|line| format!("{line}\n")).collect();
+    for words in ["--follow in", "-"] {
+        let dir = TestDir::new();
+        std::fs::write(dir.path("in"), &lines).unwrap();
+        let mut first = dir.spawn("serve --listen none");
+        first.wait_for_line("to this machine");
+        let (mut sender, mut stdin) = dir.spawn_piped(&format!("send x {words} --rate 1000 --listen none"));
+        std::io::Write::write_all(&mut stdin, lines.as_bytes()).unwrap();
+        dir.run("recv x --from earliest --count 1").success();
+        first.kill();
+        crate::program::wait_until("the sender has the directory", || {
+            dir.run("doctor").lines().iter().any(|line| line.contains("netchan send")).then_some(())
+        });
+        let mut second = dir.spawn("serve --listen none");
+        second.wait_for_line("to this machine");
+        let received = dir.run("recv x --from earliest --count 3000").success().stdout;
+        crate::program::assert_same(&received, lines.as_bytes(), words);
+        assert!(sender.is_running());
+    }
+}

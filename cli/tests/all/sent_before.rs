@@ -159,3 +159,77 @@ fn dated_exports_are_sent_though_the_file_of_their_name_is_archived_to_such_name
     run(&dir, "$NC send x d --resume; gunzip d/*.gz; $NC send x d --resume");
     assert_eq!(received(&dir), "id 1 id 2 id 3 id 4");
 }
+
+#[test]
+fn a_restored_channel_gets_again_what_a_plain_send_has_sent_since_the_backup() {
+    let (dir, node, address) = with_node();
+    let away = TestDir::new();
+    run(&away, &format!("echo 0 | $NC send {address}/x"));
+    node.kill();
+    run(&dir, "cp -a data backup");
+    let (node, _) = serve(&dir, &address);
+    run(&away, &format!("seq 2 >a; $NC send {address}/x a"));
+    node.kill();
+    run(&dir, "rm -r data; mv backup data");
+    let _node = serve(&dir, &address);
+    run(&away, &format!("$NC send {address}/x a --resume"));
+    assert_eq!(received(&dir), "0 1 2");
+}
+
+#[test]
+fn each_line_arrives_once_whichever_command_has_sent_some() {
+    let all = "$NC send x d/a.log* --resume";
+    for (script, expected) in [
+        // A job writes the same lines each time.
+        (
+            format!("seq 2 >d/a.log; touch -d @1 d/a.log; {all}; mv d/a.log a.log.3; seq 2 >a.log.2; touch -d @2 a.log.2; \
+                     echo 3 >d/a.log.1; touch -d @3 d/a.log.1; echo 4 >d/a.log; {all} || true; mv a.log.* d"),
+            "1 2 3 4 1 2",
+        ),
+        ("seq 3 >d/a.log.1; touch -d @1 d/a.log.1; seq 2 >d/a.log; $NC send x d/a.log --resume".into(), "1 2 1 2 3"),
+        ("mkdir e; echo 1 >e/a.log.1; touch -d @1 e/a.log.1; echo 2 >e/a.log; $NC send x e/a.log --resume; rmdir d; mv e d".into(), "2 1"),
+        ("seq 2 >d/a.log.1; touch -d @1 d/a.log.1; seq 3 4 >d/a.log; $NC send x d/a.log.1 d/a.log".into(), "1 2 3 4"),
+        ("seq 2 >d/a.log.1; touch -d @1 d/a.log.1; seq 3 4 >d/a.log; $NC send x d/a.log".into(), "3 4 1 2"),
+        ("seq 2 >d/a.log.1; touch -d @1 d/a.log.1; seq 3 4 >d/a.log; $NC send x d/a.log.1".into(), "1 2 3 4"),
+        ("printf '1\\n2' >d/a.log; $NC send x d/a.log; printf '\\n3\\n' >>d/a.log".into(), "1 2 3"),
+        (format!("seq 2 >d/a.log; {all}; mv d e; echo 3 >>e/a.log; $NC send x e/a.log --resume; mv e d; echo 4 >>d/a.log"), "1 2 3 4"),
+    ] {
+        let dir = TestDir::new();
+        run(&dir, &format!("mkdir d; {script}; {all}; {all}"));
+        assert_eq!(received(&dir), expected, "{script}");
+    }
+}
+
+#[test]
+fn rows_of_a_table_that_was_rotated_away_can_be_added() {
+    let dir = TestDir::new();
+    run(
+        &dir,
+        "printf 'id\\n1\\n' >m.csv; touch -d @1 m.csv; $NC send x m.csv --resume; echo 2 >>m.csv; touch -d @2 m.csv",
+    );
+    run(&dir, "mv m.csv away; printf 'id\\n3\\n' >m.csv; mkdir o; mv away o; $NC send x m.csv --resume");
+    run(&dir, "mv o/away m.csv.1; $NC send x m.csv* --resume");
+    assert_eq!(received(&dir), "id 1 id 3 2");
+}
+
+#[test]
+fn a_complete_file_that_is_overwritten_keeps_its_last_row_and_a_spreadsheet_is_left_out() {
+    let (dir, _node, _) = with_node();
+    run(&dir, r"mkdir d; printf 'PK\003\004\n' >d/a.xlsx; printf 'id\n1\n2' >d/e.csv");
+    let mut sender = follow(&dir, "d --complete");
+    sender.wait_for_line("a.xlsx is not followed yet: it is not text");
+    wait_for(&dir, "id 1");
+    run(&dir, r"printf 'id\n3\n' >d/e.csv");
+    wait_for(&dir, "id 1 2 id 3");
+}
+
+#[test]
+fn rotated_files_are_not_added_in_another_form_than_their_log() {
+    let dir = TestDir::new();
+    run(
+        &dir,
+        "printf '1\\n a\\n' >a.log.1; touch -d @1 a.log.1; echo 2 >a.log; $NC send x a.log --resume --multiline '^[0-9]'",
+    );
+    let said = shell(&dir, "$NC send x a.log* --resume").code(1).stderr;
+    assert!(said.contains("in another way") && received(&dir) == "2", "{said}");
+}

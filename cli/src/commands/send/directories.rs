@@ -256,10 +256,7 @@ impl Opener<'_> {
             (sender, known) = before;
         }
         let mut sent = continuing.sent_log(&sender, (&log.path, &known_as), &known).await?;
-        let earlier = match known.note.is_empty() {
-            true => continuing.earlier(sent.as_mut(), &mut beginning, unreached.as_deref()).await?,
-            false => None,
-        };
+        let earlier = continuing.earlier(sent.as_mut(), &known, &mut beginning, unreached.as_deref()).await?;
         let is_new = known.sequence == 0 && earlier.is_none();
         let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known, sent).await?;

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::continuing::Continuing;
 use super::logs::saved_place;
 use super::sender::ChannelSender;
-use crate::input::follow::{Backlog, Beginning, Known, Log, SentLog};
+use crate::input::follow::{Backlog, Beginning, Known, Log, Place, SentLog};
 use crate::terminal::units::counted;
 
 /// Where a file goes on that is new to the channel.
@@ -35,44 +35,59 @@ impl Continuing<'_> {
         Ok(Some(SentLog::open(saved, channel, producer, path, known)))
     }
 
-    /// Looks for the beginning of a new log in the other lists. `unreached` is where a run began that never reached the channel.
+    /// Looks for a later place of a log in the other lists, if it is new to the channel, or was sent from another path meanwhile.
+    /// `unreached` is where a run began that never reached the channel.
     ///
     /// # Errors
     /// The channel cannot be asked, or the file is a rotation that its log has not finished.
     pub(super) async fn earlier(
         &self,
         own: Option<&mut SentLog>,
+        known: &Known,
         beginning: &mut Beginning,
         unreached: Option<&str>,
     ) -> Result<Option<Earlier>> {
         // A source says by itself which files are the same.
-        let Some(own) = own.filter(|_| self.channel.args.source.is_none()) else { return Ok(None) };
+        let looks = |own: &&mut SentLog| {
+            !self.from_start
+                && self.channel.args.source.is_none()
+                && (known.note.is_empty() || own.was_left())
+        };
+        let Some(own) = own.filter(looks) else { return Ok(None) };
         let (log, options) = (own.path.clone(), &self.options);
+        let continuing = |place: Place, is_continued| Earlier {
+            known: Known { sequence: known.sequence, ..Known::local(place.note(known.sequence)) },
+            is_continued,
+        };
         let mut lists = own.others();
-        // A run that is given rotated files begins with those, unless it continues the log.
-        let begins_earlier = beginning.rotated_len > 0;
-        let may_continue =
-            |list: &&mut SentLog| (list.producer.is_some() || !begins_earlier) && !list.is_followed();
         let mut found = Vec::new();
-        for list in
-            lists.iter_mut().filter(may_continue).filter(|list| list.place_in(&log, options).is_some())
-        {
-            if let Some(producer) = list.producer {
-                let known = self.ask(&self.channel.open_as(Some(producer)).await?).await?;
-                if !known.is_forgotten() {
-                    list.correct(&known);
-                }
+        for list in &mut lists {
+            if list.last_place_in(&log, &options.split, &options.files).is_some() && !list.is_followed() {
+                self.correct(list).await?;
+                found.extend(list.place_in(&log, options).map(|place| (place, list.clone())));
             }
-            found.extend(list.place_in(&log, options).map(|place| (place, list.clone())));
         }
+        let reached = own.place_in(&log, options).map(|place| place.progress());
+        found.retain(|(place, _)| Some(place.progress()) > reached);
         if let Some((place, list)) = found.into_iter().max_by_key(|(place, _)| place.progress()) {
             self.mention_earlier(&log, &list, None);
-            let is_continued = list.producer.is_some();
+            let is_continued = !list.is_once;
+            if is_continued {
+                list.set_left();
+                Backlog::copy(list.saved(), own.saved());
+            }
             own.inherit(list);
-            return Ok(Some(Earlier { known: Known::local(place.note(0)), is_continued }));
+            return Ok(Some(continuing(place, is_continued)));
         }
-        if begins_earlier || unreached.is_some_and(|note| !Known::local(note.to_owned()).is_in(&log)) {
+        let begins_earlier = beginning.rotated_len > 0
+            || unreached.is_some_and(|note| !Known::local(note.to_owned()).is_in(&log));
+        if begins_earlier || !known.note.is_empty() {
             return Ok(None);
+        }
+        lists.retain(|list| list.start_of(&log, &options.split).is_some());
+        // The next run of a log sends what a restore has taken from it.
+        for list in lists.iter_mut().filter(|list| list.is_once) {
+            self.correct(list).await?;
         }
         let parts = lists.iter().filter_map(|list| Some((list.part_of(&log, options)?, list)));
         let Some((part, list)) = parts.max_by_key(|(part, _)| part.end.line()) else { return Ok(None) };
@@ -83,8 +98,17 @@ impl Continuing<'_> {
             list.path.display()
         );
         self.mention_earlier(&log, list, Some(part.end.line()));
-        let place = beginning.place(&log, &options.files, &options.split)?.at(&part.end);
-        Ok(Some(Earlier { known: Known::local(place.note(0)), is_continued: false }))
+        Ok(Some(continuing(beginning.place(&log, &options.files, &options.split)?.at(&part.end), false)))
+    }
+
+    /// Asks the channel about the producer of a list, which takes it from any sender that has it.
+    async fn correct(&self, list: &mut SentLog) -> Result<()> {
+        let Some(producer) = list.producer else { return Ok(()) };
+        let known = self.ask(&self.channel.open_as(Some(producer)).await?).await?;
+        if !known.is_forgotten() {
+            list.correct(&known);
+        }
+        Ok(())
     }
 
     /// Returns what the log begins with, and mentions the rotated files that a first run leaves out.
@@ -103,9 +127,9 @@ impl Continuing<'_> {
     }
 
     fn mention_earlier(&self, log: &Path, list: &SentLog, lines: Option<u64>) {
-        let how = match list.producer {
-            None if list.path == log => "without --follow or --resume".to_owned(),
-            Some(_) if list.path == log => "with another address of the channel".to_owned(),
+        let how = match list.is_once {
+            true if list.path == log => "without --follow or --resume".to_owned(),
+            false if list.path == log => "with another address of the channel".to_owned(),
             _ => format!("as {}", list.path.display()),
         };
         let part = lines.map(|lines| format!(" ({})", counted(lines, self.options.split.word())));

@@ -29,7 +29,7 @@ const SPACE_IS_BACK: Duration = Duration::from_secs(1);
 /// Prints the events of the connections to the node that has the channel. Ready with an error when
 /// the connection was missing for too long. Prints no more once it is dropped.
 pub(super) fn connection_lost(
-    node: &Node,
+    is_holder: bool,
     mut events: Events,
     target: &Target,
     mut timeout: ConnectTimeout,
@@ -37,7 +37,7 @@ pub(super) fn connection_lost(
     status: Status,
 ) -> impl Future<Output = anyhow::Error> + use<> {
     let (mut lost, receiver) = oneshot::channel();
-    let (is_holder, target) = (node.is_holder(), target.to_string());
+    let target = target.to_string();
     tokio::spawn(async move {
         let mut is_full = false;
         // The last connection while the disk was full, and when to believe it.

@@ -74,6 +74,11 @@ impl Input {
         }
     }
 
+    /// Returns whether a part of it can be read only once.
+    pub(super) fn is_piped(&self) -> bool {
+        matches!(self, Input::Once(sources) if sources.iter().any(|source| source.len().is_none()))
+    }
+
     /// The logs of followed directories, as they change.
     pub(super) fn paths(&self) -> Option<Paths> {
         let Input::Tails(_, Some(changes)) = self else { return None };
@@ -187,10 +192,8 @@ impl Input {
                 begins.push(Begin::default());
             }
             let mut sent = continuing.sent_log(&senders[at], (&path, &known_as), &known).await?;
-            let earlier = match is_new(&known) {
-                true => continuing.earlier(sent.as_mut(), &mut beginning, unreached.as_deref()).await?,
-                false => None,
-            };
+            let own = sent.as_mut().filter(|_| link.is_none());
+            let earlier = continuing.earlier(own, &known, &mut beginning, unreached.as_deref()).await?;
             let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
             if is_new(&known) && earlier.is_none() && has_lines && !Backlog::has_named(&known_as) {
                 new.push(path.clone());

@@ -5,7 +5,7 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
-//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs.
+//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs. The [`stand_in`] serves while `serve` is down.
 
 mod acks;
 mod connections;
@@ -28,9 +28,10 @@ mod sender;
 mod sending;
 mod sent_files;
 mod sources;
+mod stand_in;
 
 use std::future::Future;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
@@ -47,21 +48,22 @@ use self::message::Steps;
 use self::namesake::Search;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
+use self::stand_in::{SHUTDOWN, StandIn};
 use crate::args;
 use crate::commands::kept_settings;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::metrics;
-use crate::settings::{node, reload, tokens};
+use crate::settings::node;
 use crate::stop::Stop;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
-/// How long the node may take to close its connections at the end.
-const SHUTDOWN: Duration = Duration::from_secs(2);
-
 /// How long a stop may take until all that was sent is known to be durable.
 const CONFIRMATION: Duration = Duration::from_secs(5);
+
+/// How long a pipe is read on after a stop. Its writer may have got the same signal, and what it has written is nowhere else.
+const DRAIN_TIME: Duration = Duration::from_millis(250);
 
 /// How sending ended.
 enum End {
@@ -86,34 +88,35 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
-    if target.remote.is_none() && args.via.is_none() {
-        spawn(reload::keep_current(node.clone(), args.home.clone(), status));
-    }
     let namesake = Search::begin(&node, &args, &target, status).await;
+    let is_piped = input.is_piped();
     let progress = input.progress(&args, status);
     let are_settings_known = args.keeping.settings().is_empty()
         || args.via.is_some()
         || kept_settings::apply(&node, &target, &args.keeping, args.partitions, status).await?;
     let (connections, events) = Connections::new();
+    let (is_holder, limit, beginning) =
+        (node.is_holder(), connect_timeout(&args, &target, &node)?, announcement(&node, &target));
+    let (node, mut stand_in) = StandIn::start(node, (&args, &target), &connections, status).await?;
     let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
     let mut senders = input.open_senders(channel).await?;
     let Some(sender) = senders.first() else { bail!("there is no file to send") };
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
     });
-    let limit = connect_timeout(&args, &target, &node)?;
-    let lost = failures::connection_lost(&node, events, &target, limit, waits_for_space(&args), status);
+    let lost = failures::connection_lost(is_holder, events, &target, limit, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
     let (begins, steps, opener) = tokio::select! {
         reading = input.read(&mut senders, channel, &builder, status) => reading?,
         error = &mut lost => bail!("{error:#}. Nothing was sent"),
+        error = stand_in.failed() => bail!("{error:#}. Nothing was sent"),
         exit = stop.wait() => {
             status.warn("stopped before anything was sent");
             return Ok(exit);
         }
     };
-    announce(&node, &target, status);
+    status.say(beginning);
     let known: u64 = begins.iter().map(|begin| begin.sequence).sum();
     if known > 0 && !args.from_start {
         let known = counted(known, split(&args).word());
@@ -124,8 +127,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
-        end = deliver(&mut sending, steps, channel, &mut stop) => end,
+        end = deliver(&mut sending, (steps, is_piped), channel, &mut stop) => end,
         error = &mut lost => bail!("{error:#}. {}", sending.unconfirmed()),
+        error = stand_in.failed() => bail!("{error:#}. {}", sending.unconfirmed()),
         Err(error) = Opener::run(opener) => bail!("{error:#}. {}", sending.unconfirmed()),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
@@ -148,7 +152,13 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 // A node that stops takes no more places. Without them the next run begins earlier, and loses nothing.
                 let _ = timeout(SHUTDOWN, sending.close()).await;
             }
-            let next = if args.follow || args.resume { "; the next run sends whatever is left" } else { "" };
+            let next = match (args.follow || args.resume, is_piped) {
+                (true, _) => "; the next run sends whatever is left",
+                (false, true) => {
+                    "; later ones were not read. To send all, stop the program that writes them first"
+                }
+                (false, false) => "",
+            };
             let lost = if sending.has_lost() { ". Other lines may be lost, as reported above" } else { "" };
             status.tell(format_args!(
                 "stopped after {}, all safely in the channel{next}{lost}",
@@ -169,10 +179,11 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
     // The node's own end is no lost connection.
     drop(lost);
-    let stopped = node.shutdown(SHUTDOWN).await;
+    let stopped = (node.shutdown(SHUTDOWN).await, stand_in.finish().await);
     // An error of the shutdown would hide why sending failed.
     let exit = done?;
-    stopped?;
+    stopped.0?;
+    stopped.1?;
     Ok(exit)
 }
 
@@ -249,11 +260,7 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
         (Some(_), _) => node::via().await,
         (None, Some(_)) => args.home.reach(target).await,
         (None, None) => {
-            // Records are not held up by a grant that is meant for `serve`.
-            let grant =
-                tokens::without_ended(&args.home, args.listen.grant.clone(), |warning| status.tell(warning));
-            let node = node::start(&args.home, &args::Listen { grant, ..args.listen.clone() }, &args.cluster)
-                .await?;
+            let node = stand_in::start_node(args, status).await?;
             if args.serve {
                 node.hold().await.map_err(node::listen_error)?;
             } else if let Some(address) =
@@ -275,17 +282,13 @@ fn connect_timeout(args: &args::Send, target: &Target, node: &Node) -> Result<Co
     Ok(if has_owner { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }
 
-fn announce(node: &Node, target: &Target, status: Status) {
+fn announcement(node: &Node, target: &Target) -> String {
+    let name = &target.name;
     match (&target.remote, node.local_addr()) {
-        (Some(_), _) => status.say(format_args!("sending to {target}")),
-        (None, Some(addr)) => {
-            status.say(format_args!(
-                "sending to {0}; to receive from it: netchan recv {addr}/{0}",
-                target.name
-            ));
-        }
-        (None, None) if node.is_holder() => status.say(format_args!("sending to {}", target.name)),
-        (None, None) => status.say(format_args!("sending to {} through this machine's node", target.name)),
+        (Some(_), _) => format!("sending to {target}"),
+        (None, Some(addr)) => format!("sending to {name}; to receive from it: netchan recv {addr}/{name}"),
+        (None, None) if node.is_holder() => format!("sending to {name}"),
+        (None, None) => format!("sending to {name} through this machine's node"),
     }
 }
 
@@ -305,13 +308,24 @@ fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Sta
 ///
 /// # Errors
 /// Not all of the input was sent, or not all that was sent is known to be durable. The message says how much.
-async fn deliver(sending: &mut Sending, steps: Steps, channel: Channel<'_>, stop: &mut Stop) -> Result<End> {
+async fn deliver(
+    sending: &mut Sending,
+    (steps, is_piped): (Steps, bool),
+    channel: Channel<'_>,
+    stop: &mut Stop,
+) -> Result<End> {
     let Channel { node, args, target, connections } = channel;
     let closed = failures::closed(sending.logs());
-    let sent = tokio::select! {
-        sent = sending.send_all(steps) => sent.map(|()| None),
-        exit = stop.wait() => Ok(Some(exit)),
-        error = closed, if args.follow => return Err(error),
+    let sent = {
+        let mut all = pin!(sending.send_all(steps));
+        tokio::select! {
+            sent = &mut all => sent.map(|()| None),
+            exit = stop.wait() => match is_piped {
+                true => timeout(DRAIN_TIME, all).await.unwrap_or(Ok(())).map(|()| Some(exit)),
+                false => Ok(Some(exit)),
+            },
+            error = closed, if args.follow => return Err(error),
+        }
     };
     let data_dir = args.home.data_dir().unwrap_or_default();
     // After an error there was time enough.

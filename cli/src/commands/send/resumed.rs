@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
-use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place};
+use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place, split};
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Log, Registered};
+use crate::input::follow::{self, Backlog, Log, Registered, SentLog};
 use crate::terminal::status::Status;
 
 /// The logs of `--resume`.
@@ -38,6 +38,8 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
     let logs: Vec<Log> = older.chain(logs).collect();
     let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
     check_count(paths.len(), args)?;
+    let with_backlog: BTreeSet<PathBuf> =
+        backlog.iter().filter_map(|(file, _)| Log::of_rotated(file)).collect();
     renamed.extend(backlog);
     let open = |log: Log| {
         let (link, known_as) = (links.remove(&log.path), renamed.remove(&log.path));
@@ -45,11 +47,11 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         let mut skipped = log.clone().with_all_rotated(&paths).rotated;
         // A run that is given rotated files also sends those after them.
         skipped.retain(|file| log.rotated.is_empty() && log.has_usual_name(file));
-        Ok(TailInput {
-            link,
-            is_edited: registered.get(&log.path).is_some_and(|it| it.is_edited),
-            ..TailInput::new(log, known_as, &paths, args, target, status)?.skipping(skipped)
-        })
+        let is_edited = registered.get(&log.path).is_some_and(|it| it.is_edited);
+        let has_backlog = with_backlog.contains(&log.path);
+        let input =
+            TailInput { link, is_edited, ..TailInput::new(log, known_as, &paths, args, target, status)? };
+        Ok(if has_backlog { input } else { input.skipping(skipped) })
     };
     logs.into_iter().map(open).collect()
 }
@@ -100,6 +102,24 @@ fn take_backlog(
     }
     let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
     for (log, mut files) in by_log {
+        if let Some(saved) = saved_place(&log, args, target) {
+            let lists = || SentLog::all(&saved).filter(|_| args.source.is_none() && paths.contains(&log));
+            match SentLog::load(saved.clone()) {
+                Some(own) => ensure!(
+                    own.has_split(&split(args))
+                        || Backlog::load(log.clone(), saved.clone())
+                            .is_none_or(|backlog| files.iter().all(|file| backlog.known_as(file).is_none())),
+                    "{} was split into records in another way: use --null, --delimiter and --multiline as for that. Nothing was sent",
+                    log.display()
+                ),
+                None => Backlog::begin_after(
+                    lists(),
+                    &Log { path: log.clone(), rotated: files.clone() },
+                    &split(args),
+                    saved.clone(),
+                ),
+            }
+        }
         let Some(backlog) =
             saved_place(&log, args, target).and_then(|saved| Backlog::load(log.clone(), saved))
         else {

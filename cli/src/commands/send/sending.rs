@@ -260,6 +260,7 @@ impl Sending {
                     // The message has the number.
                     self.refuse(at, &error.to_string(), &[])?;
                 }
+                Step::Gap => self.files.add_gap(at),
                 Step::Lost(text) => {
                     self.has_lost = true;
                     self.files.add_gap(at);
@@ -514,7 +515,8 @@ impl Sending {
             && !channel.args.seal
             && let Ok(id) = channel.id(&self.first).await
         {
-            self.files.save_once(channel, id);
+            let producer = self.first.logs().first().and_then(|log| Some(log.publisher()?.producer_id()));
+            self.files.save_once(channel, id, (producer, self.sent));
         }
     }
 

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use netchan::{AckFuture, LogId};
+use netchan_proto::ProducerId;
 
 use super::logs::{MAX_TAILS, saved_place};
 use super::sender::Channel;
@@ -74,9 +75,9 @@ impl SentFiles {
     }
 
     /// Saves the lists of the other files. All their records must be acknowledged.
-    pub(super) fn save_once(&mut self, channel: Channel<'_>, id: LogId) {
+    pub(super) fn save_once(&mut self, channel: Channel<'_>, id: LogId, producer: (Option<ProducerId>, u64)) {
         let list = |(path, end): (PathBuf, _)| {
-            Some(SentLog::once(saved_place(&path, channel.args, channel.target)?, id, path, end))
+            Some(SentLog::once(saved_place(&path, channel.args, channel.target)?, id, producer, path, end))
         };
         let mut lists: Vec<SentLog> = self.once.drain(..).filter_map(list).collect();
         lists.iter_mut().for_each(SentLog::save);

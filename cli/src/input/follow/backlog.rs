@@ -11,6 +11,7 @@ use super::place::WINDOW;
 use super::{Log, SavedPlace, SentLog, is_copy_of};
 use crate::hex::hex;
 use crate::input::content::Content;
+use crate::input::split::Split;
 
 const EXTENSION: &str = "backlog";
 
@@ -54,6 +55,42 @@ impl Backlog {
         }
         let marks: Vec<&str> = self.files.iter().map(|(_, mark)| mark.as_str()).collect();
         let _ = saved.write(marks.join("\n").as_bytes(), true);
+    }
+
+    /// Before the first run of a log that is given with rotated files. If one of the `lists` has lines of them, the files before its last place become
+    /// the backlog, each of which is continued on its own.
+    pub(crate) fn begin_after(
+        lists: impl Iterator<Item = SentLog>,
+        log: &Log,
+        split: &Split,
+        saved: SavedPlace,
+    ) {
+        let mut older = Vec::new();
+        for list in lists {
+            match list.last_place_in(&log.path, split, &[]) {
+                Some(_) if !list.is_once => return Backlog::copy(list.saved(), saved),
+                Some(place) => {
+                    older = log.rotated.iter().filter(|file| place.is_after(file)).cloned().collect();
+                    break;
+                }
+                None if list.is_once
+                    && log.rotated.iter().any(|file| list.start_of(file, split).is_some()) =>
+                {
+                    older.clone_from(&log.rotated)
+                }
+                None => {}
+            }
+        }
+        if !older.is_empty() {
+            Backlog::look(&Log { path: log.path.clone(), rotated: older }).save(saved);
+        }
+    }
+
+    /// Gives a log the backlog that it had under another path.
+    pub(crate) fn copy(from: SavedPlace, to: SavedPlace) {
+        if let Some((marks, _)) = from.beside(EXTENSION).read() {
+            let _ = to.beside(EXTENSION).write(&marks, true);
+        }
     }
 
     /// `None` if no file of `log` was left out.

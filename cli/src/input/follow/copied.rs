@@ -11,7 +11,8 @@ use anyhow::Result;
 use super::current::Current;
 use super::place::Place;
 use super::series::Series;
-use super::{KEEP_ROTATED, Options, Tail, backup, emptied, gone, replaced, rotation, rows};
+use super::{KEEP_ROTATED, Options, Out, Tail, backup, emptied, gone, replaced, rotation, rows};
+use crate::input::Step;
 use crate::input::content::{Content, Version};
 
 /// The state of a log after a copy of it was read to its end.
@@ -102,8 +103,8 @@ impl Tail {
 
     /// The current file was truncated: a rotation has copied it before, and what was not read is in the copy. If there is no copy,
     /// somebody has emptied or edited the file.
-    pub(super) fn recover(&mut self) -> Result<()> {
-        let Some(current) = self.current.take() else { return Ok(()) };
+    pub(super) fn recover(&mut self, out: Out<'_>) -> Result<()> {
+        let Some(mut current) = self.current.take() else { return Ok(()) };
         let place = current.place(&self.options);
         let copy = match self.find_rotated(&place, place.modified)? {
             // It may have got an older time.
@@ -127,6 +128,9 @@ impl Tail {
             // Nothing was read, so that the copy is a file like any other.
         } else if current.has_lines_in(&current.content, &self.options)? {
             self.options.status.warn(edited(&self.path));
+        } else if let Some(row) = current.last_row.take().filter(|_| current.placed.is_some()) {
+            out(Step::Chunk(row))?;
+            self.options.status.tell(replaced(&self.path));
         } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
@@ -135,6 +139,7 @@ impl Tail {
         } else {
             self.lost = Some(gone(&self.path, current.line));
         }
+        self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
         Ok(())
     }

@@ -59,6 +59,8 @@ pub(super) struct Current {
     pub(super) rest: Option<u64>,
     /// When that is sent if no more lines come, though its first line is all that tells where a record begins.
     pub(super) rest_due: Option<Instant>,
+    /// That record, if files are complete: it is sent if the file is overwritten before it is quiet.
+    pub(super) last_row: Option<Chunk>,
     /// The last record ended where the file did at that time. Only a place tells the next run.
     pub(super) is_place_due: bool,
     /// Its name was handed over.
@@ -96,6 +98,7 @@ impl Current {
             placed: None,
             rest: None,
             rest_due: None,
+            last_row: None,
             is_place_due: false,
             is_named: false,
             is_unmatched: false,
@@ -252,13 +255,13 @@ impl Current {
         if options.split.is_lines() {
             self.pass_hole()?;
         }
-        if options.is_complete && !options.seals {
+        if self.line > 0 && !options.seals {
             self.pass_line_end(options)?;
         }
         if !std::mem::replace(&mut self.is_named, true) {
             out(Step::File { name: self.path.display().to_string(), lines: self.line })?;
         }
-        (self.rest, self.rest_due) = (None, None);
+        (self.rest, self.rest_due, self.last_row) = (None, None, None);
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
@@ -279,6 +282,7 @@ impl Current {
                 Ok(Found::Records(chunk)) if chunk.is_open() && !is_sent(&chunk, end, options) => {
                     self.rest = Some(version.len);
                     self.rest_due = (!chunk.is_unterminated()).then(|| due(version, options));
+                    self.last_row = Some(chunk).filter(|_| options.is_complete);
                     self.see_head()?;
                     break;
                 }
@@ -344,7 +348,14 @@ impl Current {
         let is_measured = options.skips
             || version.len - self.offset.min(version.len) <= options.limit as u64 * MAX_MEASURED;
         let from = self.offset.max((rest + 1).saturating_sub(delimiter.len() as u64));
-        if self.content.is_gzip || version.len < rest || !is_measured || self.content.has(delimiter, from)? {
+        let keeps_row = self.last_row.as_ref().is_some_and(|row| row.bytes().len() < WINDOW);
+        self.last_row = None;
+        if self.content.is_gzip
+            || keeps_row
+            || version.len < rest
+            || !is_measured
+            || self.content.has(delimiter, from)?
+        {
             return Ok(false);
         }
         self.rest = Some(version.len);
@@ -411,7 +422,7 @@ impl Current {
         }
         let next = self.content.bytes(self.offset, 2)?;
         let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
-        if end.is_none() && !b"\r\n".starts_with(&next) && self.rest.is_none() && self.line > 0 {
+        if end.is_none() && !b"\r\n".starts_with(&next) && self.rest.is_none() {
             options.status.warn(format_args!(
                 "line {} of {} has grown since it was sent as complete: the channel has the shorter line, and gets the rest as another record",
                 self.line,

@@ -486,6 +486,9 @@ impl Directories {
                 other.display()
             ))),
             (Err(error), _) => version.map(|_| Obstacle::Other(error.to_string())),
+            (Ok(content), _) if packed::format(&content).is_some() && !self.logs.contains_key(log) => {
+                packed::format(&content).map(|format| Obstacle::Other(format!("it is not text but {format}")))
+            }
             // A compressed file is read only when it is complete.
             (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
             (Ok(_), _) if last == version && reported == Some(Obstacle::Damaged) => Some(Obstacle::Damaged),

@@ -100,7 +100,8 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
 const KEEP_ROTATED: &str = "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
-const FILL_GAP: &str = "If you still have the files, put them back and run the command with --resume for";
+const FILL_GAP: &str =
+    "If you have rotated files elsewhere, put them back and run the command with --resume for";
 const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
@@ -246,6 +247,8 @@ pub(crate) struct Tail {
     first_file: Option<Content>,
     /// What to tell the user first.
     lost: Option<String>,
+    /// The last file was not found again.
+    has_gap: bool,
     /// Since when the new file after a rotation has content.
     next_since: Option<Instant>,
     /// The log, while the file before it is still read. It may be deleted meanwhile.
@@ -346,6 +349,7 @@ impl Tail {
             is_left,
             first_file: file,
             lost: None,
+            has_gap: false,
             next_since: None,
             upcoming: None,
             unreadable: None,
@@ -373,13 +377,16 @@ impl Tail {
 
     fn read_current(&mut self, out: Out<'_>) -> Result<Reached> {
         loop {
+            if std::mem::take(&mut self.has_gap) {
+                out(Step::Gap)?;
+            }
             if self.current.is_none() && !self.begin(out)? {
                 return Ok(Reached::End);
             }
             // Looked for before reading: what was written before the writer went on is read then.
             let next = self.next(out)?;
             if self.is_truncated()? {
-                self.recover()?;
+                self.recover(out)?;
                 continue;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
@@ -704,7 +711,8 @@ fn replaced(path: &Path) -> String {
 
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
-        "{} was emptied or edited, with {} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. Only append to a file that is followed",
+        "{0} was emptied or edited, with {1} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. \
+         {FILL_GAP} {0}*",
         path.display(),
         counted(lines, "sent line")
     )

@@ -22,6 +22,9 @@ use crate::input::split::Split;
 /// Bytes at the beginning of a file, and before a place in it, that must be the same.
 pub(super) const WINDOW: usize = 4 << 10;
 
+/// Nanoseconds of a second.
+const SECOND: i64 = 1_000_000_000;
+
 /// A place in a file: where a record begins, or will begin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
@@ -216,6 +219,23 @@ impl Place {
         let len_of = |file: &Neighbour| file.open(true).and_then(|(content, _)| content.len());
         let later: u64 = series.after(last, place.modified).filter_map(|file| len_of(file).ok()).sum();
         Ok(rest + later + len)
+    }
+
+    /// Whether its file may have this modification time now. bzip2 keeps only whole seconds.
+    pub(super) fn may_have_time(&self, modified: i64) -> bool {
+        modified >= self.modified
+            || modified == self.modified.saturating_sub(self.modified.rem_euclid(SECOND))
+    }
+
+    /// Whether `file` was rotated before the one with this place.
+    pub(crate) fn is_after(&self, file: &Path) -> bool {
+        let has_place = |content: Content| self.is_in(&content).unwrap_or(false);
+        match rotation::modified(file) {
+            Some(time) if self.may_have_time(time) => {
+                time <= self.modified && !Content::open(file, true).is_ok_and(has_place)
+            }
+            _ => true,
+        }
     }
 
     /// Of two places in one log, the later one has the greater value.

@@ -4,7 +4,7 @@
 //! the name of its rotations, or have kept its time while the log has gone.
 
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::identity::Identity;
 use super::place::{Hash, Place, WINDOW, window_before};
@@ -23,51 +23,66 @@ pub(crate) struct Part {
 }
 
 impl SentLog {
-    /// Returns whether its path leads to `log`, also through a link that has replaced a directory.
-    fn is_at(&self, log: &Path) -> bool {
-        self.path.file_name() == log.file_name() && self.resolved().is_some_and(|path| path == log)
+    /// Its path now: a link may have replaced a directory.
+    fn resolved(&self) -> PathBuf {
+        let resolved = || Some(self.path.parent()?.canonicalize().ok()?.join(self.path.file_name()?));
+        resolved().unwrap_or_else(|| self.path.clone())
     }
 
-    fn resolved(&self) -> Option<std::path::PathBuf> {
-        Some(self.path.parent()?.canonicalize().ok()?.join(self.path.file_name()?))
-    }
-
-    /// The place at which `log` goes on, in it or in a rotated file, if this is its list from another path or another command. Blocks.
-    pub(crate) fn place_in(&self, log: &Path, options: &Options) -> Option<Place> {
-        let is_here = self.is_at(log);
-        if !is_here && (self.path.file_name() != log.file_name() || self.path.exists()) {
+    /// The file with its last place, if `log` is its log: that or a rotated file. `others` are logs of their own. Blocks.
+    fn holder(&self, log: &Path, split: &Split, others: &[PathBuf]) -> Option<(&SentFile, Option<Content>)> {
+        let is_other = self.path != log && others.contains(&self.path);
+        if self.path.file_name() != log.file_name() || is_other || !self.has_split(split) {
             return None;
         }
-        let last = self.files.last().filter(|last| last.place.split == Hash::of_split(&options.split))?;
+        let (last, is_here) = (self.files.last()?, self.resolved() == log);
         let is_it = |content: &Content| {
             Ok((is_here || self.has_moved(last, content, log)) && last.is_start_of(content))
         };
-        let unpacks = options.split != Split::Whole;
-        match rotation::find(log, Some(last.place.file), unpacks, &options.files, is_it).ok()? {
-            Some((content, _)) => last.end_in(&content, options).ok(),
-            // What has become of the file is found out as after any restart.
-            None => (is_here && self.path != log && self.producer.is_some()).then(|| last.place.clone()),
+        let found = rotation::find(log, Some(last.place.file), *split != Split::Whole, others, is_it).ok()?;
+        // What has become of the file behind a new link is found out as after any restart.
+        let is_linked = is_here && self.path != log && !self.is_once;
+        (found.is_some() || is_linked).then(|| (last, found.map(|(content, _)| content)))
+    }
+
+    /// The last place of `log`, if this is its list from another path or another command. Blocks.
+    pub(crate) fn last_place_in(&self, log: &Path, split: &Split, others: &[PathBuf]) -> Option<&Place> {
+        self.holder(log, split, others).map(|(last, _)| &last.place)
+    }
+
+    /// The same after all records that were sent.
+    pub(crate) fn place_in(&self, log: &Path, options: &Options) -> Option<Place> {
+        match self.holder(log, &options.split, &options.files)? {
+            (last, Some(content)) => last.end_in(&content, options).ok(),
+            (last, None) => Some(last.place.clone()),
         }
     }
 
-    /// The longest beginning of `file` that was sent from this log. Blocks.
-    pub(crate) fn part_of(&self, file: &Path, options: &Options) -> Option<Part> {
-        let content = Content::open(file, options.split != Split::Whole).ok()?;
-        let log = self.resolved().unwrap_or_else(|| self.path.clone());
+    /// The number of its file with which `file` begins, the longest one. Blocks.
+    pub(crate) fn start_of(&self, file: &Path, split: &Split) -> Option<(usize, Content)> {
+        let content = Content::open(file, *split != Split::Whole).ok()?;
+        let (log, modified) = (self.resolved(), content.version().ok()?.modified);
         let is_rotated = rotation::is_rotated(file, &log)
             && (!rotation::may_be_another(file, &log) || Log::alone(log.clone()).has_usual_name(file));
         let is_named = is_rotated || rotation::unpacked(file).is_some_and(|plain| plain == log);
-        let split = Hash::of_split(&options.split);
         let is_it = |(_, sent): &(usize, &SentFile)| {
-            sent.place.split == split
-                && (is_named || self.has_moved(sent, &content, file))
+            let has_moved = self.has_moved(sent, &content, file);
+            sent.place.split == Hash::of_split(split)
+                && (has_moved || is_named && sent.place.may_have_time(modified))
                 && sent.is_start_of(&content)
+                && (has_moved || !sent.is_in_file_before(modified, &log))
         };
-        let (at, sent) =
+        let (at, _) =
             self.files.iter().enumerate().filter(is_it).max_by_key(|(_, sent)| sent.place.offset)?;
+        Some((at, content))
+    }
+
+    /// The beginning of `file` that was sent from this log. Blocks.
+    pub(crate) fn part_of(&self, file: &Path, options: &Options) -> Option<Part> {
+        let (at, content) = self.start_of(file, &options.split)?;
         let is_current =
-            at + 1 == self.files.len() && self.producer.is_some() && Log::of_rotated(file) == Some(log);
-        let end = sent.end_in(&content, options).ok().filter(|end| is_current || end.offset > 0)?;
+            at + 1 == self.files.len() && !self.is_once && Log::of_rotated(file) == Some(self.resolved());
+        let end = self.files[at].end_in(&content, options).ok().filter(|end| is_current || end.offset > 0)?;
         Some(Part { end, is_current })
     }
 
@@ -82,6 +97,14 @@ impl SentLog {
 }
 
 impl SentFile {
+    /// Returns whether a rotated file of `log` from before `time` can be this one. A later file then only has the same lines.
+    fn is_in_file_before(&self, time: i64, log: &Path) -> bool {
+        let files = rotation::rotated(log, &[]).unwrap_or_default();
+        let mut earlier =
+            files.iter().filter(|file| file.modified < time && self.place.may_have_time(file.modified));
+        earlier.any(|file| file.open(true).is_ok_and(|(content, _)| self.is_start_of(&content)))
+    }
+
     /// The place after the last record that was sent. Lines that were skipped make it an earlier one.
     fn end_in(&self, content: &Content, options: &Options) -> io::Result<Place> {
         let (mut end, mut more) = (Place { len: None, ..self.place.clone() }, self.more);

@@ -16,8 +16,6 @@ use super::{Known, SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packe
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
-/// Nanoseconds of a second.
-const SECOND: i64 = 1_000_000_000;
 /// Rotations are counted below this. A higher number in a name may be a time or a process id.
 const MAX_COUNT: u64 = 100;
 /// If the newest rotated file has a higher number than this, numbers most likely rise.
@@ -173,6 +171,12 @@ impl Tail {
              To change them, first send this file once with --resume and the earlier options",
             self.path.display()
         );
+        if matches!(&note, Note::Place { place, .. } if place.split != split && place.offset > 0) {
+            self.options.status.warn(format_args!(
+                "{} is split into records in another way than in the last run: if that is not meant, give --null, --delimiter or --multiline as before",
+                self.path.display()
+            ));
+        }
         // Nothing is known yet of the rotated files that were there when the command began.
         self.past = Past::default();
         match note {
@@ -279,10 +283,8 @@ impl Tail {
 
     /// The time of the oldest rotated file that may have the place but cannot be unpacked, and what to do about it.
     fn packed_since(&self, place: &Place) -> Option<(i64, String)> {
-        // bzip2 keeps only the whole seconds of a file's time.
-        let second = place.modified.saturating_sub(place.modified.rem_euclid(SECOND));
         let files = rotation::rotated(&self.path, &self.options.files).ok()?;
-        let files = files.iter().filter(|file| file.modified >= place.modified || file.modified == second);
+        let files = files.iter().filter(|file| place.may_have_time(file.modified));
         let advice = |file: &Neighbour| {
             let (content, path) = file.open(true).ok()?;
             Some((file.modified, packed::advice(&content, &path, self.options.follows)?))
@@ -383,6 +385,7 @@ impl Tail {
                 self.lost = Some(gone(&self.path, lines));
             }
         }
+        self.has_gap = !place.is_blank();
         self.was_empty = place.is_blank().then_some(place.file);
         self.rotated_after = Some(place.modified);
         Ok(())

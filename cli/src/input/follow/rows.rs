@@ -54,7 +54,9 @@ pub(super) fn is_table(path: &Path) -> bool {
 
 /// Returns whether it is usual that such a file is written anew.
 pub(super) fn is_export(path: &Path, options: &Options) -> bool {
-    options.split.is_lines() && (is_table(path) || options.is_complete && !options.seals)
+    options.split.is_lines()
+        && (is_table(path)
+            || options.is_complete && !options.seals && !rotation::name(path).ends_with(b".log"))
 }
 
 fn hash(line: &[u8]) -> Option<Hash> {

@@ -12,14 +12,17 @@ use std::time::{Duration, Instant};
 use netchan::LogId;
 use netchan_proto::ProducerId;
 
-use super::place::{Note, Place, Relation, WINDOW, begins_with};
+use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with};
 use super::rows::Rows;
 use super::{Known, Options, SavedPlace, rotation};
 use crate::input::content::Content;
+use crate::input::split::Split;
 
 /// The extension of the lists, and that for a file which was sent without `--resume` and `--follow`.
 const EXTENSION: &str = "sent";
 const ONCE: &str = "once.sent";
+/// The extension of an empty file beside a list, see [`SentLog::set_left`].
+const LEFT: &str = "left";
 /// Files of one log, and lists of one machine. The oldest are forgotten.
 const MAX_FILES: usize = 512;
 const MAX_LISTS: usize = 4096;
@@ -31,8 +34,10 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct SentLog {
     saved: SavedPlace,
     pub(super) channel: LogId,
-    /// `None` if the file was sent without `--resume` and `--follow`.
+    /// `None` if the records were written without a connection.
     pub(crate) producer: Option<ProducerId>,
+    /// The file was sent without `--resume` and `--follow`.
+    pub(crate) is_once: bool,
     pub(crate) path: PathBuf,
     /// The newest last.
     pub(super) files: Vec<SentFile>,
@@ -76,10 +81,17 @@ impl SentLog {
         list
     }
 
-    /// The list of a file that was sent up to `place`, without `--resume` and `--follow`.
-    pub(crate) fn once(saved: SavedPlace, channel: LogId, path: PathBuf, place: Place) -> SentLog {
-        let mut list = SentLog { path, ..SentLog::empty(saved.beside(ONCE), channel) };
-        list.add(0, place, Rows::default());
+    /// The list of a file that was sent up to `place`, without `--resume` and `--follow`, by a producer with so many records.
+    pub(crate) fn once(
+        saved: SavedPlace,
+        channel: LogId,
+        (producer, count): (Option<ProducerId>, u64),
+        path: PathBuf,
+        place: Place,
+    ) -> SentLog {
+        let mut list =
+            SentLog { path, producer, is_once: true, ..SentLog::empty(saved.beside(ONCE), channel) };
+        list.add(count, place, Rows::default());
         list
     }
 
@@ -88,6 +100,7 @@ impl SentLog {
             saved,
             channel,
             producer: None,
+            is_once: false,
             path: PathBuf::new(),
             files: Vec::new(),
             gaps: Vec::new(),
@@ -102,10 +115,35 @@ impl SentLog {
         SentLog::read(saved.beside(EXTENSION))
     }
 
+    /// The lists of all channels, in the directory of `saved`.
+    pub(crate) fn all(saved: &SavedPlace) -> impl Iterator<Item = SentLog> + use<> {
+        saved.all(EXTENSION).into_iter().filter_map(SentLog::read)
+    }
+
     /// The other lists of its channel.
     pub(crate) fn others(&self) -> Vec<SentLog> {
-        let others = self.saved.all(EXTENSION).into_iter().filter(|other| *other != self.saved);
-        others.filter_map(SentLog::read).filter(|list| list.channel == self.channel).collect()
+        SentLog::all(&self.saved)
+            .filter(|list| list.channel == self.channel && list.saved != self.saved)
+            .collect()
+    }
+
+    /// Notes that the log goes on in another list. It may come back.
+    pub(crate) fn set_left(&self) {
+        let _ = self.saved.clone().beside(LEFT).write(b"", false);
+    }
+
+    pub(crate) fn was_left(&self) -> bool {
+        self.saved.clone().beside(LEFT).modified().is_some()
+    }
+
+    /// Where the place of its log is saved.
+    pub(crate) fn saved(&self) -> SavedPlace {
+        self.saved.clone()
+    }
+
+    /// Returns whether its last file was split in this way.
+    pub(crate) fn has_split(&self, split: &Split) -> bool {
+        self.files.last().is_none_or(|last| last.place.split == Hash::of_split(split))
     }
 
     /// Returns whether a command follows the log now.
@@ -115,6 +153,9 @@ impl SentLog {
 
     /// Takes over what the channel knows of the producer: more after a kill, less after a restore.
     pub(crate) fn correct(&mut self, known: &Known) {
+        if self.is_once {
+            return self.files.retain(|file| file.sequence <= known.sequence);
+        }
         let Ok(Note::Place { sequence, place }) = known.note.parse() else { return self.files.clear() };
         while self.files.pop_if(|last| last.sequence > sequence).is_some() {}
         self.add(sequence, place, Rows::default());
@@ -217,7 +258,7 @@ impl SentLog {
     fn encode(&self) -> Vec<u8> {
         let [channel, producer] =
             [self.channel.0, self.producer.map_or([0; 16], |id| id.0)].map(u128::from_be_bytes);
-        let header = format!("sent1 {channel:x} {producer:x} {}", self.is_whole);
+        let header = format!("sent1 {channel:x} {producer:x} {} {}", self.is_once, self.is_whole);
         let mut lines = String::new();
         for SentFile { sequence, place, more, rows } in &self.files {
             let _ = writeln!(lines, "file {more} {rows} {}", place.note(*sequence));
@@ -234,11 +275,12 @@ impl SentLog {
         let parts: Vec<&[u8]> = bytes.split(|byte| *byte == 0).collect();
         let [header, path, lines, b""] = parts[..] else { return None };
         let header: Vec<&str> = std::str::from_utf8(header).ok()?.split(' ').collect();
-        let ["sent1", channel, producer, is_whole] = header[..] else { return None };
+        let ["sent1", channel, producer, is_once, is_whole] = header[..] else { return None };
         let id = |text| u128::from_str_radix(text, 16).ok().map(u128::to_be_bytes);
         let mut list = SentLog {
             producer: Some(ProducerId(id(producer)?)).filter(|id| id.0 != [0; 16]),
             path: OsStr::from_bytes(path).into(),
+            is_once: is_once.parse().ok()?,
             is_whole: is_whole.parse().ok()?,
             ..SentLog::empty(saved, LogId(id(channel)?))
         };
@@ -279,7 +321,6 @@ impl SentFile {
 mod tests {
     use super::*;
     use crate::input::follow::identity::Identity;
-    use crate::input::split::Split;
 
     fn place(file: u64, offset: u64) -> Place {
         let first = Place::first(file.cast_signed(), None, &Split::Whole);

@@ -119,7 +119,7 @@ impl Run {
                     }
                 }
                 Step::Lost(text) => lost.push(text),
-                Step::File { .. } | Step::ChunkStart(_) => {}
+                Step::File { .. } | Step::ChunkStart(_) | Step::Gap => {}
                 Step::Excess(_) | Step::TooLong(_) | Step::End { .. } => panic!("{step:?}"),
             }
             Ok(())
