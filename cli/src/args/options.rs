@@ -122,6 +122,8 @@ fn address(text: &str) -> Result<String, String> {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Limits {
     /// Delete records older than this (7d, 12h), or `none`
+    ///
+    /// Records are deleted in segments, so some stay longer. A segment stays whole while --least-records or --least-size needs one of its records.
     #[arg(long, value_name = "AGE", env = "NETCHAN_KEEP_AGE", value_parser = age_limit)]
     pub(crate) keep_age: Option<Limit<Duration>>,
     /// Delete the oldest records beyond this size (500M, 20G), or `none`

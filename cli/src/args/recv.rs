@@ -84,18 +84,20 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, channel, epoch, pos)'
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch, pos)'
     netchan recv orders --from earliest --position orders.at --exec 'sh load.sh'
   with this in load.sh:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
       SELECT coalesce(iif(json_valid(body), body ->> 'id', NULL), '$NETCHAN_POSITION'),
-        body, '$NETCHAN_CHANNEL', $NETCHAN_EPOCH, $NETCHAN_OFFSET
+        body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
       FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
   This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
 ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
-  If the node is restored from a backup (a roll-back), `send --follow` sends records again, at new positions. Rows with their own IDs \
-need nothing then: delete none. Of the others, delete those that the message names: WHERE id LIKE '%:%:%' AND channel = 'NAME' AND epoch <= EPOCH AND pos >= OFFSET. That needs --position: a --cursor is restored with the backup.
+  If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
+need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
+    DELETE FROM orders WHERE id LIKE '%:%:%' AND epoch <= EPOCH AND pos >= OFFSET
+      AND body IN (SELECT body FROM orders WHERE epoch > EPOCH)
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \

@@ -126,7 +126,7 @@ pub(crate) struct Send {
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
     /// names them in a file of up to 64 MiB that is no .log. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
-    /// FILE is known by its path. This machine's data directory also knows it after it was renamed, moved or compressed by gzip, and after a
+    /// FILE is known by its path. This machine's data directory also knows it after it was renamed, moved on its volume or compressed by gzip, and after a
     /// plain `send`. A copy under another name is a new file.
     ///
     /// A symbolic link counts as the file that it points to. If one such as app.log -> app-20261219.log has moved on since the

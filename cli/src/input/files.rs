@@ -253,10 +253,8 @@ pub(crate) fn read(
                 let content = Content::open(&path, reading.split != Split::Whole).with_context(name)?;
                 let mut input = Measured::new(content.from(0).with_context(name)?);
                 let lines = read_one(&mut input, &source.name, reading, out)?;
-                if let (Ok(path), Ok(place)) =
-                    (path.canonicalize(), input.place(&content, lines, &reading.split))
-                {
-                    out(Step::End { path, place })?;
+                if let Some(file) = input.finish(&path, &content, lines, &reading.split) {
+                    out(Step::End(file))?;
                 }
             }
         }

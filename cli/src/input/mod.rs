@@ -16,11 +16,9 @@ pub(crate) mod split;
 #[cfg(test)]
 pub(crate) mod fixture;
 
-use std::path::PathBuf;
-
 use bytes::Bytes;
 
-use self::follow::{Place, Rows};
+use self::follow::{Place, ReadFile, Rows};
 use self::split::{Chunk, InputError};
 
 /// The header of a record that ended its input without a delimiter. Its value is empty.
@@ -33,8 +31,8 @@ pub(crate) enum Step {
     File { name: String, lines: u64 },
     /// Save this durably before anything later is sent.
     Place { place: Place, when: PlaceWhen, rows: Rows },
-    /// A file that is sent only once was read up to this place, its end.
-    End { path: PathBuf, place: Place },
+    /// A file that is sent only once was read to its end.
+    End(ReadFile),
     /// Send these records.
     Chunk(Chunk),
     /// Where the next chunk begins, if one of its lines may end the run.

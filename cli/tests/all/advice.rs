@@ -236,9 +236,12 @@ fn a_number_that_is_compared_with_value_suggests_the_json_field() {
 fn a_multiline_pattern_that_matches_no_line_is_reported() {
     let dir = TestDir::new();
     std::fs::write(dir.path("a.log"), "[2026-12-25] up\n".repeat(10)).unwrap();
-    for mode in ["", "--resume"] {
+    for mode in ["--resume", ""] {
         let stderr = |regex| {
-            dir.run(&format!("send x a.log {mode} --multiline {regex} --listen none")).success().stderr
+            let channel = format!("x{}", str::len(regex));
+            dir.run(&format!("send {channel} a.log {mode} --multiline {regex} --listen none"))
+                .success()
+                .stderr
         };
         assert_says(&stderr("^2026"), &["a.log", "--multiline"]);
         assert!(!stderr("^.2026").contains("--multiline"));

@@ -304,3 +304,33 @@ fn a_sender_gives_the_data_directory_back_to_serve_and_loses_nothing() {
         assert!(sender.is_running());
     }
 }
+
+#[test]
+fn a_serve_that_waits_and_is_suspended_holds_up_no_sender() {
+    let dir = TestDir::new();
+    let (first, mut stdin) = dir.spawn_piped("send first --acks --listen none");
+    std::io::Write::write_all(&mut stdin, b"1\n").unwrap();
+    first.wait_for_stdout(2);
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("serve takes over");
+    let (mut sender, mut lines) = dir.spawn_piped("send x --acks --listen none -v");
+    std::io::Write::write_all(&mut lines, b"1\n").unwrap();
+    sender.wait_for_stdout(2);
+    node.signal("STOP");
+    first.kill();
+    sender.wait_for_line("giving the data directory");
+    std::io::Write::write_all(&mut lines, b"2\n").unwrap();
+    drop(lines);
+    assert_eq!(sender.wait().success().lines(), ["1", "2"]);
+}
+
+#[test]
+fn a_sender_reads_a_token_from_a_pipe_once() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("in"), "1\n").unwrap();
+    let (sender, mut stdin) = dir.spawn_piped("send x --follow in --token-file /dev/stdin --listen none");
+    std::io::Write::write_all(&mut stdin, b"a-secret-that-is-long-enough\n").unwrap();
+    drop(stdin);
+    assert_eq!(dir.run("recv x --from earliest --count 1").success().lines(), ["1"]);
+    drop(sender);
+}

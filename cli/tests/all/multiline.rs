@@ -140,3 +140,12 @@ fn no_line_is_lost_or_sent_twice_if_the_sender_is_killed() {
     dir.run(&format!("send x --resume app.log {FIRST}")).success();
     assert_eq!(received(&dir, "x").join("|").replace('|', "\n"), all + "end");
 }
+
+#[test]
+fn a_run_that_splits_the_log_in_another_way_says_so() {
+    let dir = TestDir::new();
+    append(&dir, "10:01 one\n");
+    dir.run("send x app.log --resume").success();
+    let said = dir.run(&format!("send x app.log --resume {FIRST}")).success().stderr;
+    assert!(said.contains("in another way than in the last run"), "{said}");
+}

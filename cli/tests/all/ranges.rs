@@ -158,5 +158,6 @@ fn the_last_record_of_busy_channels_is_one() {
         assert_eq!(dir.run("recv s/* --last 1 --no-follow").success().lines(), ["line"]);
         assert_eq!(dir.run("recv s/* --last 1 --each --no-follow").success().lines(), ["line", "line"]);
         assert_eq!(dir.run("recv s/a --last 1 --no-follow").success().lines(), ["line"]);
+        assert!(dir.run("recv s/a --last 1 --until 20ms").success().lines().len() <= 1);
     }
 }

@@ -63,6 +63,7 @@ fn what_a_plain_send_has_not_put_into_this_channel_is_sent() {
         ("$NC send y a", "1 2"),
         ("$NC send x a --key-field k --skip-invalid || true", "1 2"),
         ("$NC send x a --whole", "1 2  1 2"),
+        ("mkdir d; cp a d; touch -d @9 a d/a; $NC send x d/a; rm -r d", "1 2 1 2"),
         ("cp -p a b; $NC send x b", "1 2 1 2"),
         ("echo 0 >a; $NC send x a; seq 2 >a", "0 1 2"),
     ] {
@@ -232,4 +233,23 @@ fn rotated_files_are_not_added_in_another_form_than_their_log() {
     );
     let said = shell(&dir, "$NC send x a.log* --resume").code(1).stderr;
     assert!(said.contains("in another way") && received(&dir) == "2", "{said}");
+}
+
+#[test]
+fn a_file_that_differs_in_its_middle_from_what_a_plain_send_has_sent_is_new() {
+    let dir = TestDir::new();
+    run(&dir, "seq 5000 >a; $NC send x a; seq 5001 | sed s/^2500$/XXXX/ >a; $NC send x a --resume");
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 10_001);
+}
+
+#[test]
+fn of_given_rotated_files_only_one_that_was_missed_is_named() {
+    let dir = TestDir::new();
+    run(&dir, "echo 1 >a.log; touch -d @1 a.log; $NC send x a.log --resume; mv a.log a.log.1; echo 3 >a.log");
+    assert_eq!(run(&dir, "$NC send x a.log* --resume; $NC send x a.log* --resume"), "");
+    let said =
+        run(&dir, "mv a.log.1 a.log.2; echo 2 >a.log.1; touch -d @2 a.log.1; $NC send x a.log* --resume");
+    assert!(said.contains("a.log.1 was not sent"), "{said}");
+    run(&dir, "$NC send x a.log.1 --resume");
+    assert_eq!(received(&dir), "1 3 2");
 }

@@ -16,6 +16,10 @@ use crate::terminal::status::Status;
 /// Says which arguments contradict each other.
 pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv, String> {
     if args.by == By::Time {
+        if args.start.last.is_some() {
+            // The search and the receiver must end at the same time.
+            args.until = args.until.map(|until| When::At(until.at(time::now())));
+        }
         return match (&args.start.from, &args.start.since) {
             (Some(_), Some(_)) => Err("--from and --since both say where to start: use one of them".into()),
             _ => Ok(args),

@@ -71,7 +71,7 @@ impl Continuing<'_> {
         found.retain(|(place, _)| Some(place.progress()) > reached);
         if let Some((place, list)) = found.into_iter().max_by_key(|(place, _)| place.progress()) {
             self.mention_earlier(&log, &list, None);
-            let is_continued = !list.is_once;
+            let is_continued = !list.is_once();
             if is_continued {
                 list.set_left();
                 Backlog::copy(list.saved(), own.saved());
@@ -86,7 +86,7 @@ impl Continuing<'_> {
         }
         lists.retain(|list| list.start_of(&log, &options.split).is_some());
         // The next run of a log sends what a restore has taken from it.
-        for list in lists.iter_mut().filter(|list| list.is_once) {
+        for list in lists.iter_mut().filter(|list| list.is_once()) {
             self.correct(list).await?;
         }
         let parts = lists.iter().filter_map(|list| Some((list.part_of(&log, options)?, list)));
@@ -127,7 +127,7 @@ impl Continuing<'_> {
     }
 
     fn mention_earlier(&self, log: &Path, list: &SentLog, lines: Option<u64>) {
-        let how = match list.is_once {
+        let how = match list.is_once() {
             true if list.path == log => "without --follow or --resume".to_owned(),
             false if list.path == log => "with another address of the channel".to_owned(),
             _ => format!("as {}", list.path.display()),

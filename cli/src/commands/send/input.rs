@@ -1,6 +1,7 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::mpsc as thread_channel;
 
 use anyhow::{Result, anyhow};
@@ -157,7 +158,7 @@ impl Input {
             None => inputs.iter().map(|(_, input)| input.log.path.clone()).collect(),
         };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
-        let (mut lost, mut new, mut failed) = (Vec::new(), Vec::new(), None);
+        let (mut lost, mut new, mut added, mut failed) = (Vec::new(), Vec::new(), Vec::new(), None);
         for (
             mut at,
             TailInput {
@@ -195,8 +196,8 @@ impl Input {
             let own = sent.as_mut().filter(|_| link.is_none());
             let earlier = continuing.earlier(own, &known, &mut beginning, unreached.as_deref()).await?;
             let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
-            if is_new(&known) && earlier.is_none() && has_lines && !Backlog::has_named(&known_as) {
-                new.push(path.clone());
+            if is_new(&known) && earlier.is_none() && has_lines {
+                if Backlog::has_named(&known_as) { &mut added } else { &mut new }.push(path.clone());
             }
             let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
             let (tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
@@ -224,6 +225,9 @@ impl Input {
         }
         if let Some(error) = failed.take_if(|_| tails.is_empty()) {
             return Err(error);
+        }
+        if let Some(files) = (Log { path: PathBuf::new(), rotated: added }).rotated_in_words() {
+            status.tell(format_args!("{files} added to {} now", channel.target));
         }
         continuing.mention_copies(&new);
         continuing.mention_new(&senders[0], &new).await;

@@ -70,10 +70,10 @@ impl Continuing<'_> {
 
     /// Removes the files from `log` that are no rotations of it, and returns them.
     async fn take_separate(&self, log: &mut Log, known: &Known) -> Result<Vec<PathBuf>> {
+        let sent = saved_place(&log.path, self.channel.args, self.channel.target).and_then(SentLog::load);
         let roles = spawn_blocking({
-            let (log, known) = (log.clone(), known.clone());
-            let saved = saved_place(&log.path, self.channel.args, self.channel.target);
-            move || log.roles(&known, saved.and_then(SentLog::load).as_ref())
+            let (log, known, sent) = (log.clone(), known.clone(), sent.clone());
+            move || log.roles(&known, sent.as_ref())
         });
         let mut separate = Vec::new();
         for (file, role) in std::mem::take(&mut log.rotated).into_iter().zip(roles.await?) {
@@ -83,12 +83,14 @@ impl Continuing<'_> {
                 log.rotated.push(file);
             }
         }
+        let modified = |file: &Path| file.metadata().and_then(|file| file.modified()).ok();
         // `gzip` makes a newer file of an older rotation.
         let is_own = |file: &&PathBuf| {
             name_before_gzip(file).is_none()
                 && !name_after_gzip(file).exists()
                 && !known.is_in(file)
                 && is_no_rotation(file, &log.path)
+                && modified(file) > modified(&log.path)
         };
         if let Some(file) = log.rotated.iter().filter(|_| known.is_in(&log.path)).find(is_own) {
             self.options.status.warn(format_args!(
@@ -96,6 +98,14 @@ impl Continuing<'_> {
                 file.display(),
                 log.path.display()
             ));
+        } else if let Some(sent) = sent.filter(|sent| sent.is_whole() && !known.note.is_empty()) {
+            if let Some(file) = log.rotated.iter().find(|file| sent.lacks(file)) {
+                self.options.status.tell(format_args!(
+                    "{} was not sent as a part of {}, and is older than what was: to add it, give it alone with --resume",
+                    file.display(),
+                    log.path.display()
+                ));
+            }
         } else if let Some(files) = log.rotated_in_words().filter(|_| !known.note.is_empty()) {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(

@@ -107,8 +107,9 @@ fn take_backlog(
             match SentLog::load(saved.clone()) {
                 Some(own) => ensure!(
                     own.has_split(&split(args))
-                        || Backlog::load(log.clone(), saved.clone())
-                            .is_none_or(|backlog| files.iter().all(|file| backlog.known_as(file).is_none())),
+                        || Backlog::load(log.clone(), saved.clone()).is_none_or(|backlog| files
+                            .iter()
+                            .all(|file| backlog.known_as(file, false).is_none())),
                     "{} was split into records in another way: use --null, --delimiter and --multiline as for that. Nothing was sent",
                     log.display()
                 ),
@@ -128,7 +129,7 @@ fn take_backlog(
         let mut later = Log::alone(log);
         later.sort_by_age(&mut files);
         for file in files {
-            match backlog.known_as(&file) {
+            match backlog.known_as(&file, args.files.len() == 1 && paths.len() == 1) {
                 Some(known_as) => match found.iter().find(|(_, other)| *other == known_as) {
                     None => found.push((file, known_as)),
                     Some((twin, _)) if follow::is_copy_of(&file, twin) => paths.retain(|path| *path != file),
@@ -145,7 +146,7 @@ fn take_backlog(
         paths.retain(|path| !later.rotated.contains(path) && found.iter().all(|(file, _)| file != path));
         if let Some(files) = later.rotated_in_words() {
             let text = format!(
-                "{files} left out: what was written since the first run of {} is sent as lines of that log",
+                "{files} left out, since these lines are sent as those of {}, or have been",
                 later.path.display()
             );
             ensure!(

@@ -247,7 +247,7 @@ impl Sending {
                     }
                 }
                 Step::Place { place, when, rows } => self.save_place(at, place, when, rows).await?,
-                Step::End { path, place } => self.files.add_once(path, place),
+                Step::End(file) => self.files.add_once(file),
                 Step::ChunkStart(next) => start = Some(next),
                 Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
                 Step::Excess(bytes) => {

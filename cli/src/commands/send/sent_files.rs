@@ -1,7 +1,6 @@
 //! Enters places into this machine's lists of sent files, once the records before them are acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
@@ -10,7 +9,7 @@ use netchan_proto::ProducerId;
 
 use super::logs::{MAX_TAILS, saved_place};
 use super::sender::Channel;
-use crate::input::follow::{Place, Rows, SentLog};
+use crate::input::follow::{Place, ReadFile, Rows, SentLog};
 
 /// A place with its sequence, after a gap or not.
 struct Pending {
@@ -30,7 +29,7 @@ struct Open {
 pub(super) struct SentFiles {
     open: BTreeMap<usize, Open>,
     /// The first files that were read to their ends without `--resume` and `--follow`.
-    once: Vec<(PathBuf, Place)>,
+    once: Vec<ReadFile>,
 }
 
 impl SentFiles {
@@ -55,9 +54,9 @@ impl SentFiles {
         }
     }
 
-    pub(super) fn add_once(&mut self, path: PathBuf, end: Place) {
-        if self.once.len() < MAX_TAILS && end.line() > 0 {
-            self.once.push((path, end));
+    pub(super) fn add_once(&mut self, file: ReadFile) {
+        if self.once.len() < MAX_TAILS {
+            self.once.push(file);
         }
     }
 
@@ -76,8 +75,8 @@ impl SentFiles {
 
     /// Saves the lists of the other files. All their records must be acknowledged.
     pub(super) fn save_once(&mut self, channel: Channel<'_>, id: LogId, producer: (Option<ProducerId>, u64)) {
-        let list = |(path, end): (PathBuf, _)| {
-            Some(SentLog::once(saved_place(&path, channel.args, channel.target)?, id, producer, path, end))
+        let list = |file: ReadFile| {
+            Some(SentLog::once(saved_place(&file.path, channel.args, channel.target)?, id, producer, file))
         };
         let mut lists: Vec<SentLog> = self.once.drain(..).filter_map(list).collect();
         lists.iter_mut().for_each(SentLog::save);

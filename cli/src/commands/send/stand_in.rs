@@ -7,7 +7,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use anyhow::{Error, Result};
-use netchan::{ErrorKind, Node, Target};
+use netchan::{ErrorKind, Node, NodeBuilder, Target};
 use netchan_store::Standby;
 use tokio::spawn;
 use tokio::sync::oneshot;
@@ -23,6 +23,9 @@ use crate::terminal::status::Status;
 pub(super) const SHUTDOWN: Duration = Duration::from_secs(2);
 /// How often to look for a waiting `serve`, and for a free directory while the connection is lost.
 const INTERVAL: Duration = Duration::from_millis(250);
+/// How long to keep the directory if `serve` waits for it and has not taken it: it may be suspended. The time doubles with each try.
+const MIN_PAUSE: Duration = Duration::from_secs(15);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// A command that gives up sooner must not depend on how fast the directory changes hands.
 const MIN_WAIT: Duration = Duration::from_secs(10);
 
@@ -67,7 +70,7 @@ impl StandIn {
         if !is_local || serves || is_direct || args.wait.is_some_and(|wait| wait < MIN_WAIT) {
             return Ok((node, StandIn(None)));
         }
-        let guest = args.home.here(true)?.guest(true).start().await?;
+        let guest = without_tokens(args)?.guest(true).start().await?;
         let (stop, stopped) = oneshot::channel();
         let ended = spawn(run(node, args.clone(), connections.clone(), stopped, status));
         Ok((guest, StandIn(Some(Task { stop, ended }))))
@@ -104,9 +107,10 @@ async fn run(
     status: Status,
 ) -> Result<()> {
     let standby = Standby::of(Some(&args.home.data_dir()?));
+    let mut pause = Duration::ZERO;
     loop {
         let goes_on = tokio::select! {
-            held = hold_until_wanted(&node, &standby, &connections) => held.map(|()| true)?,
+            held = hold_until_wanted(&node, &standby, &connections, pause) => held.map(|()| true)?,
             _ = &mut stopped => false,
         };
         node.shutdown(SHUTDOWN).await?;
@@ -115,12 +119,33 @@ async fn run(
         }
         status.say("giving the data directory to netchan serve");
         // It lets the waiting program go first.
-        node = start_node(&args, status).await?;
+        node = match start_node(&args, status).await {
+            Ok(node) => node,
+            Err(error) => {
+                status.tell(format_args!(
+                    "{error:#}: while serve is down, this command serves only this machine"
+                ));
+                without_tokens(&args)?.start().await?
+            }
+        };
+        let is_back = node.is_holder() && standby.is_waiting();
+        pause = if is_back { (pause * 2).clamp(MIN_PAUSE, MAX_PAUSE) } else { Duration::ZERO };
     }
 }
 
-/// Ready when `node` has the directory, and `serve` waits for it.
-async fn hold_until_wanted(node: &Node, standby: &Standby, connections: &Connections) -> Result<()> {
+/// A node that does not listen. A file with a token may be gone by now, or be a pipe.
+fn without_tokens(args: &args::Send) -> Result<NodeBuilder> {
+    Ok(Node::builder().data_dir(args.home.data_dir()?).shared(true))
+}
+
+/// Ready when `node` has the directory, and `serve` waits for it, but not before `pause`.
+async fn hold_until_wanted(
+    node: &Node,
+    standby: &Standby,
+    connections: &Connections,
+    pause: Duration,
+) -> Result<()> {
+    sleep(pause).await;
     while !node.is_holder() {
         connections.lost().await;
         // Any request takes a free directory.

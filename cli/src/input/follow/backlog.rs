@@ -68,12 +68,12 @@ impl Backlog {
         let mut older = Vec::new();
         for list in lists {
             match list.last_place_in(&log.path, split, &[]) {
-                Some(_) if !list.is_once => return Backlog::copy(list.saved(), saved),
+                Some(_) if !list.is_once() => return Backlog::copy(list.saved(), saved),
                 Some(place) => {
                     older = log.rotated.iter().filter(|file| place.is_after(file)).cloned().collect();
                     break;
                 }
-                None if list.is_once
+                None if list.is_once()
                     && log.rotated.iter().any(|file| list.start_of(file, split).is_some()) =>
                 {
                     older.clone_from(&log.rotated)
@@ -99,13 +99,18 @@ impl Backlog {
             saved.clone().beside(EXTENSION).read().and_then(|(bytes, _)| String::from_utf8(bytes).ok());
         let files: Vec<_> =
             marks.unwrap_or_default().lines().map(|mark| (PathBuf::new(), mark.to_owned())).collect();
-        let sent = SentLog::load(saved).filter(|sent| !sent.gaps.is_empty());
-        (!files.is_empty() || sent.is_some()).then_some(Backlog { log, files, sent })
+        let sent = SentLog::load(saved);
+        (!files.is_empty() || sent.as_ref().is_some_and(|sent| !sent.gaps.is_empty())).then_some(Backlog {
+            log,
+            files,
+            sent,
+        })
     }
 
-    /// The path by which the channel is to know `file`, if it was left out.
-    pub(crate) fn known_as(&self, file: &Path) -> Option<PathBuf> {
-        let is_missed = self.sent.as_ref().is_some_and(|sent| sent.has_missed(file));
+    /// The path by which the channel is to know `file`, if it was left out. One that `is_alone` on the command line need only be missing in the list.
+    pub(crate) fn known_as(&self, file: &Path, is_alone: bool) -> Option<PathBuf> {
+        let is_missed =
+            self.sent.as_ref().is_some_and(|sent| sent.has_missed(file) || is_alone && sent.lacks(file));
         let mark =
             mark(file).filter(|mark| is_missed || self.files.iter().any(|(_, saved)| saved == mark))?;
         Some(self.log.join(mark))

@@ -11,7 +11,7 @@
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
 //! [`directories`]. The [`backlog`] is what a first run leaves out, and [`checksums`] find edits.
 //!
-//! This machine also lists the files that were [`sent`], for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
+//! This machine also lists the files that were [`sent`], or [`measured`] by a plain `send`, for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
 
 mod backlog;
 mod backup;
@@ -27,6 +27,7 @@ mod joined;
 mod late;
 mod link;
 mod logs;
+mod measured;
 mod packed;
 mod past;
 mod place;
@@ -65,11 +66,11 @@ use self::joined::Rest;
 use self::late::Late;
 pub(crate) use self::link::EarlierTarget;
 pub(crate) use self::logs::Log;
+pub(crate) use self::measured::{Measured, ReadFile};
 pub(crate) use self::past::Beginning;
 use self::past::{Mark, Past};
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
-pub(crate) use self::recognition::Measured;
 pub(crate) use self::registry::{Registered, forget, register, registered_as};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of, is_no_rotation};
 pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip};
@@ -698,7 +699,7 @@ fn cannot_list(path: &Path) -> String {
 
 fn gone(path: &Path, lines: u64) -> String {
     format!(
-        "{0}: the file of which {1} sent is gone, or was edited. Its unsent lines, and rotated files that are gone too, are lost; the files \
+        "{0}: the file of which {1} sent is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
          that are left are sent from their first lines. {FILL_GAP} {0}*. To avoid this, {KEEP_ROTATED}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },

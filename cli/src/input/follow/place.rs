@@ -227,6 +227,11 @@ impl Place {
             || modified == self.modified.saturating_sub(self.modified.rem_euclid(SECOND))
     }
 
+    /// Whether its file had this very time. Whole seconds do not count: archives and builds give them to many files.
+    pub(super) fn has_exact_time(&self, modified: i64) -> bool {
+        modified == self.modified && modified % SECOND != 0
+    }
+
     /// Whether `file` was rotated before the one with this place.
     pub(crate) fn is_after(&self, file: &Path) -> bool {
         let has_place = |content: Content| self.is_in(&content).unwrap_or(false);

@@ -6,12 +6,15 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use super::identity::Identity;
-use super::place::{Hash, Place, WINDOW, window_before};
+use super::measured::Measured;
+use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
 use super::{Log, Options, rotation};
 use crate::input::content::Content;
 use crate::input::split::{Found, Split, Splitter};
+
+/// Bytes that are read at a time for a checksum.
+const BLOCK: usize = 256 << 10;
 
 /// How much of a file was sent before.
 #[derive(Clone, Debug)]
@@ -36,12 +39,11 @@ impl SentLog {
             return None;
         }
         let (last, is_here) = (self.files.last()?, self.resolved() == log);
-        let is_it = |content: &Content| {
-            Ok((is_here || self.has_moved(last, content, log)) && last.is_start_of(content))
-        };
+        let is_it =
+            |content: &Content| Ok((is_here || self.has_moved(last, content)) && last.is_start_of(content));
         let found = rotation::find(log, Some(last.place.file), *split != Split::Whole, others, is_it).ok()?;
         // What has become of the file behind a new link is found out as after any restart.
-        let is_linked = is_here && self.path != log && !self.is_once;
+        let is_linked = is_here && self.path != log && !self.is_once();
         (found.is_some() || is_linked).then(|| (last, found.map(|(content, _)| content)))
     }
 
@@ -53,7 +55,7 @@ impl SentLog {
     /// The same after all records that were sent.
     pub(crate) fn place_in(&self, log: &Path, options: &Options) -> Option<Place> {
         match self.holder(log, &options.split, &options.files)? {
-            (last, Some(content)) => last.end_in(&content, options).ok(),
+            (last, Some(content)) => self.end_in(last, &content, options),
             (last, None) => Some(last.place.clone()),
         }
     }
@@ -66,7 +68,7 @@ impl SentLog {
             && (!rotation::may_be_another(file, &log) || Log::alone(log.clone()).has_usual_name(file));
         let is_named = is_rotated || rotation::unpacked(file).is_some_and(|plain| plain == log);
         let is_it = |(_, sent): &(usize, &SentFile)| {
-            let has_moved = self.has_moved(sent, &content, file);
+            let has_moved = self.has_moved(sent, &content);
             sent.place.split == Hash::of_split(split)
                 && (has_moved || is_named && sent.place.may_have_time(modified))
                 && sent.is_start_of(&content)
@@ -81,18 +83,26 @@ impl SentLog {
     pub(crate) fn part_of(&self, file: &Path, options: &Options) -> Option<Part> {
         let (at, content) = self.start_of(file, &options.split)?;
         let is_current =
-            at + 1 == self.files.len() && !self.is_once && Log::of_rotated(file) == Some(self.resolved());
-        let end = self.files[at].end_in(&content, options).ok().filter(|end| is_current || end.offset > 0)?;
+            at + 1 == self.files.len() && !self.is_once() && Log::of_rotated(file) == Some(self.resolved());
+        let end =
+            self.end_in(&self.files[at], &content, options).filter(|end| is_current || end.offset > 0)?;
         Some(Part { end, is_current })
     }
 
-    /// Returns whether `content` at `path` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.
-    fn has_moved(&self, sent: &SentFile, content: &Content, path: &Path) -> bool {
-        let has_its_time = content.version().is_ok_and(|version| version.modified == sent.place.modified);
-        let is_long_log = sent.place.offset >= WINDOW as u64
-            && self.path.file_name() == path.file_name()
-            && rotation::name(path).ends_with(b".log");
-        sent.place.file.is_surely_of(content) || (has_its_time || is_long_log) && !self.path.exists()
+    /// Returns whether `content` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.
+    fn has_moved(&self, sent: &SentFile, content: &Content) -> bool {
+        let has_its_time = content.version().is_ok_and(|version| sent.place.has_exact_time(version.modified));
+        sent.place.file.is_surely_of(content) || has_its_time && !self.path.exists()
+    }
+
+    /// The place after all that was sent of a file. `None` if a plain `send` has read other bytes before it: no warning of an edit would come.
+    fn end_in(&self, sent: &SentFile, content: &Content, options: &Options) -> Option<Place> {
+        if let Some(checksum) = self.checksum {
+            let mut input = Measured::new(content.from(0).ok()?.take(sent.place.offset));
+            io::copy(&mut io::BufReader::with_capacity(BLOCK, &mut input), &mut io::sink()).ok()?;
+            (input.checksum() == checksum).then_some(())?;
+        }
+        sent.end_in(content, options).ok()
     }
 }
 
@@ -118,46 +128,5 @@ impl SentFile {
                 (end.offset + chunk.skip(count) as u64, end.line + count, more - count);
         }
         Ok(Place { tail: Hash::of(&window_before(content, end.offset)?), ..end })
-    }
-}
-
-/// A reader that remembers what a [`Place`] at its end needs.
-pub(crate) struct Measured<R> {
-    input: R,
-    offset: u64,
-    head: Vec<u8>,
-    tail: Vec<u8>,
-}
-
-impl<R> Measured<R> {
-    pub(crate) fn new(input: R) -> Measured<R> {
-        Measured { input, offset: 0, head: Vec::new(), tail: Vec::new() }
-    }
-
-    /// The place after all that was read of `content`, which were so many lines.
-    ///
-    /// # Errors
-    /// Its time cannot be read.
-    pub(crate) fn place(&self, content: &Content, line: u64, split: &Split) -> io::Result<Place> {
-        Ok(Place {
-            file: Identity::of(content),
-            offset: self.offset,
-            line,
-            head: (self.head.len() as u64, Hash::of(&self.head)),
-            tail: Hash::of(&self.tail),
-            ..Place::first(content.version()?.modified, None, split)
-        })
-    }
-}
-
-impl<R: Read> Read for Measured<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.input.read(into)?;
-        let bytes = &into[..count];
-        self.offset += count as u64;
-        self.head.extend_from_slice(&bytes[..count.min(WINDOW - self.head.len())]);
-        self.tail.extend_from_slice(&bytes[count.saturating_sub(WINDOW)..]);
-        self.tail.drain(..self.tail.len().saturating_sub(WINDOW));
-        Ok(count)
     }
 }

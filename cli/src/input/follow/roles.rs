@@ -74,7 +74,6 @@ impl Log {
             date(file, &self.path).is_some()
                 && !self.has_usual_name(file)
                 && sent.is_some_and(|sent| sent.lacks(file))
-                && !self.rotated.iter().any(|other| other != file && is_copy_of(file, other))
         };
         let role = |file| match is_after_rotations(file) {
             _ if has_counter_at_end(file, &self.path) || is_archive(file) => Role::Rotation,

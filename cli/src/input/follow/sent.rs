@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use netchan::LogId;
 use netchan_proto::ProducerId;
 
+use super::measured::ReadFile;
 use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with};
 use super::rows::Rows;
-use super::{Known, Options, SavedPlace, rotation};
+use super::{Known, Options, SavedPlace, is_copy_of, rotation};
 use crate::input::content::Content;
 use crate::input::split::Split;
 
@@ -36,15 +37,14 @@ pub(crate) struct SentLog {
     pub(super) channel: LogId,
     /// `None` if the records were written without a connection.
     pub(crate) producer: Option<ProducerId>,
-    /// The file was sent without `--resume` and `--follow`.
-    pub(crate) is_once: bool,
+    /// That of all bytes, if the file was sent without `--resume` and `--follow`.
+    pub(super) checksum: Option<u32>,
     pub(crate) path: PathBuf,
     /// The newest last.
     pub(super) files: Vec<SentFile>,
     /// Files with these modification times were reported as lost.
     pub(super) gaps: Vec<Range<i64>>,
-    /// No file that was sent is missing.
-    pub(super) is_whole: bool,
+    is_whole: bool,
     /// A gap ends at the next place.
     is_in_gap: bool,
     /// `None` if a change is to be saved at once.
@@ -86,11 +86,14 @@ impl SentLog {
         saved: SavedPlace,
         channel: LogId,
         (producer, count): (Option<ProducerId>, u64),
-        path: PathBuf,
-        place: Place,
+        ReadFile { path, place, checksum }: ReadFile,
     ) -> SentLog {
-        let mut list =
-            SentLog { path, producer, is_once: true, ..SentLog::empty(saved.beside(ONCE), channel) };
+        let mut list = SentLog {
+            path,
+            producer,
+            checksum: Some(checksum),
+            ..SentLog::empty(saved.beside(ONCE), channel)
+        };
         list.add(count, place, Rows::default());
         list
     }
@@ -100,7 +103,7 @@ impl SentLog {
             saved,
             channel,
             producer: None,
-            is_once: false,
+            checksum: None,
             path: PathBuf::new(),
             files: Vec::new(),
             gaps: Vec::new(),
@@ -146,6 +149,16 @@ impl SentLog {
         self.files.last().is_none_or(|last| last.place.split == Hash::of_split(split))
     }
 
+    /// Returns whether the file was sent without `--resume` and `--follow`.
+    pub(crate) fn is_once(&self) -> bool {
+        self.checksum.is_some()
+    }
+
+    /// Returns whether no file that was sent is missing.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.is_whole
+    }
+
     /// Returns whether a command follows the log now.
     pub(crate) fn is_followed(&self) -> bool {
         self.saved.follower().is_some()
@@ -153,11 +166,15 @@ impl SentLog {
 
     /// Takes over what the channel knows of the producer: more after a kill, less after a restore.
     pub(crate) fn correct(&mut self, known: &Known) {
-        if self.is_once {
+        if self.is_once() {
             return self.files.retain(|file| file.sequence <= known.sequence);
         }
         let Ok(Note::Place { sequence, place }) = known.note.parse() else { return self.files.clear() };
         while self.files.pop_if(|last| last.sequence > sequence).is_some() {}
+        // A kill may have kept whole files from the list.
+        let named = place.line + place.beside.as_ref().map_or(0, |beside| beside.line);
+        let is_next = |last: &SentFile| last.place.leads_to(&place) || sequence - last.sequence <= named;
+        self.is_whole &= self.files.last().map_or(sequence <= named, is_next);
         self.add(sequence, place, Rows::default());
         self.files
             .last_mut()
@@ -216,7 +233,7 @@ impl SentLog {
     }
 
     /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
-    pub(super) fn lacks(&self, file: &Path) -> bool {
+    pub(crate) fn lacks(&self, file: &Path) -> bool {
         let (Some(last), Ok(content)) = (self.files.last(), Content::open(file, true)) else { return false };
         // It may be a copy of the first lines alone.
         let has_head_of = |sent: &SentFile| {
@@ -226,6 +243,8 @@ impl SentLog {
             && content.len().is_ok_and(|len| len > 0)
             && rotation::modified(file).is_some_and(|time| time < last.place.modified)
             && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
+            && !rotation::rotated(&self.path, &[])
+                .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
     }
 
     /// Returns whether the log is a table or a complete file, and has none of the rows that were sent last.
@@ -258,7 +277,8 @@ impl SentLog {
     fn encode(&self) -> Vec<u8> {
         let [channel, producer] =
             [self.channel.0, self.producer.map_or([0; 16], |id| id.0)].map(u128::from_be_bytes);
-        let header = format!("sent1 {channel:x} {producer:x} {} {}", self.is_once, self.is_whole);
+        let checksum = self.checksum.map(|checksum| checksum.to_string()).unwrap_or_default();
+        let header = format!("sent1 {channel:x} {producer:x} {checksum} {}", self.is_whole);
         let mut lines = String::new();
         for SentFile { sequence, place, more, rows } in &self.files {
             let _ = writeln!(lines, "file {more} {rows} {}", place.note(*sequence));
@@ -275,12 +295,12 @@ impl SentLog {
         let parts: Vec<&[u8]> = bytes.split(|byte| *byte == 0).collect();
         let [header, path, lines, b""] = parts[..] else { return None };
         let header: Vec<&str> = std::str::from_utf8(header).ok()?.split(' ').collect();
-        let ["sent1", channel, producer, is_once, is_whole] = header[..] else { return None };
+        let ["sent1", channel, producer, checksum, is_whole] = header[..] else { return None };
         let id = |text| u128::from_str_radix(text, 16).ok().map(u128::to_be_bytes);
         let mut list = SentLog {
             producer: Some(ProducerId(id(producer)?)).filter(|id| id.0 != [0; 16]),
             path: OsStr::from_bytes(path).into(),
-            is_once: is_once.parse().ok()?,
+            checksum: (!checksum.is_empty()).then(|| checksum.parse()).transpose().ok()?,
             is_whole: is_whole.parse().ok()?,
             ..SentLog::empty(saved, LogId(id(channel)?))
         };
