@@ -515,3 +515,12 @@ fn a_record_for_a_sealed_channel_is_not_in_doubt() {
     let said = dir.run_with_stdin("send x", b"b\n").code(1).stderr;
     assert!(said.contains("cannot be undone") && !said.contains("may or may not"), "{said}");
 }
+
+#[test]
+fn a_misspelt_field_is_named_when_the_first_record_comes() {
+    let dir = TestDir::new();
+    let mut receiver = dir.spawn("recv x --filter json.celcius>30");
+    receiver.wait_for_line("waiting");
+    dir.run_with_stdin("send x", b"{\"celsius\":31}\n").success();
+    receiver.wait_for_line("Did you mean celsius");
+}

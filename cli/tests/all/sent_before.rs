@@ -253,3 +253,31 @@ fn of_given_rotated_files_only_one_that_was_missed_is_named() {
     run(&dir, "$NC send x a.log.1 --resume");
     assert_eq!(received(&dir), "1 3 2");
 }
+
+#[test]
+fn a_copy_that_lacks_the_last_lines_before_the_truncation_is_not_sent_again() {
+    let lines = |last: u32| (1..=last).map(|line| line.to_string()).collect::<Vec<_>>().join(" ");
+    for (count, stop, packs) in
+        [(3, "", ""), (2000, "", "gzip a.log.1;"), (2000, "TERM", ""), (2000, "KILL", "")]
+    {
+        let (dir, _node, _) = with_node();
+        run(&dir, &format!("seq {count} >a.log"));
+        let mut sender = follow(&dir, "a.log");
+        wait_for(&dir, &lines(count));
+        run(&dir, &format!("cp a.log a.log.1; echo {} >>a.log", count + 1));
+        wait_for(&dir, &lines(count + 1));
+        let rotate = format!("touch a.log.1; {packs} : >a.log; echo {} >>a.log", count + 2);
+        if stop.is_empty() {
+            run(&dir, &rotate);
+        } else {
+            sender.signal(stop);
+            sender.wait();
+            run(&dir, &rotate);
+            sender = follow(&dir, "a.log");
+        }
+        wait_for(&dir, &lines(count + 2));
+        assert!(!sender.kill().stderr.contains("lost"));
+        run(&dir, "$NC send x a.log* --resume");
+        assert_eq!(received(&dir), lines(count + 2), "{count} {stop}");
+    }
+}

@@ -1,8 +1,11 @@
 //! Finds JSON fields in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
+use std::time::Duration;
+
 use netchan::{Node, Pattern, Record, Start};
 use regex::Regex;
 use serde_json::Value;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::notices::ANSWER_TIME;
@@ -10,11 +13,14 @@ use crate::args;
 use crate::args::format::{Field, Part};
 use crate::terminal::status::Status;
 
+/// Between looks at a channel without records.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
-/// Names the fields that a recent record lacks, if it has one of nearly the same name.
-pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
+/// Names the fields that a recent record lacks, if it has one of nearly the same name. Waits for a first record until the `end`.
+pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
     let paths = paths(&args);
     let compares_payload = args.filter.as_ref().is_some_and(|filter| {
         Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").is_ok_and(|comparison| comparison.is_match(filter.text()))
@@ -22,7 +28,16 @@ pub(super) async fn mention(node: Node, args: args::Recv, status: Status) {
     if paths.is_empty() && !compares_payload || args.via.is_some() || status.is_quiet() {
         return;
     }
-    let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await else { return };
+    let mut pause = FIRST_PAUSE;
+    let record = loop {
+        if let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await {
+            break record;
+        }
+        if timeout(pause, &mut end).await.is_ok() {
+            return;
+        }
+        pause = MAX_PAUSE.min(pause * 2);
+    };
     let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };

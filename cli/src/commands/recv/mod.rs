@@ -229,7 +229,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         source::keep_start(&node, args, status).await;
     }
     let (source, bound) = source.map_err(|error| with_advice(error, args))?;
-    let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), status));
+    let (is_receiving, end) = oneshot::channel();
+    let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     bound.into_iter().filter(|_| args.no_follow).for_each(|bound| receiving.end_at(bound));
@@ -264,6 +265,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if ended.is_err() {
         spelling.abort();
     }
+    drop(is_receiving);
     let _ = spelling.await;
     if ended.is_ok() {
         receiving.explain_nothing();

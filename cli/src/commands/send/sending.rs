@@ -327,15 +327,17 @@ impl Sending {
         let source = &mut self.sources[at];
         source.lines = place.line();
         match when {
-            PlaceWhen::NewFile => ensure!(
-                source.skip == 0,
-                "a rotated file has fewer records than were sent of it before. To send the newest file from its first line, add \
-                 --from-start"
-            ),
+            PlaceWhen::NewFile if source.skip > 0 => {
+                let count = counted(std::mem::take(&mut source.skip), self.word);
+                self.status.warn(format_args!(
+                    "{} ends {count} before what was sent of it, as after logrotate's copytruncate: going on with the next file",
+                    source.name
+                ));
+            }
             // The place before is still good, and a sealed channel takes no other.
             PlaceWhen::Due if source.skip > 0 => return Ok(()),
             PlaceWhen::Idle if !source.has_moved => return Ok(()),
-            PlaceWhen::Due | PlaceWhen::Idle => {}
+            PlaceWhen::NewFile | PlaceWhen::Due | PlaceWhen::Idle => {}
         }
         if let Some(invalid) = &mut self.invalid {
             invalid.sync()?;

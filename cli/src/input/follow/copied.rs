@@ -9,11 +9,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use super::current::Current;
+use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
 use super::{KEEP_ROTATED, Options, Out, Tail, backup, emptied, gone, replaced, rotation, rows};
 use crate::input::Step;
 use crate::input::content::{Content, Version};
+
+/// Nanoseconds by which a copy may be older than the last line before the truncation: logrotate syncs it first.
+const COPY_AGE: i64 = 60_000_000_000;
 
 /// The state of a log after a copy of it was read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,6 +128,12 @@ impl Tail {
             });
             return Ok(());
         }
+        let has_first_bytes = |copy: &Content| {
+            copy.bytes(0, current.head.len()).is_ok_and(|head| current.head.starts_with(&head))
+        };
+        if self.go_to_short_copy(&place, has_first_bytes)? {
+            return Ok(());
+        }
         if place.is_blank() {
             // Nothing was read, so that the copy is a file like any other.
         } else if current.has_lines_in(&current.content, &self.options)? {
@@ -142,6 +152,37 @@ impl Tail {
         self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
         Ok(())
+    }
+
+    /// Goes to the end of a copy that `begins_alike`, and ends before `place`: the lines between the copy and the truncation were sent too.
+    /// Returns whether there is one.
+    pub(super) fn go_to_short_copy(
+        &mut self,
+        place: &Place,
+        begins_alike: impl Fn(&Content) -> bool,
+    ) -> Result<bool> {
+        let series = Series::look(&self.path, &self.options.files, None, |file| self.past.age(file))?;
+        let before = place.beside.as_ref().map(Mark::beside);
+        let is_it = |(copy, _): &(Content, PathBuf)| {
+            copy.len().is_ok_and(|len| (1..place.offset).contains(&len))
+                && begins_alike(copy)
+                && !self.past.has_all_of(copy)
+                && before.as_ref().is_none_or(|before| !before.is_of(copy).unwrap_or(true))
+        };
+        let since = place.modified.saturating_sub(COPY_AGE);
+        let recent = series.files.iter().filter(|file| file.modified >= since);
+        let Some((copy, path)) = recent.filter_map(|file| file.open(self.unpacks()).ok()).find(is_it) else {
+            return Ok(false);
+        };
+        let len = copy.len()?;
+        let end = Current::new(copy, path, len, place.line)?;
+        self.current = Some(Current {
+            is_log_truncated: true,
+            beside: place.beside.clone(),
+            modified: place.modified.min(end.modified),
+            ..end
+        });
+        Ok(true)
     }
 
     /// Warns if the log is another file than the current one, and no rotation has kept that: it was edited, or moved out of sight.
@@ -219,7 +260,7 @@ impl Current {
 fn edited(log: &Path) -> String {
     format!(
         "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
-         channel twice. Only append to a log that is followed",
+         channel twice. To avoid this, only append to it",
         log.display()
     )
 }

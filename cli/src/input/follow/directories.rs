@@ -551,6 +551,7 @@ impl Directories {
             known.is_open = true;
             return Change::New { log, known_as, skipped: Vec::new() };
         }
+        let appeared = if self.is_first_scan { Vec::new() } else { log.rotated.clone() };
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
         self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
@@ -559,7 +560,7 @@ impl Directories {
         }
         // They are older than the first run, or belong to the log that had this path. Otherwise all their lines are new.
         let skips = self.all.get(of).is_some_and(|watched| watched.saved.is_none()) || known_as != log.path;
-        let skipped = if skips { std::mem::take(&mut log.rotated) } else { Vec::new() };
+        let skipped = log.rotated.extract_if(.., |file| skips && !appeared.contains(file)).collect();
         self.warn_of_copy(&log, files);
         let file = files.get(&log.path).map(|listed| listed.file);
         let entry =

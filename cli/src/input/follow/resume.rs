@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
 use super::past::{Mark, Past};
-use super::place::{Beside, Hash, Note, Place, Relation, window_before};
+use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
 use super::{Known, SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packed, replaced, rotation};
@@ -189,6 +189,15 @@ impl Tail {
                 let (sent, passed) = sent.map_or((0, 0), |len| (1, len));
                 let (offset, line) = (place.offset + passed, place.line + sent);
                 let Some(current) = self.open_at(&place, is_empty_record, offset, line)? else {
+                    let is_truncated =
+                        Content::open(&self.path, true).is_ok_and(|log| place.file.is_surely_of(&log));
+                    let has_head = |copy: &Content| {
+                        place.head.0 >= WINDOW as u64 && begins_with(copy, place.head).unwrap_or(false)
+                    };
+                    if is_truncated && self.go_to_short_copy(&place, has_head)? {
+                        self.set_past(Some(&place)).with_context(what)?;
+                        return Ok(Start::default());
+                    }
                     self.miss(&place, place.line + next.saturating_sub(sequence), known.is_replaced)?;
                     return Ok(Start::default());
                 };
