@@ -92,8 +92,9 @@ Loading a database:
         body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
       FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
   This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or a row or header of a CSV file, is stored under its position, to be sorted out in SQL. \
+ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
+  `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
     DELETE FROM orders WHERE id LIKE '%:%:%' AND epoch <= EPOCH AND pos >= OFFSET

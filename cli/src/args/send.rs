@@ -25,7 +25,7 @@ without it, time does. The other fields of `recv --json` are ignored.
   A line that is invalid or has other fields ends the command; the lines before it are sent. With --skip-invalid it goes on.
 
 Files from Windows and spreadsheets:
-  With --json, --key-delimiter, --key-field or --event-time FIELD, a byte-order mark and the carriage return of a CRLF line end \
+  With --csv, --json, --key-delimiter, --key-field or --event-time FIELD, a byte-order mark and the carriage return of a CRLF line end \
 are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, or refused under --follow and --resume. --event-time FORMAT \
 treats only UTF-16 so. Without any of these options, lines are always sent unchanged, UTF-16 with a warning.
 
@@ -43,6 +43,7 @@ Examples:
   netchan send app app.log --resume --from-start     # the file was edited
   netchan send app app.log --resume --source web1    # known by this name, wherever it is
   netchan send orders orders.csv orders.jsonl        # in this order; *.gz and directories too
+  printf 'id,item\\n7,tea\\n' | netchan send orders --csv   # each row as a JSON object
   netchan send orders orders.csv --key-delimiter ,   # the first column is the key
   netchan send build7:4747/app app.log --token-file token
   find . -print0 | netchan send -0 files             # file names may contain newlines
@@ -119,10 +120,10 @@ pub(crate) struct Send {
     pub(crate) follow: bool,
     /// Send only what earlier runs have not sent of FILE
     ///
-    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter or --multiline each time.
+    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv or --multiline each time.
     /// A last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
-    /// A new export under the same name (.csv, .tsv, or with --complete) is sent from its first line. If FILE was edited instead, so that the first or
+    /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line. If FILE was edited instead, so that the first or
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
     /// names them in a file of up to 64 MiB that is no .log. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
@@ -188,6 +189,13 @@ pub(crate) struct Send {
     /// Read a JSON object for each record, in the form that `recv --json` prints
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "key_delimiter", "key_field"])]
     pub(crate) json: bool,
+    /// Read CSV: send each row as a JSON object, with the names of the header
+    ///
+    /// Each FILE begins with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
+    /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
+    /// fields or a stray quote is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column.
+    #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
+    pub(crate) csv: bool,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
     /// The command reports them, and how many there were. A line above 16 MiB, the most that a record can have, is invalid too.

@@ -239,7 +239,7 @@ pub(crate) fn read(
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<()> {
     for source in sources {
-        out(Step::File { name: source.name.clone(), lines: 0 })?;
+        out(Step::File { name: source.name.clone(), lines: 0, header: None })?;
         match source.input {
             Input::Open(file) if reading.split.is_multiline() => {
                 read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;

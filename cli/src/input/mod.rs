@@ -1,10 +1,11 @@
 //! Turns an input (stdin or files) into records.
 //!
 //! [`split`] finds where records begin and end, [`records`] gives them key and headers, [`json`] reads and writes whole records
-//! as JSON, [`line_times`] finds times in lines. [`files`] reads inputs once, [`follow`] over several runs. [`content`] and [`encoding`] make of what
+//! as JSON, [`csv`] makes objects of rows, [`line_times`] finds times in lines. [`files`] reads inputs once, [`follow`] over several runs. [`content`] and [`encoding`] make of what
 //! people have what the others expect.
 
 pub(crate) mod content;
+pub(crate) mod csv;
 pub(crate) mod encoding;
 pub(crate) mod files;
 pub(crate) mod follow;
@@ -27,8 +28,8 @@ pub(crate) const UNTERMINATED: &str = "unterminated";
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// The next records are those of another file, after so many lines.
-    File { name: String, lines: u64 },
+    /// The next records are those of another file, after so many lines. Of a table, the `header` may be among these.
+    File { name: String, lines: u64, header: Option<Vec<u8>> },
     /// Save this durably before anything later is sent.
     Place { place: Place, when: PlaceWhen, rows: Rows },
     /// A file that is sent only once was read to its end.

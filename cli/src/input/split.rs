@@ -10,6 +10,8 @@ use memchr::memmem::Finder;
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
+use super::csv::Quoting;
+
 /// Bytes of one read.
 const READ: usize = 128 << 10;
 /// Bytes of one buffer, which several reads share.
@@ -29,15 +31,18 @@ pub(crate) enum Split {
     At(Vec<u8>),
     /// Before each line that matches: the lines after it belong to its record.
     Before(FirstLine),
+    /// At each newline that is not in a quoted field of CSV.
+    Rows,
     /// Not at all.
     Whole,
 }
 
 impl Split {
-    /// The word for a record in messages: `line` or `record`.
+    /// The word for a record in messages: `line`, `row` or `record`.
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Split::At(delimiter) if delimiter == b"\n" => "line",
+            Split::Rows => "row",
             _ => "record",
         }
     }
@@ -46,7 +51,7 @@ impl Split {
     pub(crate) fn delimiter(&self) -> Option<&[u8]> {
         match self {
             Split::At(delimiter) => Some(delimiter),
-            Split::Before(_) => Some(b"\n"),
+            Split::Before(_) | Split::Rows => Some(b"\n"),
             Split::Whole => None,
         }
     }
@@ -236,6 +241,8 @@ pub(crate) struct Splitter<R> {
     scanned: usize,
     /// Where the first line begins in `buffer` that was not compared with the pattern of first lines.
     line: usize,
+    /// That of a row at `scanned`.
+    quoting: Quoting,
     /// Records returned so far, and those that were too long.
     records: u64,
     failed: Option<InputError>,
@@ -263,6 +270,7 @@ impl<R: Read> Splitter<R> {
             buffer,
             scanned: 0,
             line: 0,
+            quoting: Quoting::default(),
             records: 0,
             failed: None,
             excess: None,
@@ -309,7 +317,12 @@ impl<R: Read> Splitter<R> {
         let Some(delimiter) = self.split.delimiter() else { return Vec::new() };
         let mut ends = Vec::new();
         let from = self.scanned;
-        if let [byte] = delimiter[..] {
+        if self.split == Split::Rows && self.excess.is_none() {
+            ends.extend(
+                (from..self.buffer.len()).filter(|at| self.quoting.ends_row(self.buffer[*at])).map(index),
+            );
+            self.scanned = self.buffer.len();
+        } else if let [byte] = delimiter[..] {
             ends.extend(memchr::memchr_iter(byte, &self.buffer[from..]).map(|at| index(from + at)));
             self.scanned = self.buffer.len();
         } else {
@@ -349,7 +362,7 @@ impl<R: Read> Splitter<R> {
 
     /// Searches the buffer from its start again.
     fn rescan(&mut self) {
-        (self.scanned, self.line) = (0, 0);
+        (self.scanned, self.line, self.quoting) = (0, 0, Quoting::default());
     }
 
     /// Takes the records that end at `ends` from the buffer, up to the first that is too long.

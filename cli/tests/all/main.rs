@@ -10,6 +10,7 @@ mod clock_ahead;
 mod constant_memory;
 mod copied_data;
 mod copy;
+mod csv;
 mod cursors;
 mod damage;
 mod demo;

@@ -114,7 +114,8 @@ impl Input {
         status: Status,
     ) -> Result<(Vec<Begin>, Steps, Option<Opener<'a>>)> {
         let args = channel.args;
-        let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), builder.needs_utf8());
+        let (split, limit, needs_utf8) =
+            (split(args), builder.max_input_len(), builder.needs_utf8() || args.csv);
         let skips = args.skip_invalid.is_some();
         let (inputs, changes) = match self {
             Input::Once(sources) => {

@@ -279,6 +279,7 @@ pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
 pub(super) fn split(args: &args::Send) -> Split {
     match &args.multiline {
         Some(first) => Split::Before(Regex::clone(first).into()),
+        None if args.csv => Split::Rows,
         None if args.whole => Split::Whole,
         None => Split::At(args.cutting.bytes()),
     }

@@ -19,6 +19,7 @@ use super::sender::{Channel, ChannelSender};
 use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
+use crate::input::csv::Table;
 use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
@@ -48,6 +49,7 @@ pub(super) struct Sending {
     word: &'static str,
     /// The input has several records, so that invalid ones can be skipped.
     is_split: bool,
+    is_csv: bool,
     /// Each source is one file over its rotations, so that a line may continue another file's last one.
     has_tails: bool,
     /// Records sent by this run.
@@ -74,6 +76,8 @@ pub(super) struct Sending {
 struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
+    /// With `--csv`.
+    table: Option<Table>,
     /// The file, for messages.
     name: String,
     /// Lines of the file that were read.
@@ -118,6 +122,7 @@ impl Sending {
             wait: args.wait,
             word: split(args).word(),
             is_split: !args.whole,
+            is_csv: args.csv,
             has_tails: args.follow || args.resume,
             sent: 0,
             invalid: InvalidLines::open(args, status)?,
@@ -148,6 +153,7 @@ impl Sending {
                 (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
                 _ => self.builder.clone(),
             },
+            table: self.is_csv.then(Table::default),
             name: String::new(),
             lines: 0,
             sequence: begin.sequence,
@@ -240,7 +246,8 @@ impl Sending {
                 }
             };
             match step {
-                Step::File { name, lines } => {
+                Step::File { name, lines, header } => {
+                    self.sources[at].table.iter_mut().for_each(|table| table.begin(header.as_deref()));
                     (self.sources[at].name, self.sources[at].lines) = (name, lines);
                     if let (false, Some(times)) = (self.has_tails, &mut self.sources[at].times) {
                         times.begin(b"");
@@ -358,7 +365,7 @@ impl Sending {
     async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
         let len = chunk.bytes().len();
         self.turn_to(at).await?;
-        let is_plain = self.sources[at].builder.is_plain();
+        let is_plain = self.sources[at].builder.is_plain() && !self.is_csv;
         let source = &mut self.sources[at];
         if is_plain && source.skip > 0 {
             let skipped = source.skip.min(chunk.count());
@@ -380,6 +387,9 @@ impl Sending {
                     let Source { name, lines, .. } = source;
                     self.status
                         .warn_often("event time", format_args!("{name}, {} {lines}: {warning}", self.word));
+                }
+                if let Some(warning) = source.table.as_mut().and_then(Table::take_warning) {
+                    self.status.warn(format_args!("{}, row {}: {warning}", source.name, source.lines));
                 }
                 match sent {
                     Ok(Some(sent)) => sent,
@@ -562,6 +572,11 @@ impl Source {
         piece: Piece<'_>,
         fields: &mut NamedFields,
     ) -> Result<Option<Result<Sent, Error>>, String> {
+        let object = match self.table.as_mut().map(|table| table.read(piece.payload)).transpose()? {
+            Some(None) => return Ok(None),
+            object => object.flatten(),
+        };
+        let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
         let Some(record) = self.builder.build_with(piece, self.times.as_mut())? else { return Ok(None) };
         if self.skip > 0 {
             // One that was too large is not in the channel.

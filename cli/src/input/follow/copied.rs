@@ -246,7 +246,7 @@ impl Current {
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
-        let header = line_end(&self.head).filter(|_| rows::is_table(&self.path)).unwrap_or(0);
+        let header = line_end(&self.head).filter(|_| rows::is_table(&self.path, options)).unwrap_or(0);
         let first = line_end(&self.head[header..]).map_or(&self.head[..], |end| &self.head[..header + end]);
         if log.bytes(0, first.len())? == first {
             return Ok(true);

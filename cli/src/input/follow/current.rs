@@ -16,7 +16,7 @@ use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
-use crate::input::{PlaceWhen, Step};
+use crate::input::{PlaceWhen, Step, csv};
 
 /// Bytes after which a place is saved again. A run after a kill reads at most as many that were sent.
 const PLACE_BYTES: u64 = 4 << 20;
@@ -259,7 +259,11 @@ impl Current {
             self.pass_line_end(options)?;
         }
         if !std::mem::replace(&mut self.is_named, true) {
-            out(Step::File { name: self.path.display().to_string(), lines: self.line })?;
+            let header = match options.split {
+                Split::Rows => csv::header(self.content.from(0)?.take(self.offset), options.limit),
+                _ => None,
+            };
+            out(Step::File { name: self.path.display().to_string(), lines: self.line, header })?;
         }
         (self.rest, self.rest_due, self.last_row) = (None, None, None);
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };

@@ -167,13 +167,13 @@ impl Tail {
         };
         ensure!(
             is_same_split,
-            "{} was split into records in another way before: use --null, --delimiter, --multiline and --whole as before. \
+            "{} was split into records in another way before: use --null, --delimiter, --csv, --multiline and --whole as before. \
              To change them, first send this file once with --resume and the earlier options",
             self.path.display()
         );
         if matches!(&note, Note::Place { place, .. } if place.split != split && place.offset > 0) {
             self.options.status.warn(format_args!(
-                "{} is split into records in another way than in the last run: if that is not meant, give --null, --delimiter or --multiline as before",
+                "{} is split into records in another way than in the last run: if that is not meant, give --null, --delimiter, --csv or --multiline as before",
                 self.path.display()
             ));
         }

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use super::place::Hash;
 use super::{Options, rotation};
 use crate::input::content::Content;
+use crate::input::split::Split;
 
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;
@@ -23,7 +24,7 @@ impl Rows {
         if !is_export(path, options) {
             return Rows(None);
         }
-        let header = usize::from(is_table(path));
+        let header = usize::from(is_table(path, options));
         let is_cut = offset > tail.len() as u64;
         let first = head.split(|byte| *byte == b'\n').skip(header).filter_map(hash).take(COUNT);
         let mut last: Vec<_> = tail.split(|byte| *byte == b'\n').skip(header.max(is_cut.into())).collect();
@@ -47,15 +48,15 @@ impl Rows {
 }
 
 /// Returns whether the first line of a file of this name is a header, which the next export has too.
-pub(super) fn is_table(path: &Path) -> bool {
+pub(super) fn is_table(path: &Path, options: &Options) -> bool {
     let name = rotation::without_packing(rotation::name(path)).to_ascii_lowercase();
-    name.ends_with(b".csv") || name.ends_with(b".tsv")
+    options.split == Split::Rows || name.ends_with(b".csv") || name.ends_with(b".tsv")
 }
 
 /// Returns whether it is usual that such a file is written anew.
 pub(super) fn is_export(path: &Path, options: &Options) -> bool {
     options.split.is_lines()
-        && (is_table(path)
+        && (is_table(path, options)
             || options.is_complete && !options.seals && !rotation::name(path).ends_with(b".log"))
 }
 

@@ -1,0 +1,205 @@
+//! CSV as RFC 4180 has it, with commas, semicolons or tabs: where rows end, and a row as a JSON object.
+//!
+//! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
+
+use std::io::Read;
+
+use super::encoding::{not_utf8, trim};
+use super::split::{Found, Split, Splitter};
+use crate::terminal::units::counted;
+
+/// In this order, if the header has as many of two.
+const SEPARATORS: [u8; 3] = *b",;\t";
+const BYTE_ORDER_MARK: [u8; 3] = [0xef, 0xbb, 0xbf];
+
+/// Where in a field a byte is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Quoting {
+    #[default]
+    Start,
+    Plain,
+    Quoted,
+    /// After a quote in a quoted field: that ends, or the quote is doubled.
+    Closed,
+}
+
+impl Quoting {
+    fn after(self, byte: u8, is_separator: bool) -> Quoting {
+        match (self, byte) {
+            (Quoting::Quoted, b'"') => Quoting::Closed,
+            (Quoting::Quoted, _) | (Quoting::Start | Quoting::Closed, b'"') => Quoting::Quoted,
+            _ if is_separator || byte == b'\n' => Quoting::Start,
+            _ => Quoting::Plain,
+        }
+    }
+
+    /// Passes over a byte of the input, whose separator is not known. Returns whether it ends a row.
+    pub(super) fn ends_row(&mut self, byte: u8) -> bool {
+        if *self != Quoting::Start || !BYTE_ORDER_MARK.contains(&byte) {
+            *self = self.after(byte, SEPARATORS.contains(&byte));
+        }
+        byte == b'\n' && *self == Quoting::Start
+    }
+}
+
+/// The first row of `input` that is not empty.
+pub(crate) fn header(input: impl Read, limit: usize) -> Option<Vec<u8>> {
+    Splitter::new(input, Split::Rows, limit).map_while(Result::ok).find_map(|found| {
+        let Found::Records(chunk) = found else { return None };
+        chunk.pieces().map(|piece| piece.payload).find(|row| !is_empty(trim(row))).map(<[u8]>::to_vec)
+    })
+}
+
+/// Turns the rows of one file into JSON objects.
+#[derive(Debug, Default)]
+pub(crate) struct Table {
+    /// `None` before the header.
+    columns: Option<Result<Columns, String>>,
+    warning: Option<String>,
+}
+
+#[derive(Debug)]
+struct Columns {
+    separator: u8,
+    names: Vec<String>,
+}
+
+impl Table {
+    /// Begins with another file, of which the `header` may have been passed.
+    pub(crate) fn begin(&mut self, header: Option<&[u8]>) {
+        self.columns = header.map(|header| Columns::parse(trim(header)));
+    }
+
+    /// Returns the object for a row; `None` for the header, and for an empty row.
+    ///
+    /// # Errors
+    /// Says what is wrong with the row, or with the header.
+    pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
+        let row = trim(row);
+        if is_empty(row) {
+            return Ok(None);
+        }
+        let Some(columns) = &self.columns else {
+            let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
+            self.warning =
+                columns.names.iter().find(|name| name.parse::<f64>().is_ok_and(f64::is_finite)).map(|name| {
+                    format!("it is taken as the header and not sent, though it has the number {name}")
+                });
+            return Ok(None);
+        };
+        let Columns { separator, names } =
+            columns.as_ref().map_err(|why| format!("the header is invalid: {why}"))?;
+        let fields = fields(row, *separator)?;
+        if fields.len() != names.len() {
+            return Err(format!(
+                "the header has {}, but this row has {}",
+                counted(names.len() as u64, "field"),
+                fields.len()
+            ));
+        }
+        let pair = |(name, field): (&String, String)| {
+            format!("{}:{}", serde_json::Value::from(name.as_str()), serde_json::Value::from(field))
+        };
+        let pairs: Vec<String> = names.iter().zip(fields).map(pair).collect();
+        Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
+    }
+
+    /// A doubt about the last row, which was taken as the header.
+    pub(crate) fn take_warning(&mut self) -> Option<String> {
+        self.warning.take()
+    }
+}
+
+impl Columns {
+    fn parse(header: &[u8]) -> Result<Columns, String> {
+        if header.contains(&b'\r') && !header.contains(&b'\n') {
+            return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
+        }
+        let splits = SEPARATORS.into_iter().rev().map(|separator| (separator, fields(header, separator)));
+        let best = splits.max_by_key(|(_, names)| names.as_ref().map_or(0, Vec::len));
+        let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
+        let mut names: Vec<String> = Vec::new();
+        for (name, number) in given?.iter().map(|name| name.trim()).zip(1..) {
+            let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
+            names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
+        }
+        Ok(Columns { separator, names })
+    }
+}
+
+/// Spreadsheets end with rows of nothing but separators.
+fn is_empty(row: &[u8]) -> bool {
+    row.iter().all(|byte| SEPARATORS.contains(byte) || byte.is_ascii_whitespace())
+}
+
+fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
+    let row = std::str::from_utf8(row).map_err(|error| not_utf8(&row[error.valid_up_to()..]))?;
+    let (mut fields, mut field, mut quoting) = (Vec::new(), String::new(), Quoting::Start);
+    for character in row.chars() {
+        let byte = u8::try_from(character).unwrap_or(u8::MAX);
+        let next = quoting.after(byte, byte == separator);
+        match (quoting, next) {
+            (Quoting::Closed, Quoting::Plain) => {
+                return Err(format!("field {} goes on after its closing quote", fields.len() + 1));
+            }
+            (_, Quoting::Start) if byte == b'\n' => {
+                return Err(format!("field {} has a stray quote", fields.len() + 1));
+            }
+            (_, Quoting::Start) => fields.push(std::mem::take(&mut field)),
+            (Quoting::Start, Quoting::Quoted) | (_, Quoting::Closed) => {}
+            _ => field.push(character),
+        }
+        quoting = next;
+    }
+    if quoting == Quoting::Quoted {
+        return Err(format!("field {} has no closing quote", fields.len() + 1));
+    }
+    fields.push(field);
+    Ok(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Gives one byte at a time.
+    struct Slow<'a>(&'a [u8]);
+
+    impl Read for Slow<'_> {
+        fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
+            self.0.read(&mut into[..1])
+        }
+    }
+
+    fn read(input: impl Read) -> String {
+        let (mut table, mut found) = (Table::default(), Vec::new());
+        for chunk in Splitter::new(input, Split::Rows, 1000) {
+            let Found::Records(chunk) = chunk.unwrap() else { panic!("too long") };
+            let rows = chunk.pieces().filter_map(|piece| table.read(piece.payload).transpose());
+            found.extend(rows.map(|row| row.map_or_else(|why| why, |json| String::from_utf8(json).unwrap())));
+        }
+        found.join("|")
+    }
+
+    #[test]
+    fn rows_become_objects_however_the_input_is_cut() {
+        for (input, expected) in [
+            ("b,a\n1,x\n2,", r#"{"b":"1","a":"x"}|{"b":"2","a":""}"#),
+            ("\u{feff}\"a\nb\";c\r\n\r\n\"1;\"\"\r\n2\";3,5\r\n;\r\n", r#"{"a\nb":"1;\"\r\n2","c":"3,5"}"#),
+            ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
+            ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
+            ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
+            ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
+            ("a,b\n1,\"x\n2,\"y\"\n", "field 2 goes on after its closing quote"),
+            ("a,b\n1,\"x\n2,y\n", "field 2 has no closing quote"),
+            ("a,b\n1,x;\"y\n2,z\"\n", "field 2 has a stray quote"),
+            (
+                "\"a\"b\n1\n",
+                "field 1 goes on after its closing quote|the header is invalid: field 1 goes on after its closing quote",
+            ),
+        ] {
+            assert_eq!(read(input.as_bytes()), expected, "{input:?}");
+            assert_eq!(read(Slow(input.as_bytes())), expected, "{input:?}");
+        }
+    }
+}

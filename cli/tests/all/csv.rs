@@ -1,0 +1,69 @@
+//! `send --csv`.
+
+use std::fmt::Write;
+use std::fs;
+
+use crate::disks::shell;
+use crate::program::{TestDir, assert_same};
+
+fn received(dir: &TestDir, words: &str) -> Vec<String> {
+    dir.run(&format!("recv x --from earliest --no-follow {words}")).success().lines()
+}
+
+#[test]
+fn each_file_has_its_own_header_and_columns_are_fields() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a"), "id,price\n1,9.5\n2,10.5").unwrap();
+    let wide = "\u{feff}price;id\r\n11;3\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+    fs::write(dir.path("b"), wide.collect::<Vec<_>>()).unwrap();
+    assert_eq!(dir.run("send x a b --csv --key-field id --listen none").success().stderr, "");
+    assert_eq!(received(&dir, "--filter json.price>10 --format %k=%j{price}"), ["2=10.5", "3=11"]);
+}
+
+#[test]
+fn a_later_run_knows_the_header_and_waits_for_the_end_of_a_quoted_field() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.csv --csv --resume";
+    for more in [r"\n", r"id,note\n", r#"1,a\n2,"b\n"#, r#"c"\n"#] {
+        shell(&dir, &format!("printf '{more}' >>a.csv; {send}")).success();
+    }
+    shell(&dir, &format!(r"echo 3,d >>a.csv; mv a.csv a.csv.1; printf 'n\n4\n' >a.csv; {send}")).success();
+    let expected = [
+        r#"{"id":"1","note":"a"}"#,
+        r#"{"id":"2","note":"b\nc"}"#,
+        r#"{"id":"3","note":"d"}"#,
+        r#"{"n":"4"}"#,
+    ];
+    assert_eq!(received(&dir, ""), expected);
+}
+
+#[test]
+fn an_invalid_row_is_named_and_a_missing_header_is_suspected() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a"), "id,item\n1,a\n2\n3,c\n").unwrap();
+    let said = dir.run("send x a --csv --resume --listen none").code(1).stderr;
+    assert!(said.contains("row 3: the header has 2 fields, but this row has 1"), "{said}");
+    dir.run("send x a --csv --resume --skip-invalid=bad --listen none").success();
+    assert_eq!(received(&dir, "--format %j{id}"), ["1", "3"]);
+    assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "2\n");
+    let said = dir.run_with_stdin("send y --csv --listen none", b"1,a\n2,b\n").success().stderr;
+    assert!(said.contains("taken as the header and not sent"), "{said}");
+}
+
+#[test]
+fn each_row_arrives_once_although_the_sender_is_killed() {
+    let dir = TestDir::new();
+    let (mut table, mut expected) = ("id,note\n".to_owned(), String::new());
+    for id in 0..4000 {
+        writeln!(table, "{id},\"a\n{id}\"{}", if id % 7 == 0 { "\n," } else { "" }).unwrap();
+        writeln!(expected, r#"{{"id":"{id}","note":"a\n{id}"}}"#).unwrap();
+    }
+    fs::write(dir.path("a.csv"), table).unwrap();
+    for count in [1, 300, 900] {
+        let sender = dir.spawn("send x a.csv --csv --resume --rate 1000 --listen none");
+        dir.run(&format!("recv x --from earliest --count {count}")).success();
+        sender.kill();
+    }
+    dir.run("send x a.csv --csv --resume --listen none").success();
+    assert_same(&dir.run("recv x --from earliest --no-follow").success().stdout, expected.as_bytes(), "rows");
+}
