@@ -85,14 +85,14 @@ the command runs again for each record after the position that --cursor or --pos
 Loading a database:
   Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
     sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch, pos)'
-    netchan recv orders --from earliest --position orders.at --exec 'sh load.sh'
+    netchan recv orders --from earliest --position orders.at --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
-      SELECT coalesce(iif(json_valid(body), body ->> 'id', NULL), '$NETCHAN_POSITION'),
+      SELECT coalesce(iif(json_valid(body), nullif(body ->> 'id', ''), NULL), '$NETCHAN_POSITION'),
         body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
       FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
   This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one, is stored under its position, to be sorted out in SQL. \
+ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

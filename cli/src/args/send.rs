@@ -26,7 +26,7 @@ without it, time does. The other fields of `recv --json` are ignored.
 
 Files from Windows and spreadsheets:
   With --csv, --json, --key-delimiter, --key-field or --event-time FIELD, a byte-order mark and the carriage return of a CRLF line end \
-are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, or refused under --follow and --resume. --event-time FORMAT \
+are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, but --follow and --resume fail at such a file, or leave it out of a followed directory. --event-time FORMAT \
 treats only UTF-16 so. Without any of these options, lines are always sent unchanged, UTF-16 with a warning.
 
 Settings (--durability, --keep-age and so on):
@@ -97,7 +97,7 @@ pub(crate) struct Send {
     /// one ended, even if that was killed. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds.
     ///
     /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume` adds them
-    /// at any time, and repeats no line. It also adds files that this command has reported as lost, once they are back.
+    /// at any time, and repeats no line; run it first to keep their order. It also adds files that this command has reported as lost, once they are back.
     ///
     /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
     /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd is left out with a
@@ -193,7 +193,8 @@ pub(crate) struct Send {
     ///
     /// Each FILE begins with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
-    /// fields or a stray quote is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column.
+    /// fields or a stray quote is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column. It does not suit a log
+    /// whose rotated files have no header, as after copytruncate.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
     /// Skip invalid lines; with =BAD, append them to that file

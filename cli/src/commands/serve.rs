@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::args;
 use crate::commands::retention::retention;
-use crate::connect::holder::{self, Program};
+use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
@@ -48,7 +48,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let has_limits = created(&args).retention != Retention::default();
     let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     if !is_holder {
-        mention_holder(&node, &args, &dir, status);
+        // It may have got the directory this moment.
+        if !matches!(holder::holder(&dir), Holder::Some(Some(program)) if program.pid == std::process::id()) {
+            mention_holder(&node, &args, &dir, status);
+        }
         let mut watch = pin!(watch_holder(&node, &dir, status));
         while !node.hold().await.map_err(node::listen_error)? {
             tokio::select! {

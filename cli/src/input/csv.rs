@@ -8,14 +8,15 @@ use super::encoding::{not_utf8, trim};
 use super::split::{Found, Split, Splitter};
 use crate::terminal::units::counted;
 
-/// In this order, if the header has as many of two.
+/// If the header has as many of two, the later one counts: it is rarer in names.
 const SEPARATORS: [u8; 3] = *b",;\t";
-const BYTE_ORDER_MARK: [u8; 3] = [0xef, 0xbb, 0xbf];
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Bytes of a row with newlines. In a longer one, the opening quote counts as a stray one.
+const MAX_QUOTED: usize = 1 << 20;
 
 /// Where in a field a byte is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Quoting {
-    #[default]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Quoting {
     Start,
     Plain,
     Quoted,
@@ -32,13 +33,52 @@ impl Quoting {
             _ => Quoting::Plain,
         }
     }
+}
 
-    /// Passes over a byte of the input, whose separator is not known. Returns whether it ends a row.
-    pub(super) fn ends_row(&mut self, byte: u8) -> bool {
-        if *self != Quoting::Start || !BYTE_ORDER_MARK.contains(&byte) {
-            *self = self.after(byte, SEPARATORS.contains(&byte));
+/// Finds the ends of the rows of one file.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RowEnds {
+    /// `None` before the header.
+    separator: Option<u8>,
+}
+
+impl RowEnds {
+    /// For the rows after `header`, if that was passed.
+    pub(crate) fn after(header: Option<&[u8]>) -> RowEnds {
+        RowEnds {
+            separator: header
+                .map(|header| Columns::parse(clean(header)).map_or(b',', |columns| columns.separator)),
         }
-        byte == b'\n' && *self == Quoting::Start
+    }
+
+    /// The newline after the first row of `bytes`. A row with a stray quote ends with its first line, so that it takes no others along.
+    /// `is_all` if no more bytes follow.
+    pub(super) fn find(&mut self, bytes: &[u8], is_all: bool) -> Option<usize> {
+        let end = self.end(bytes, is_all)?;
+        if self.separator.is_none() && !is_empty(clean(&bytes[..end])) {
+            *self = RowEnds::after(Some(&bytes[..end]));
+        }
+        Some(end)
+    }
+
+    fn end(self, bytes: &[u8], is_all: bool) -> Option<usize> {
+        let (mut quoting, mut line_end) = (Quoting::Start, None);
+        let start = if bytes.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
+        for (at, &byte) in bytes.iter().enumerate().skip(start) {
+            let next = quoting
+                .after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte));
+            let is_stray = (quoting, next) == (Quoting::Closed, Quoting::Plain) && byte != b'\r';
+            if line_end.is_some() && (is_stray || at > MAX_QUOTED) {
+                return line_end;
+            }
+            match (byte, next) {
+                (b'\n', Quoting::Start) => return Some(at),
+                (b'\n', _) => line_end = line_end.or(Some(at)),
+                _ => {}
+            }
+            quoting = next;
+        }
+        line_end.filter(|_| is_all && quoting == Quoting::Quoted)
     }
 }
 
@@ -46,7 +86,7 @@ impl Quoting {
 pub(crate) fn header(input: impl Read, limit: usize) -> Option<Vec<u8>> {
     Splitter::new(input, Split::Rows, limit).map_while(Result::ok).find_map(|found| {
         let Found::Records(chunk) = found else { return None };
-        chunk.pieces().map(|piece| piece.payload).find(|row| !is_empty(trim(row))).map(<[u8]>::to_vec)
+        chunk.pieces().map(|piece| piece.payload).find(|row| !is_empty(clean(row))).map(<[u8]>::to_vec)
     })
 }
 
@@ -67,7 +107,7 @@ struct Columns {
 impl Table {
     /// Begins with another file, of which the `header` may have been passed.
     pub(crate) fn begin(&mut self, header: Option<&[u8]>) {
-        self.columns = header.map(|header| Columns::parse(trim(header)));
+        self.columns = header.map(|header| Columns::parse(clean(header)));
     }
 
     /// Returns the object for a row; `None` for the header, and for an empty row.
@@ -75,16 +115,15 @@ impl Table {
     /// # Errors
     /// Says what is wrong with the row, or with the header.
     pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        let row = trim(row);
+        let row = clean(row);
         if is_empty(row) {
             return Ok(None);
         }
         let Some(columns) = &self.columns else {
             let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
-            self.warning =
-                columns.names.iter().find(|name| name.parse::<f64>().is_ok_and(f64::is_finite)).map(|name| {
-                    format!("it is taken as the header and not sent, though it has the number {name}")
-                });
+            self.warning = columns.names.iter().find(|name| is_value(name)).map(|name| {
+                format!("it is taken as the header and not sent, though {name} looks like a value")
+            });
             return Ok(None);
         };
         let Columns { separator, names } =
@@ -110,13 +149,24 @@ impl Table {
     }
 }
 
+/// Returns whether a name of a column is a number, a date or a time.
+fn is_value(name: &str) -> bool {
+    name.contains(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
+}
+
 impl Columns {
     fn parse(header: &[u8]) -> Result<Columns, String> {
         if header.contains(&b'\r') && !header.contains(&b'\n') {
             return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
         }
-        let splits = SEPARATORS.into_iter().rev().map(|separator| (separator, fields(header, separator)));
-        let best = splits.max_by_key(|(_, names)| names.as_ref().map_or(0, Vec::len));
+        let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator)));
+        // With one column, a comma in a row is a mistake.
+        let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
+            let count = names.as_ref().map_or(0, Vec::len);
+            (count, count < 2 && *separator == b',')
+        };
+        let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
         let mut names: Vec<String> = Vec::new();
         for (name, number) in given?.iter().map(|name| name.trim()).zip(1..) {
@@ -127,9 +177,17 @@ impl Columns {
     }
 }
 
-/// Spreadsheets end with rows of nothing but separators.
+/// A row without its byte-order mark and carriage return, and without the NUL bytes of a truncated file.
+fn clean(row: &[u8]) -> &[u8] {
+    trim(&row[row.iter().take_while(|byte| **byte == 0).count()..])
+}
+
+/// Spreadsheets end with rows of nothing but separators, and may begin with `sep=;`.
 fn is_empty(row: &[u8]) -> bool {
-    row.iter().all(|byte| SEPARATORS.contains(byte) || byte.is_ascii_whitespace())
+    row.strip_prefix(b"sep=")
+        .unwrap_or(row)
+        .iter()
+        .all(|byte| SEPARATORS.contains(byte) || byte.is_ascii_whitespace())
 }
 
 fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
@@ -182,6 +240,13 @@ mod tests {
     }
 
     #[test]
+    fn a_quote_that_stays_open_for_too_long_ends_with_its_line() {
+        let row = |len| [&b"\"a\n"[..], &vec![b'x'; len]].concat();
+        assert_eq!(RowEnds::default().find(&row(MAX_QUOTED - 2), false), None);
+        assert_eq!(RowEnds::default().find(&row(MAX_QUOTED), false), Some(2));
+    }
+
+    #[test]
     fn rows_become_objects_however_the_input_is_cut() {
         for (input, expected) in [
             ("b,a\n1,x\n2,", r#"{"b":"1","a":"x"}|{"b":"2","a":""}"#),
@@ -190,9 +255,12 @@ mod tests {
             ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
             ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
             ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
-            ("a,b\n1,\"x\n2,\"y\"\n", "field 2 goes on after its closing quote"),
-            ("a,b\n1,\"x\n2,y\n", "field 2 has no closing quote"),
-            ("a,b\n1,x;\"y\n2,z\"\n", "field 2 has a stray quote"),
+            ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),
+            ("a,b\n1,\"x\n2,y", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),
+            ("a,b\n1,\"x\ny\"", r#"{"a":"1","b":"x\ny"}"#),
+            ("a,b\n1,x;\"y\n2,z\n", r#"{"a":"1","b":"x;\"y"}|{"a":"2","b":"z"}"#),
+            ("sep=;\na;b, c\n1;2,5\n", r#"{"a":"1","b, c":"2,5"}"#),
+            ("\0\0a\n1;2\n", r#"{"a":"1;2"}"#),
             (
                 "\"a\"b\n1\n",
                 "field 1 goes on after its closing quote|the header is invalid: field 1 goes on after its closing quote",

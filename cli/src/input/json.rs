@@ -257,10 +257,10 @@ pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, S
         .or_else(|error| at_path_of_valid(&without_nan(line), path).map_err(|_| error))
 }
 
-/// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes.
+/// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes, and C as `nan` and `inf`.
 fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
     static WORDS: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r#"(?-u)("(?:[^"\\]|\\.)*")|NaN|-?Infinity"#).ok());
+        LazyLock::new(|| Regex::new(r#"(?-u)("(?:[^"\\]|\\.)*")|-?(?i:nan|inf(?:inity)?)"#).ok());
     let string_or_null =
         |found: &Captures<'_>| found.get(1).map_or(&b"null"[..], |text| text.as_bytes()).to_vec();
     let words = WORDS.as_ref().filter(|_| line.trim_ascii_start().starts_with(b"{"));

@@ -10,7 +10,7 @@ use memchr::memmem::Finder;
 use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
-use super::csv::Quoting;
+use super::csv::RowEnds;
 
 /// Bytes of one read.
 const READ: usize = 128 << 10;
@@ -241,8 +241,7 @@ pub(crate) struct Splitter<R> {
     scanned: usize,
     /// Where the first line begins in `buffer` that was not compared with the pattern of first lines.
     line: usize,
-    /// That of a row at `scanned`.
-    quoting: Quoting,
+    rows: RowEnds,
     /// Records returned so far, and those that were too long.
     records: u64,
     failed: Option<InputError>,
@@ -270,7 +269,7 @@ impl<R: Read> Splitter<R> {
             buffer,
             scanned: 0,
             line: 0,
-            quoting: Quoting::default(),
+            rows: RowEnds::default(),
             records: 0,
             failed: None,
             excess: None,
@@ -289,6 +288,11 @@ impl<R: Read> Splitter<R> {
     /// Leaves an unfinished last line with the lines before it, if the input `grows`: what it matches may change.
     pub(crate) fn growing(self, grows: bool) -> Splitter<R> {
         Splitter { grows, ..self }
+    }
+
+    /// Begins within a table.
+    pub(crate) fn in_table(self, rows: RowEnds) -> Splitter<R> {
+        Splitter { rows, ..self }
     }
 
     /// Counts from the record after so many, in messages.
@@ -318,10 +322,11 @@ impl<R: Read> Splitter<R> {
         let mut ends = Vec::new();
         let from = self.scanned;
         if self.split == Split::Rows && self.excess.is_none() {
-            ends.extend(
-                (from..self.buffer.len()).filter(|at| self.quoting.ends_row(self.buffer[*at])).map(index),
-            );
-            self.scanned = self.buffer.len();
+            // Each row is searched from its start.
+            while let Some(end) = self.rows.find(&self.buffer[self.scanned..], false) {
+                ends.push(index(self.scanned + end));
+                self.scanned += end + 1;
+            }
         } else if let [byte] = delimiter[..] {
             ends.extend(memchr::memchr_iter(byte, &self.buffer[from..]).map(|at| index(from + at)));
             self.scanned = self.buffer.len();
@@ -362,7 +367,7 @@ impl<R: Read> Splitter<R> {
 
     /// Searches the buffer from its start again.
     fn rescan(&mut self) {
-        (self.scanned, self.line, self.quoting) = (0, 0, Quoting::default());
+        (self.scanned, self.line) = (0, 0);
     }
 
     /// Takes the records that end at `ends` from the buffer, up to the first that is too long.
@@ -466,6 +471,13 @@ impl<R: Read> Splitter<R> {
 
     /// At the end of the input, what is left is a record, usually without a delimiter.
     fn last_chunk(&mut self) -> Option<Chunk> {
+        if self.split == Split::Rows
+            && !self.grows
+            && let Some(end) = self.rows.find(&self.buffer, true)
+        {
+            self.has_more = true;
+            return self.cut(vec![index(end)], false);
+        }
         let len = self.buffer.len();
         let is_terminated = self.line > 0 && self.line == len;
         if !is_terminated && !self.grows && self.begins_record(0, self.line, len) {

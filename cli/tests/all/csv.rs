@@ -67,3 +67,24 @@ fn each_row_arrives_once_although_the_sender_is_killed() {
     dir.run("send x a.csv --csv --resume --listen none").success();
     assert_same(&dir.run("recv x --from earliest --no-follow").success().stdout, expected.as_bytes(), "rows");
 }
+
+#[test]
+fn a_rotated_file_with_an_open_quote_spoils_no_other_row() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.csv --csv --resume --skip-invalid";
+    shell(&dir, &format!(r#"printf 'id,t\n1,a\n2,"b\n3,c\n' >a.csv; {send}"#)).success();
+    let said =
+        shell(&dir, &format!(r"mv a.csv a.csv.1; printf 'id,t\n4,d\n' >a.csv; {send}")).success().stderr;
+    assert!(said.contains("row 3: field 2 has no closing quote"), "{said}");
+    assert_eq!(received(&dir, "--format %j{id}"), ["1", "3", "4"]);
+}
+
+#[test]
+fn a_file_in_utf16_waits_in_a_followed_directory_until_it_is_converted() {
+    let dir = TestDir::new();
+    shell(&dir, r"mkdir d; printf '\377\376a\000\n\000' >d/a.csv; printf 'id\n1\n' >d/b.csv").success();
+    let mut sender = dir.spawn("send x --follow d --csv --listen none");
+    sender.wait_for_line("a.csv is not followed yet: it is UTF-16");
+    shell(&dir, r"printf 'id\n2\n' >new; mv new d/a.csv").success();
+    assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
+}

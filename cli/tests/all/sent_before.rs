@@ -281,3 +281,18 @@ fn a_copy_that_lacks_the_last_lines_before_the_truncation_is_not_sent_again() {
         assert_eq!(received(&dir), lines(count + 2), "{count} {stop}");
     }
 }
+
+#[test]
+fn a_sender_that_was_suspended_says_that_rotated_files_may_be_lost() {
+    let (dir, _node, _) = with_node();
+    run(&dir, "echo 1 >a.log");
+    let mut sender = follow(&dir, "a.log");
+    wait_for(&dir, "1");
+    sender.signal("STOP");
+    run(&dir, "echo 3 >a.log.1; echo 4 >new; mv new a.log");
+    sender.signal("CONT");
+    sender.wait_for_line("while this command was suspended");
+    wait_for(&dir, "1 3 4");
+    sender.signal("USR1");
+    sender.wait_for_line("apart from what was reported as lost");
+}

@@ -29,9 +29,9 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         return;
     }
     let mut pause = FIRST_PAUSE;
-    let record = loop {
-        if let Ok(Some(record)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await {
-            break record;
+    let (channel, record) = loop {
+        if let Ok(Some(found)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await {
+            break found;
         }
         if timeout(pause, &mut end).await.is_ok() {
             return;
@@ -59,7 +59,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     for path in paths {
         if let Some(similar) = similar(&json, &path) {
             status.tell(format_args!(
-                "the latest record has no field {}. Did you mean {similar}?{effect}",
+                "{channel}: the latest record has no field {}. Did you mean {similar}?{effect}",
                 path.join(".")
             ));
         }
@@ -95,7 +95,7 @@ fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)
 }
 
 /// The last record of the channel, or of one that matches.
-async fn recent(node: &Node, target: &str) -> Option<Record> {
+async fn recent(node: &Node, target: &str) -> Option<(String, Record)> {
     let name = match Pattern::is_meant(target) {
         true => {
             let newest =
@@ -105,8 +105,9 @@ async fn recent(node: &Node, target: &str) -> Option<Record> {
         }
         false => target.to_owned(),
     };
-    let receiver = node.receiver(name).from(Start::Last(1)).follow(false).wait(false);
-    receiver.open().await.ok()?.recv().await.ok()?
+    let receiver = node.receiver(&name).from(Start::Last(1)).follow(false).wait(false);
+    let record = receiver.open().await.ok()?.recv().await.ok()??;
+    Some((name.trim_start_matches("./").to_owned(), record))
 }
 
 /// The path in `json` that was probably meant, if it does not have `path`.

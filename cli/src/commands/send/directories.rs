@@ -83,6 +83,7 @@ fn directory(file: &Path) -> Result<Option<Directory>> {
 pub(super) fn followed(
     args: &args::Send,
     target: &Target,
+    needs_utf8: bool,
     status: Status,
 ) -> Result<(Vec<TailInput>, Option<Changes>)> {
     wait_for_other_sender(args, target, status);
@@ -103,6 +104,7 @@ pub(super) fn followed(
         written: files::ids(&written(args)),
         max_logs: MAX_TAILS,
         is_by_name: args.source.is_some(),
+        needs_utf8,
         place_of: {
             let (args, target) = (args.clone(), target.clone());
             Box::new(move |path| saved_place(path, &args, &target))

@@ -47,7 +47,8 @@ impl Input {
             return files::sources(&files).map(Input::Once);
         }
         if args.follow {
-            return followed(args, target, status).map(|(tails, found)| Input::Tails(tails, found));
+            return followed(args, target, needs_utf8(args, &record_builder(args)), status)
+                .map(|(tails, found)| Input::Tails(tails, found));
         }
         Ok(Input::Tails(resumed(args, target, status)?, None))
     }
@@ -114,8 +115,7 @@ impl Input {
         status: Status,
     ) -> Result<(Vec<Begin>, Steps, Option<Opener<'a>>)> {
         let args = channel.args;
-        let (split, limit, needs_utf8) =
-            (split(args), builder.max_input_len(), builder.needs_utf8() || args.csv);
+        let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), needs_utf8(args, builder));
         let skips = args.skip_invalid.is_some();
         let (inputs, changes) = match self {
             Input::Once(sources) => {
@@ -321,6 +321,10 @@ fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> 
         }
     }
     Ok(())
+}
+
+fn needs_utf8(args: &args::Send, builder: &RecordBuilder) -> bool {
+    args.csv || builder.needs_utf8()
 }
 
 /// How records are built from the input.

@@ -32,6 +32,8 @@ struct File {
     durable: Option<Place>,
     /// The channel has told it.
     is_reached: bool,
+    /// Lines of it were reported as lost.
+    has_lost: bool,
     /// The place after the last record that was sent.
     sent: Option<Place>,
     /// The places that are not durable yet, each with its acknowledgement and its bytes since the place before.
@@ -75,6 +77,10 @@ impl Lag {
 
     pub(super) fn close(&self, at: usize) {
         self.files().remove(&at);
+    }
+
+    pub(super) fn set_lost(&self, at: usize) {
+        self.files().entry(at).and_modify(|file| file.has_lost = true);
     }
 
     /// The next record of a file is at this place.
@@ -124,6 +130,7 @@ impl Lag {
                     "{path}: at least {} are not in the channel yet. Some are from files that are gone, and are lost if this command stops",
                     bytes(read)
                 )),
+                Ok(0) if file.has_lost => status.warn(format_args!("{path}: all of it is in the channel, apart from what was reported as lost")),
                 Ok(0) => status.warn(format_args!("{path}: all of it is in the channel")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
                     "{path}: up to {} are not in the channel, which has not been reached yet",
@@ -142,7 +149,7 @@ impl Lag {
 
 impl File {
     fn new(path: PathBuf, durable: Option<Place>) -> File {
-        File { path, durable, is_reached: false, sent: None, pending: VecDeque::new() }
+        File { path, durable, is_reached: false, has_lost: false, sent: None, pending: VecDeque::new() }
     }
 
     fn forget_durable(&mut self) {

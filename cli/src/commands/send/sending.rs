@@ -270,6 +270,7 @@ impl Sending {
                 Step::Gap => self.files.add_gap(at),
                 Step::Lost(text) => {
                     self.has_lost = true;
+                    self.lag.set_lost(at);
                     self.files.add_gap(at);
                     self.status.warn(text);
                 }

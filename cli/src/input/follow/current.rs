@@ -14,9 +14,10 @@ use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_bef
 use super::rows::Rows;
 use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
+use crate::input::csv::{self, RowEnds};
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
-use crate::input::{PlaceWhen, Step, csv};
+use crate::input::{PlaceWhen, Step};
 
 /// Bytes after which a place is saved again. A run after a kill reads at most as many that were sent.
 const PLACE_BYTES: u64 = 4 << 20;
@@ -258,18 +259,16 @@ impl Current {
         if self.line > 0 && !options.seals {
             self.pass_line_end(options)?;
         }
+        let header = header(&self.content, self.offset, options)?;
+        let rows = RowEnds::after(header.as_deref());
         if !std::mem::replace(&mut self.is_named, true) {
-            let header = match options.split {
-                Split::Rows => csv::header(self.content.from(0)?.take(self.offset), options.limit),
-                _ => None,
-            };
             out(Step::File { name: self.path.display().to_string(), lines: self.line, header })?;
         }
         (self.rest, self.rest_due, self.last_row) = (None, None, None);
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
-        for found in splitter.growing(end != End::Last).after(self.line) {
+        for found in splitter.in_table(rows).growing(end != End::Last).after(self.line) {
             // The log may have been truncated during the sync or the read. Its copy must then be read first.
             if self.is_log && !self.is_intact()? {
                 return Ok(());
@@ -453,6 +452,14 @@ impl Current {
         }
         Ok(())
     }
+}
+
+/// The header of a table, if it lies before `offset`.
+pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::Result<Option<Vec<u8>>> {
+    if options.split != Split::Rows {
+        return Ok(None);
+    }
+    Ok(csv::header(content.from(0)?.take(offset), options.limit))
 }
 
 /// Whether a record to which more may belong is sent now.

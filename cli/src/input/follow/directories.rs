@@ -14,6 +14,7 @@ use super::registry::{self, Entry};
 use super::rotation::{self, Name};
 use super::{Directory, Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles};
 use crate::input::content::{Content, FileId, Version};
+use crate::input::encoding::Kind;
 use crate::input::files;
 use crate::terminal::status::Status;
 
@@ -44,6 +45,8 @@ pub(crate) struct Rules {
     pub(crate) max_logs: usize,
     /// The channel knows logs by their file names alone.
     pub(crate) is_by_name: bool,
+    /// Fields are read from the lines.
+    pub(crate) needs_utf8: bool,
     pub(crate) place_of: PlaceOf,
 }
 
@@ -486,8 +489,8 @@ impl Directories {
                 other.display()
             ))),
             (Err(error), _) => version.map(|_| Obstacle::Other(error.to_string())),
-            (Ok(content), _) if packed::format(&content).is_some() && !self.logs.contains_key(log) => {
-                packed::format(&content).map(|format| Obstacle::Other(format!("it is not text but {format}")))
+            (Ok(content), _) if self.unreadable(&content, log).is_some() => {
+                self.unreadable(&content, log).map(Obstacle::Other)
             }
             // A compressed file is read only when it is complete.
             (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
@@ -514,6 +517,16 @@ impl Directories {
         }
         self.waiting.insert(log.to_owned(), Waiting { version, obstacle });
         false
+    }
+
+    /// Why a new log is no text that can be sent.
+    fn unreadable(&self, content: &Content, log: &Path) -> Option<String> {
+        let kind = Kind::of(&content.bytes(0, 8).ok()?)?;
+        let is_unreadable = match kind {
+            Kind::Utf16 { .. } => self.rules.needs_utf8,
+            Kind::Packed { .. } => !self.logs.contains_key(log),
+        };
+        is_unreadable.then(|| format!("it {}", kind.advice()))
     }
 
     /// The file of which a new log is a copy. That is remembered until the copy changes: the original may be edited or rotated.

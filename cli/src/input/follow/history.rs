@@ -25,6 +25,13 @@ struct Seen {
     is_read: bool,
 }
 
+impl Seen {
+    fn is_head_of(&self, content: &Content) -> bool {
+        let (len, hash) = self.head;
+        len > 0 && content.bytes(0, len).is_ok_and(|head| Hash::of(&head) == hash)
+    }
+}
+
 /// The files that a log has been since the last one that was read, the oldest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History(Arc<Mutex<Vec<Seen>>>);
@@ -101,15 +108,18 @@ impl History {
         files.len() > 1 && files.last().is_some_and(|seen| !seen.is_read)
     }
 
+    /// Whether the file was seen while it was the log.
+    pub(super) fn has_seen(&self, content: &Content) -> bool {
+        let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.iter().any(|seen| seen.is_head_of(content))
+    }
+
     /// A file is read. Returns how many files that came before are gone, if it `is_log` and so the newest.
     pub(super) fn read(&self, content: &Content, log: &Path, is_log: bool) -> usize {
         self.look(log);
         let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !is_log {
-            let is_it = |seen: &Seen| {
-                let (len, hash) = seen.head;
-                !seen.is_read && len > 0 && content.bytes(0, len).is_ok_and(|head| Hash::of(&head) == hash)
-            };
+            let is_it = |seen: &Seen| !seen.is_read && seen.is_head_of(content);
             // It may have got its first lines after it was looked at.
             let at =
                 files.iter().position(is_it).or_else(|| files.iter().rposition(|seen| seen.id == content.id));

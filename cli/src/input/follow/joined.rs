@@ -10,7 +10,7 @@ use super::current::{Current, due};
 use super::place::Relation;
 use super::{Options, Out};
 use crate::input::Step;
-use crate::input::split::{Chunk, Found, Splitter};
+use crate::input::split::{Chunk, Found, Split, Splitter};
 
 /// What the old file's last record has in the new one.
 #[derive(Debug)]
@@ -29,7 +29,10 @@ impl Current {
     /// # Errors
     /// A file cannot be read.
     pub(super) fn rest_in(&self, new: &Current, is_finished: bool, options: &Options) -> Result<Rest> {
-        let Some(delimiter) = options.split.delimiter().filter(|_| self.rest.is_some()) else {
+        // The next file of a table begins with a header.
+        let Some(delimiter) =
+            options.split.delimiter().filter(|_| self.rest.is_some() && options.split != Split::Rows)
+        else {
             return Ok(Rest::None);
         };
         let mut bytes = Vec::new();

@@ -475,6 +475,16 @@ impl Tail {
 
     /// A file is about to be read. Tells of files before it that were deleted before that.
     fn report_gone(&self, file: &Current, is_log: bool, out: Out<'_>) -> Result<()> {
+        let is_after_deleted =
+            self.current.as_ref().is_some_and(|last| last.is_gone() && last.content.id != file.content.id);
+        if is_after_deleted && !is_log && !file.head.is_empty() && !self.history.has_seen(&file.content) {
+            out(Step::Lost(format!(
+                "{} was rotated while this command was suspended or held up. If files before {} were deleted meanwhile, their lines are lost to \
+                 the channel; {KEEP_ROTATED}",
+                self.path.display(),
+                file.path.display()
+            )))?;
+        }
         let gone = self.history.read(&file.content, &self.path, is_log);
         // If the log was truncated since it was opened, what it had is among them, and is read from its copy.
         let gone = gone.saturating_sub(usize::from(gone > 0 && !file.is_intact()?));

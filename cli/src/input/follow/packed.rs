@@ -22,14 +22,6 @@ pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<St
     ))
 }
 
-/// The format of a file that is compressed in this way, or an archive.
-pub(super) fn format(content: &Content) -> Option<&'static str> {
-    match Kind::of(&content.bytes(0, 8).ok()?)? {
-        Kind::Packed { format, .. } => Some(format),
-        Kind::Utf16 { .. } => None,
-    }
-}
-
 /// If a gzip file cannot be unpacked to its end, says so. An error in the middle of it would stop all later runs too.
 pub(super) fn damage(content: &Content, path: &Path) -> Option<String> {
     let error = content.is_gzip.then(|| content.from(u64::MAX))?.err()?;

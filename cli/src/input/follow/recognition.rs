@@ -6,11 +6,13 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use super::current::header;
 use super::measured::Measured;
 use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
 use super::{Log, Options, rotation};
 use crate::input::content::Content;
+use crate::input::csv::RowEnds;
 use crate::input::split::{Found, Split, Splitter};
 
 /// Bytes that are read at a time for a checksum.
@@ -121,7 +123,10 @@ impl SentFile {
         if let Some(len) = self.place.len.filter(|_| more > 0) {
             (end.offset, end.line, more) = (end.offset + len, end.line + 1, more - 1);
         }
-        for found in Splitter::new(content.from(end.offset)?, options.split.clone(), options.limit) {
+        let rows = RowEnds::after(header(content, end.offset, options)?.as_deref());
+        for found in
+            Splitter::new(content.from(end.offset)?, options.split.clone(), options.limit).in_table(rows)
+        {
             let (Ok(Found::Records(mut chunk)), 1..) = (found, more) else { break };
             let count = more.min(chunk.count());
             (end.offset, end.line, more) =

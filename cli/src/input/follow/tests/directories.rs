@@ -39,7 +39,14 @@ impl Followed {
             let place_of =
                 move |path: &Path| Some(SavedPlace::new(&data, &path.to_string_lossy(), ProducerId([0; 16])));
             let (named, written, place_of) = (Vec::new(), Vec::new(), Box::new(place_of));
-            let rules = Rules { named, written, max_logs: 3, is_by_name: self.is_by_name, place_of };
+            let rules = Rules {
+                named,
+                written,
+                max_logs: 3,
+                is_by_name: self.is_by_name,
+                needs_utf8: false,
+                place_of,
+            };
             let all = vec![Directory { path: logs.clone(), pattern: self.pattern.into() }];
             Directories::new(all, rules, Status::new(false, true)).closing_at_once()
         });
