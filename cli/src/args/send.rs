@@ -141,8 +141,8 @@ pub(crate) struct Send {
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
-    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds. If the line does grow later, its rest
-    /// becomes another record, with a warning. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
+    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv). If the line does grow later, its rest
+    /// is read as another line, with a warning: have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
@@ -191,7 +191,7 @@ pub(crate) struct Send {
     pub(crate) json: bool,
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
-    /// Each FILE begins with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
+    /// Each FILE must begin with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
     /// fields or a stray quote is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column. It does not suit a log
     /// whose rotated files have no header, as after copytruncate.

@@ -87,7 +87,7 @@ fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
     let waits = format!("{holder} has {dir} open, and serve takes over when that ends");
     match node.local_addr() {
         Some(addr) => status.tell(format_args!(
-            "{holder} has the data directory open: serving {dir} on {addr} through it for now. There is nothing to do"
+            "{holder} has the data directory open: serving {dir} on {addr} through it for now. No action is needed"
         )),
         None if args.cluster.is_given() => status.warn(format_args!(
             "{waits}. Until then it joins no cluster: to join now, give it a free address with --listen"

@@ -61,12 +61,20 @@ impl RowEnds {
         Some(end)
     }
 
+    /// Returns whether an unfinished row ends within quotes.
+    pub(crate) fn is_in_quotes(self, row: &[u8]) -> bool {
+        row.iter().fold(Quoting::Start, |quoting, byte| self.next(quoting, *byte)) == Quoting::Quoted
+    }
+
+    fn next(self, quoting: Quoting, byte: u8) -> Quoting {
+        quoting.after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte))
+    }
+
     fn end(self, bytes: &[u8], is_all: bool) -> Option<usize> {
         let (mut quoting, mut line_end) = (Quoting::Start, None);
         let start = if bytes.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
         for (at, &byte) in bytes.iter().enumerate().skip(start) {
-            let next = quoting
-                .after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte));
+            let next = self.next(quoting, byte);
             let is_stray = (quoting, next) == (Quoting::Closed, Quoting::Plain) && byte != b'\r';
             if line_end.is_some() && (is_stray || at > MAX_QUOTED) {
                 return line_end;

@@ -51,6 +51,19 @@ fn an_invalid_row_is_named_and_a_missing_header_is_suspected() {
 }
 
 #[test]
+fn a_row_can_be_corrected_and_an_open_quote_is_waited_for() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.csv --csv --resume --complete";
+    shell(&dir, &format!(r"printf 'id,t\n1,a\n2,b,c\n' >a.csv; {send}")).code(1);
+    assert_eq!(shell(&dir, &format!(r#"printf 'id,t\n1,a\n2,"b,c"\n' >a.csv; {send}"#)).success().stderr, "");
+    shell(&dir, r#"printf '3,"d\n' >>a.csv"#).success();
+    let mut sender = dir.spawn("send x a.csv --csv --follow --complete --listen none");
+    sender.wait_for_line("has an open quote");
+    shell(&dir, r#"printf 'e"\n' >>a.csv"#).success();
+    assert_eq!(dir.run("recv x --from 2 --count 1").success().lines(), [r#"{"id":"3","t":"d\ne"}"#]);
+}
+
+#[test]
 fn each_row_arrives_once_although_the_sender_is_killed() {
     let dir = TestDir::new();
     let (mut table, mut expected) = ("id,note\n".to_owned(), String::new());

@@ -296,3 +296,16 @@ fn a_sender_that_was_suspended_says_that_rotated_files_may_be_lost() {
     sender.signal("USR1");
     sender.wait_for_line("apart from what was reported as lost");
 }
+
+#[test]
+fn the_suggested_command_adds_the_rotated_files_in_their_order() {
+    for (older, newer) in
+        [("a.log.2", "a.log.1"), ("a.2.log", "a.1.log"), ("a-20260101.log", "a-20260102.log")]
+    {
+        let dir = TestDir::new();
+        run(&dir, &format!("echo 1 >{older}; gzip {older}; echo 2 >{newer}; touch -d @9 a*; echo 3 >a.log"));
+        let said = run(&dir, "$NC send x a.log --resume");
+        run(&dir, &said.split('`').nth(1).unwrap().replacen("netchan", "$NC", 1));
+        assert_eq!(received(&dir), "3 1 2", "{said}");
+    }
+}

@@ -195,9 +195,9 @@ impl Continuing<'_> {
         let log = Log { rotated: files.paths(), ..log };
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {}* \
+                "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {} \
                  --resume` with the same options",
-                log.path.display()
+                log.pattern()
             ));
         }
         Ok(())

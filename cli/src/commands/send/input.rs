@@ -170,7 +170,7 @@ impl Input {
                 saved,
                 unreached,
                 skipped,
-                is_edited,
+                edited_within,
                 ..
             },
         ) in inputs
@@ -213,8 +213,8 @@ impl Input {
                     continue;
                 }
             };
-            // After a rotation it is read from its first line.
-            if is_edited && begin.start.offset > 0 && tail.is_in_log() {
+            // After a rotation it is read from its first line, and a line that was not sent may be corrected.
+            if edited_within.is_some_and(|len| (1..=begin.start.offset).contains(&len)) && tail.is_in_log() {
                 status.warn(format_args!(
                     "{} was edited in its middle since the last run, and only its new end is sent. To send all its lines a second time, \
                      give it alone and add --from-start",

@@ -42,8 +42,8 @@ pub(super) struct TailInput {
     pub(super) place: Option<Place>,
     /// The last run was killed before it reached the channel: where it began.
     pub(super) unreached: Option<String>,
-    /// It has grown since the last run, and has other content before that.
-    pub(super) is_edited: bool,
+    /// Its length at the last run, if it has grown since, and has other content before that.
+    pub(super) edited_within: Option<u64>,
     /// Files named like its rotations, which a first run does not begin with.
     pub(super) skipped: Option<(Log, Backlog)>,
 }
@@ -68,7 +68,7 @@ impl TailInput {
             saved: None,
             place: None,
             unreached: None,
-            is_edited: false,
+            edited_within: None,
             skipped: None,
         };
         // A run that is given the rotated files finds them without that.

@@ -47,10 +47,10 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         let mut skipped = log.clone().with_all_rotated(&paths).rotated;
         // A run that is given rotated files also sends those after them.
         skipped.retain(|file| log.rotated.is_empty() && log.has_usual_name(file));
-        let is_edited = registered.get(&log.path).is_some_and(|it| it.is_edited);
+        let edited_within = registered.get(&log.path).and_then(|it| it.edited_within);
         let has_backlog = with_backlog.contains(&log.path);
         let input =
-            TailInput { link, is_edited, ..TailInput::new(log, known_as, &paths, args, target, status)? };
+            TailInput { link, edited_within, ..TailInput::new(log, known_as, &paths, args, target, status)? };
         Ok(if has_backlog { input } else { input.skipping(skipped) })
     };
     logs.into_iter().map(open).collect()

@@ -55,21 +55,21 @@ impl Checksums {
         })
     }
 
-    /// Notes how `file` is now. Returns whether it has grown, and has other content before that.
-    pub(super) fn update(&mut self, known_as: &Path, file: &Path) -> bool {
+    /// Notes how `file` is now. Returns its earlier length if it has grown, and has other content before that.
+    pub(super) fn update(&mut self, known_as: &Path, file: &Path) -> Option<u64> {
         // Logs are only appended to, and often.
         let is_export = !rotation::name(file).ends_with(b".log");
         let len = file.metadata().map(|file| file.len()).ok().filter(|len| *len <= MAX_LEN && is_export);
         let Some((len, modified)) = len.zip(rotation::modified(file)) else {
             self.now.remove(known_as);
-            return false;
+            return None;
         };
         let before = self.before.get(known_as);
         if before.is_some_and(|before| (before.len, before.modified) == (len, modified)) {
-            return false;
+            return None;
         }
         self.now.extend(hash(file, len).map(|hash| (known_as.to_owned(), Checksum { len, modified, hash })));
-        before.is_some_and(|before| before.len < len) && self.has_changed(known_as, file)
+        before.map(|before| before.len).filter(|before| *before < len && self.has_changed(known_as, file))
     }
 
     /// Saves those that are still `known`. If that fails, the next run notices less.

@@ -62,6 +62,8 @@ pub(super) struct Current {
     pub(super) rest_due: Option<Instant>,
     /// That record, if files are complete: it is sent if the file is overwritten before it is quiet.
     pub(super) last_row: Option<Chunk>,
+    /// That record is a row with a quote that is not closed.
+    pub(super) is_in_quotes: bool,
     /// The last record ended where the file did at that time. Only a place tells the next run.
     pub(super) is_place_due: bool,
     /// Its name was handed over.
@@ -100,6 +102,7 @@ impl Current {
             rest: None,
             rest_due: None,
             last_row: None,
+            is_in_quotes: false,
             is_place_due: false,
             is_named: false,
             is_unmatched: false,
@@ -131,10 +134,10 @@ impl Current {
         self.rest.is_some() && self.rest_due.is_none()
     }
 
-    /// Returns whether it ends within a line, and nobody seems about to finish that.
-    pub(super) fn is_quiet(&self, options: &Options) -> io::Result<bool> {
+    /// Returns whether it ends within a line, and has not changed for this long.
+    pub(super) fn is_quiet(&self, time: Duration) -> io::Result<bool> {
         let Some(seen) = self.seen.filter(|_| self.has_open_line()) else { return Ok(false) };
-        Ok(seen.age() >= options.pauses.line && seen == self.content.version()?)
+        Ok(seen.age() >= time && seen == self.content.version()?)
     }
 
     /// Whether the file still has what was read of it.
@@ -285,6 +288,7 @@ impl Current {
                 Ok(Found::Records(chunk)) if chunk.is_open() && !is_sent(&chunk, end, options) => {
                     self.rest = Some(version.len);
                     self.rest_due = (!chunk.is_unterminated()).then(|| due(version, options));
+                    self.is_in_quotes = options.split == Split::Rows && rows.is_in_quotes(chunk.bytes());
                     self.last_row = Some(chunk).filter(|_| options.is_complete);
                     self.see_head()?;
                     break;
@@ -427,9 +431,11 @@ impl Current {
         let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
         if end.is_none() && !b"\r\n".starts_with(&next) && self.rest.is_none() {
             options.status.warn(format_args!(
-                "line {} of {} has grown since it was sent as complete: the channel has the shorter line, and gets the rest as another record",
+                "{word} {} of {} has grown since it was sent as complete: the channel has the shorter {word}, and its rest is read as the next one. \
+                 Write files that take long under a name that ends in .tmp",
                 self.line,
-                self.path.display()
+                self.path.display(),
+                word = options.split.word()
             ));
         }
         end.map_or(Ok(()), |end| self.advance(end, end.len() as u64, 0))

@@ -50,6 +50,18 @@ impl Log {
         })
     }
 
+    /// Words for a shell that give the log and files which are named like its first rotated one.
+    pub(crate) fn pattern(&self) -> String {
+        let log = self.path.display();
+        let around = || {
+            let (stem, extension) = (self.path.file_stem()?.to_str()?, self.path.extension()?.to_str()?);
+            let file = self.rotated.first().filter(|file| !rotation::has_counter_at_end(file, &self.path))?;
+            let separator = file.file_name()?.to_str()?.strip_prefix(stem)?.chars().next()?;
+            Some(self.path.with_file_name(format!("{stem}{separator}[0-9]*.{extension}*")))
+        };
+        around().map_or_else(|| format!("{log}*"), |files| format!("{log} {}", files.display()))
+    }
+
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(

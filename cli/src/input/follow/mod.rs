@@ -94,6 +94,8 @@ const PLACE_INTERVAL: Duration = Duration::from_secs(1);
 const REOPEN_TIME: Duration = Duration::from_millis(250);
 /// The same if the old file ends in the middle of a line, whose writer may be about to finish it.
 const LINE_TIME: Duration = Duration::from_secs(5);
+/// How long a complete table may end within quotes, before the opening one counts as a stray one.
+const QUOTE_TIME: Duration = Duration::from_secs(60);
 /// How long a copy of the log must be unchanged before the log counts as truncated: that follows at once.
 const COPY_TIME: Duration = Duration::from_secs(5);
 
@@ -102,7 +104,7 @@ pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 
 const KEEP_ROTATED: &str = "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
 const FILL_GAP: &str =
-    "If you have rotated files elsewhere, put them back and run the command with --resume for";
+    "If you have rotated files elsewhere, put them back and run the command with --resume for them and";
 const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
@@ -391,15 +393,13 @@ impl Tail {
                 continue;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
-            let is_quiet = current.is_quiet(&self.options)?;
-            let waits = self.options.follows && !self.options.is_complete && matches!(next, Next::None);
-            if is_quiet && waits && !self.has_mentioned_rest {
+            let Options { follows, is_complete, pauses, status, .. } = self.options;
+            let waits = follows && (!is_complete || current.is_in_quotes) && matches!(next, Next::None);
+            if waits && !self.has_mentioned_rest && current.is_quiet(pauses.line)? {
                 self.has_mentioned_rest = true;
-                self.options.status.tell(format_args!(
-                    "the last line of {} has no newline yet, and waits for it. If such files are complete, add --complete",
-                    self.path.display()
-                ));
+                status.tell(unfinished(&self.path, current));
             }
+            let is_quiet = current.is_quiet(if current.is_in_quotes { QUOTE_TIME } else { pauses.line })?;
             let end = match next {
                 Next::None if self.options.is_complete && (is_quiet || !self.options.follows) => End::Last,
                 Next::None => End::Waiting,
@@ -710,10 +710,24 @@ fn cannot_list(path: &Path) -> String {
 fn gone(path: &Path, lines: u64) -> String {
     format!(
         "{0}: the file of which {1} sent is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
-         that are left are sent from their first lines. {FILL_GAP} {0}*. To avoid this, {KEEP_ROTATED}",
+         that are left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {KEEP_ROTATED}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
     )
+}
+
+fn unfinished(path: &Path, current: &Current) -> String {
+    let path = path.display();
+    if current.is_in_quotes {
+        format!(
+            "row {} of {path} has an open quote: it and the lines after it wait for the closing one",
+            current.line + 1
+        )
+    } else {
+        format!(
+            "the last line of {path} has no newline yet, and waits for it. If such files are complete, add --complete"
+        )
+    }
 }
 
 fn replaced(path: &Path) -> String {
@@ -723,7 +737,7 @@ fn replaced(path: &Path) -> String {
 fn emptied(path: &Path, lines: u64) -> String {
     format!(
         "{0} was emptied or edited, with {1} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. \
-         {FILL_GAP} {0}*",
+         {FILL_GAP} {0}",
         path.display(),
         counted(lines, "sent line")
     )

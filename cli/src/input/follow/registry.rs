@@ -54,8 +54,8 @@ pub(super) fn unused_path<'a>(log: &Path, known: impl Iterator<Item = &'a Entry>
 pub(crate) struct Registered {
     /// The path by which the channel knows it: another one, if it was renamed.
     pub(crate) known_as: PathBuf,
-    /// It has grown since the last run, and has other content before that.
-    pub(crate) is_edited: bool,
+    /// Its length at the last run, if it has grown since, and has other content before that.
+    pub(crate) edited_within: Option<u64>,
 }
 
 /// Enters `logs` of one directory into its registry.
@@ -81,7 +81,7 @@ pub(crate) fn register(logs: &[&Path], saved: &SavedPlace) -> Vec<Registered> {
             known.get(*log).map_or_else(|| unused_path(log, known.values()), |entry| entry.known_as.clone());
         let (dir, files) = (log.parent().map_or(Identity(0), identity), vec![identity(log)]);
         known.insert(log.to_path_buf(), Entry { known_as: known_as.clone(), dir, files });
-        paths.push(Registered { is_edited: checksums.update(&known_as, log), known_as });
+        paths.push(Registered { edited_within: checksums.update(&known_as, log), known_as });
     }
     // Between a rotation and the next line there may be no log.
     known.extend(missing.into_iter().filter(|(path, _)| has_rotated(path)));

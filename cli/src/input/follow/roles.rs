@@ -3,6 +3,7 @@
 //! Names alone cannot: `orders-20260101.csv` may be yesterday's `orders.csv`, or another export. The log's place in the channel shows
 //! whether the log has been rotated, and a file that appears while it has not is no rotation.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use super::past::Mark;
@@ -87,7 +88,10 @@ impl Log {
 
     /// Sorts files that are named like its rotations, the oldest first.
     pub(crate) fn sort_by_age(&self, files: &mut [PathBuf]) {
-        files.sort_by_cached_key(|file| (date(file, &self.path), modified(file), Name::of(file, &self.path)));
+        // Most rotations count up with age.
+        files.sort_by_cached_key(|file| {
+            (date(file, &self.path), modified(file), Reverse(Name::of(file, &self.path)))
+        });
     }
 
     /// Returns whether the rotated files may have lines that were not sent. Blocks.
