@@ -106,7 +106,8 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning; other edits may go unnoticed.
+    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB that is renamed into place or made while this command is
+    /// down; other edits may go unnoticed.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
@@ -123,7 +124,7 @@ pub(crate) struct Send {
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv or --multiline each time.
     /// A last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
-    /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line. If FILE was edited instead, so that the first or
+    /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it has other rows. If FILE was edited instead, so that the first or
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
     /// names them in a file of up to 64 MiB that is no .log. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
@@ -193,7 +194,7 @@ pub(crate) struct Send {
     ///
     /// Each FILE must begin with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
-    /// fields or a stray quote is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column. It does not suit a log
+    /// fields or a quoted field that is not closed properly is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column. It does not suit a log
     /// whose rotated files have no header, as after copytruncate.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
@@ -226,10 +227,10 @@ pub(crate) struct Send {
     pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
-    /// FIELD holds RFC 3339 or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
-    /// field, or is no JSON, gets the time of the line before; one with another value there is invalid.
+    /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
+    /// field, has null there, or is no JSON, gets the time of the line before; one with another value there is invalid.
     ///
-    /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the zone that follows it (Z, UTC,
+    /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
     /// +0200), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]

@@ -11,7 +11,7 @@ use netchan::{ErrorKind, LogOptions, Node, Retention, Side};
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::args;
 use crate::commands::retention::retention;
@@ -42,7 +42,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let mut hangup = Hangup::listen(true)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
-    let node = node::start_with(&args.home, &args.listen, &args.cluster, Some(created(&args))).await?;
+    let node = start(&args).await?;
     let _metrics = metrics.serve(&node, status);
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     let has_limits = created(&args).retention != Retention::default();
@@ -79,6 +79,20 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     status.say("stopping");
     node.shutdown(SHUTDOWN).await?;
     Ok(Exit::Done)
+}
+
+/// Starts the node. Waits a moment for a sender that has the port but not the data directory: it may be stopping.
+async fn start(args: &args::Serve) -> Result<Node> {
+    let until = Instant::now() + HOLDER_TIME;
+    loop {
+        let started = node::start_with(&args.home, &args.listen, &args.cluster, Some(created(args))).await;
+        let is_busy =
+            || args.listen.address().and_then(port_owner).is_some_and(|owner| owner.name == "netchan send");
+        match started {
+            Err(_) if Instant::now() < until && is_busy() => sleep(RETRY_INTERVAL).await,
+            started => return started,
+        }
+    }
 }
 
 /// Says what this command can do while another program has the data directory open.

@@ -2,7 +2,7 @@
 
 use crate::cursors::serve;
 use crate::disks::shell;
-use crate::program::{Process, TestDir};
+use crate::program::{Process, TestDir, wait_until};
 
 fn run(dir: &TestDir, script: &str) -> String {
     shell(dir, &format!("set -e; {script}")).success().stderr
@@ -308,4 +308,24 @@ fn the_suggested_command_adds_the_rotated_files_in_their_order() {
         run(&dir, &said.split('`').nth(1).unwrap().replacen("netchan", "$NC", 1));
         assert_eq!(received(&dir), "3 1 2", "{said}");
     }
+}
+
+#[test]
+fn a_followed_export_that_differs_only_in_its_middle_is_sent_whole() {
+    let (dir, _node, _) = with_node();
+    let export = |count, new| run(&dir, &format!("seq {count} | sed s/^2500$/{new}/ >new; mv new a.csv"));
+    let wait = |count: u32| dir.run(&format!("recv x --from earliest --count {count}")).success().lines();
+    export(5000, "2500");
+    let sender = follow(&dir, "a.csv");
+    wait(5000);
+    export(5001, "AAAA");
+    assert_eq!(wait(10_001)[7499], "AAAA");
+    // The checksum is saved with the place after the last row.
+    let has_checksum = || shell(&dir, "cat data/followed/*.sent").lines().concat().contains("/23898:");
+    wait_until("the checksum", || has_checksum().then_some(()));
+    sender.kill();
+    export(5002, "BBBB");
+    let mut sender = follow(&dir, "a.csv");
+    sender.wait_for_line("was edited or replaced");
+    assert_eq!(wait(15_003)[12_500], "BBBB");
 }

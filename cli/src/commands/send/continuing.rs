@@ -88,8 +88,11 @@ impl Continuing<'_> {
             let (tail, start) = if from_start {
                 (Tail::from_start(path, options, beginning), Start::default())
             } else {
-                known.is_replaced =
-                    !known.is_in(&path) && sent.as_ref().is_some_and(|sent| sent.is_replaced(&options));
+                if let Some(sent) = &sent {
+                    let has_place = known.is_in(&path);
+                    known.is_replaced = !has_place && sent.is_replaced(&options);
+                    known.is_edited = has_place && options.follows && sent.is_edited();
+                }
                 Tail::open(path, options, beginning, &known)?
             };
             let before = if has_times { tail.before()? } else { Vec::new() };

@@ -112,7 +112,7 @@ impl Lag {
         for log in all.iter().filter(|log| !paths.contains(log)) {
             if let Ok(left) = Place::bytes_after(None, log, all) {
                 status.warn(format_args!(
-                    "{}: up to {} are not in the channel: it waits to be opened",
+                    "{}: up to {} are not in the channel: it is not followed yet",
                     log.display(),
                     bytes(left)
                 ));

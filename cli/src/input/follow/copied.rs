@@ -12,7 +12,7 @@ use super::current::Current;
 use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
-use super::{KEEP_ROTATED, Options, Out, Tail, backup, emptied, gone, replaced, rotation, rows};
+use super::{KEEP_ROTATED, Options, Out, Tail, backup, edited, emptied, gone, replaced, rotation, rows};
 use crate::input::Step;
 use crate::input::content::{Content, Version};
 
@@ -59,6 +59,9 @@ impl Tail {
         }
         if path == self.path && self.is_replaced_by(current, next)? {
             if !backup::is_start_of(&current.content, next) {
+                if self.options.follows && rows::is_export(path, &self.options) {
+                    return Ok(Truncation::Truncated);
+                }
                 self.options.status.warn(format_args!(
                     "{} was edited in its middle, and only what follows the sent lines is sent",
                     path.display()
@@ -147,7 +150,7 @@ impl Tail {
                 false => self.options.status.warn(emptied(&self.path, current.line)),
             }
         } else {
-            self.lost = Some(gone(&self.path, current.line));
+            self.lost = Some(gone(&self.path, current.line, (current.line > 0).then_some(place.modified)));
         }
         self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
@@ -255,12 +258,4 @@ impl Current {
         let last = memchr::memmem::rfind(before, delimiter).map(|at| &self.tail[at + delimiter.len()..]);
         last.filter(|last| last.len() > delimiter.len()).map_or(Ok(false), |last| log.has(last, 0))
     }
-}
-
-fn edited(log: &Path) -> String {
-    format!(
-        "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
-         channel twice. To avoid this, only append to it",
-        log.display()
-    )
 }

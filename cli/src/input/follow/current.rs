@@ -189,7 +189,7 @@ impl Current {
         self.see_head()?;
         self.placed = Some((self.offset, Instant::now()));
         self.is_place_due = len.is_some();
-        let rows = Rows::new(&self.path, (&self.head, &self.tail), self.offset, options);
+        let rows = Rows::new((&self.path, &self.content), (&self.head, &self.tail), self.offset, options);
         out(Step::Place { place: Place { len, ..self.place(options) }, when, rows })
     }
 

@@ -10,6 +10,16 @@ use super::place::{Hash, Place, WINDOW};
 use crate::input::content::Content;
 use crate::input::split::Split;
 
+/// Bytes that are read at a time for a checksum.
+const BLOCK: usize = 256 << 10;
+
+/// The checksum of the first `len` bytes. `None` if they cannot be read.
+pub(super) fn checksum(content: &Content, len: u64) -> Option<u32> {
+    let mut input = Measured::new(content.from(0).ok()?.take(len));
+    io::copy(&mut io::BufReader::with_capacity(BLOCK, &mut input), &mut io::sink()).ok()?;
+    Some(input.crc.finish())
+}
+
 /// A file that was read to its end.
 #[derive(Debug)]
 pub(crate) struct ReadFile {
@@ -32,11 +42,6 @@ impl<R> Measured<R> {
         Measured { input, offset: 0, head: Vec::new(), tail: Vec::new(), crc: RunningCrc::default() }
     }
 
-    /// The checksum of all that was read.
-    pub(crate) fn checksum(self) -> u32 {
-        self.crc.finish()
-    }
-
     /// Describes `content` at `path`, of which so many lines were read. `None` if it had none, or is gone.
     pub(crate) fn finish(self, path: &Path, content: &Content, line: u64, split: &Split) -> Option<ReadFile> {
         let place = Place {
@@ -47,7 +52,7 @@ impl<R> Measured<R> {
             tail: Hash::of(&self.tail),
             ..Place::first(content.version().ok()?.modified, None, split)
         };
-        (line > 0).then_some(ReadFile { path: path.canonicalize().ok()?, place, checksum: self.checksum() })
+        (line > 0).then_some(ReadFile { path: path.canonicalize().ok()?, place, checksum: self.crc.finish() })
     }
 }
 

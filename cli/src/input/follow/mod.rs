@@ -52,6 +52,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use netchan::Timestamp;
 
 pub(crate) use self::backlog::Backlog;
 pub(crate) use self::chunk_start::ChunkStart;
@@ -78,6 +79,7 @@ pub(crate) use self::rows::Rows;
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
 use self::series::Series;
+use crate::args::time::in_message;
 use crate::input::content::{Content, FileId};
 use crate::input::split::Split;
 use crate::input::{PlaceWhen, Step};
@@ -177,6 +179,8 @@ pub(crate) struct Known {
     pub(crate) is_local: bool,
     /// The file is an export that has none of the rows that were sent last.
     pub(crate) is_replaced: bool,
+    /// It is a followed export that has the place, but other rows before it.
+    pub(crate) is_edited: bool,
 }
 
 impl Known {
@@ -707,12 +711,13 @@ fn cannot_list(path: &Path) -> String {
     format!("the directory of {} cannot be read", path.display())
 }
 
-fn gone(path: &Path, lines: u64) -> String {
+fn gone(path: &Path, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0}: the file of which {1} sent is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
+        "{0}: the file of which {1} sent{2} is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
          that are left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {KEEP_ROTATED}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
+        modified.map(|time| format!(", up to {},", in_message(Timestamp(time)))).unwrap_or_default(),
     )
 }
 
@@ -740,5 +745,13 @@ fn emptied(path: &Path, lines: u64) -> String {
          {FILL_GAP} {0}",
         path.display(),
         counted(lines, "sent line")
+    )
+}
+
+fn edited(log: &Path) -> String {
+    format!(
+        "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
+         channel twice. To avoid this, only append to it",
+        log.display()
     )
 }

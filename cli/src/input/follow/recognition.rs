@@ -3,20 +3,17 @@
 //! Equal content is not enough, since two programs may write the same lines. It must also be the same file, have the path of the log or
 //! the name of its rotations, or have kept its time while the log has gone.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::current::header;
-use super::measured::Measured;
+use super::measured::checksum;
 use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
 use super::{Log, Options, rotation};
 use crate::input::content::Content;
 use crate::input::csv::RowEnds;
 use crate::input::split::{Found, Split, Splitter};
-
-/// Bytes that are read at a time for a checksum.
-const BLOCK: usize = 256 << 10;
 
 /// How much of a file was sent before.
 #[derive(Clone, Debug)]
@@ -99,10 +96,8 @@ impl SentLog {
 
     /// The place after all that was sent of a file. `None` if a plain `send` has read other bytes before it: no warning of an edit would come.
     fn end_in(&self, sent: &SentFile, content: &Content, options: &Options) -> Option<Place> {
-        if let Some(checksum) = self.checksum {
-            let mut input = Measured::new(content.from(0).ok()?.take(sent.place.offset));
-            io::copy(&mut io::BufReader::with_capacity(BLOCK, &mut input), &mut io::sink()).ok()?;
-            (input.checksum() == checksum).then_some(())?;
+        if self.checksum.is_some() && self.checksum != checksum(content, sent.place.offset) {
+            return None;
         }
         sent.end_in(content, options).ok()
     }

@@ -12,7 +12,9 @@ use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{Known, SHARED_SOURCE, Start, Tail, cannot_list, emptied, gone, packed, replaced, rotation};
+use super::{
+    Known, SHARED_SOURCE, Start, Tail, cannot_list, edited, emptied, gone, packed, replaced, rotation,
+};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -201,6 +203,12 @@ impl Tail {
                     self.miss(&place, place.line + next.saturating_sub(sequence), known.is_replaced)?;
                     return Ok(Start::default());
                 };
+                if known.is_edited && current.path == self.path {
+                    self.options.status.warn(edited(&self.path));
+                    self.set_past(Some(&place)).with_context(what)?;
+                    self.rotated_after = Some(place.modified);
+                    return Ok(Start::default());
+                }
                 if next < sequence {
                     self.options.status.warn(format_args!(
                         "the channel has forgotten how many lines of {} it has, because thousands of other senders have used it \
@@ -234,7 +242,7 @@ impl Tail {
                     rotation::find(&self.path, None, self.unpacks(), others, |content| prefix.is_in(content));
                 let Some((content, path)) = found.with_context(what)? else {
                     ensure!(self.options.follows, "{}", self.changed());
-                    self.lost = Some(gone(&self.path, prefix.records));
+                    self.lost = Some(gone(&self.path, prefix.records, None));
                     self.set_past(None).with_context(what)?;
                     return Ok(Start::default());
                 };
@@ -391,7 +399,7 @@ impl Tail {
             if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.warn(emptied(&self.path, lines));
             } else {
-                self.lost = Some(gone(&self.path, lines));
+                self.lost = Some(gone(&self.path, lines, (lines > 0).then_some(place.modified)));
             }
         }
         self.has_gap = !place.is_blank();

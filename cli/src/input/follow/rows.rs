@@ -1,4 +1,4 @@
-//! Tells a new export from an edited one of the same name, by some of the rows that were sent.
+//! Tells a new export from an edited one of the same name, by some of the rows that were sent, and finds edits by a checksum.
 
 use std::fmt;
 use std::io::{BufRead, BufReader};
@@ -6,6 +6,7 @@ use std::num::ParseIntError;
 use std::path::Path;
 use std::str::FromStr;
 
+use super::measured::checksum;
 use super::place::Hash;
 use super::{Options, rotation};
 use crate::input::content::Content;
@@ -14,15 +15,28 @@ use crate::input::split::Split;
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;
 
-/// Hashes of the first and last rows of an export. `None` for a log, or if they are not known.
+/// A longer export has no checksum: all of it is read for each one.
+const MAX_CHECKED: u64 = 64 << 20;
+
+/// What is remembered of the rows of an export. Nothing for a log, or if they are not known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rows(Option<Vec<Hash>>);
+pub(crate) struct Rows {
+    /// Hashes of the first and last ones.
+    some: Option<Vec<Hash>>,
+    /// The length and the checksum of all.
+    all: Option<(u64, u32)>,
+}
 
 impl Rows {
-    /// Those in the first bytes of the file at `path`, and in the bytes before `offset`.
-    pub(super) fn new(path: &Path, (head, tail): (&[u8], &[u8]), offset: u64, options: &Options) -> Rows {
+    /// Those before `offset` in the file at `path`, with its first bytes and those before the offset.
+    pub(super) fn new(
+        (path, content): (&Path, &Content),
+        (head, tail): (&[u8], &[u8]),
+        offset: u64,
+        options: &Options,
+    ) -> Rows {
         if !is_export(path, options) {
-            return Rows(None);
+            return Rows::default();
         }
         let header = usize::from(is_table(path, options));
         let is_cut = offset > tail.len() as u64;
@@ -31,16 +45,28 @@ impl Rows {
         last.reverse();
         let rows: Vec<Hash> = first.chain(last.into_iter().filter_map(hash).take(COUNT)).collect();
         // Longer rows than these bytes say nothing.
-        Rows(Some(rows).filter(|rows| !is_cut || rows.len() > COUNT))
+        let some = Some(rows).filter(|rows| !is_cut || rows.len() > COUNT);
+        let is_checked = options.follows && is_cut && offset <= MAX_CHECKED && !content.is_gzip;
+        Rows { some, all: is_checked.then(|| Some((offset, checksum(content, offset)?))).flatten() }
     }
 
     pub(super) fn or(self, other: Rows) -> Rows {
-        Rows(self.0.or(other.0))
+        Rows { some: self.some.or(other.some), all: self.all.or(other.all) }
+    }
+
+    pub(super) fn has_checksum(&self) -> bool {
+        self.all.is_some()
+    }
+
+    /// Returns whether the file at `path` has other bytes in their place.
+    pub(super) fn differ_from(&self, path: &Path) -> bool {
+        let now = |len| checksum(&Content::open(path, true).ok()?, len);
+        self.all.is_some_and(|(len, sent)| now(len).is_some_and(|now| now != sent))
     }
 
     /// Returns whether the file at `path` is an export that has none of them.
     pub(super) fn are_missing_in(&self, path: &Path, options: &Options) -> bool {
-        let Some(rows) = self.0.as_ref().filter(|_| is_export(path, options)) else { return false };
+        let Some(rows) = self.some.as_ref().filter(|_| is_export(path, options)) else { return false };
         let Ok(input) = Content::open(path, true).and_then(|content| content.from(0)) else { return false };
         let mut lines = BufReader::new(input).split(b'\n');
         lines.all(|line| line.is_ok_and(|line| hash(&line).is_none_or(|row| !rows.contains(&row))))
@@ -64,13 +90,14 @@ fn hash(line: &[u8]) -> Option<Hash> {
     Some(line.trim_ascii()).filter(|line| !line.is_empty()).map(Hash::of)
 }
 
-/// `-` if they are not known, or else each one followed by a comma.
+/// `-` if no rows are known, or else each one followed by a comma; then `/LENGTH:CHECKSUM`, if that is known.
 impl fmt::Display for Rows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            None => f.write_str("-"),
-            Some(rows) => rows.iter().try_for_each(|row| write!(f, "{row},")),
+        match &self.some {
+            None => f.write_str("-")?,
+            Some(rows) => rows.iter().try_for_each(|row| write!(f, "{row},"))?,
         }
+        self.all.iter().try_for_each(|(len, checksum)| write!(f, "/{len}:{checksum}"))
     }
 }
 
@@ -78,7 +105,12 @@ impl FromStr for Rows {
     type Err = ParseIntError;
 
     fn from_str(text: &str) -> Result<Rows, ParseIntError> {
-        let rows = (text != "-").then(|| text.split_terminator(',').map(str::parse).collect());
-        rows.transpose().map(Rows)
+        let (some, all) = text.split_once('/').unwrap_or((text, ""));
+        let some = (some != "-").then(|| some.split_terminator(',').map(str::parse).collect()).transpose()?;
+        let all = match all.split_once(':') {
+            Some((len, checksum)) => Some((len.parse()?, checksum.parse()?)),
+            None => None,
+        };
+        Ok(Rows { some, all })
     }
 }

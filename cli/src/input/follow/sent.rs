@@ -214,7 +214,9 @@ impl SentLog {
     fn push(&mut self, mut file: SentFile) {
         match self.files.pop_if(|last| last.place.is_blank() || last.place.leads_to(&file.place)) {
             Some(last) => {
-                self.saved_at.take_if(|_| last.place.line <= 1 && last.place.line < file.place.line);
+                self.saved_at.take_if(|_| {
+                    last.place.line <= 1 && last.place.line < file.place.line || file.rows.has_checksum()
+                });
                 file.rows = file.rows.or(last.rows);
             }
             None => self.saved_at = None,
@@ -250,6 +252,11 @@ impl SentLog {
     /// Returns whether the log is a table or a complete file, and has none of the rows that were sent last.
     pub(crate) fn is_replaced(&self, options: &Options) -> bool {
         self.files.last().is_some_and(|last| last.rows.are_missing_in(&self.path, options))
+    }
+
+    /// Returns whether the log is an export with other bytes than were sent of its last file. Blocks.
+    pub(crate) fn is_edited(&self) -> bool {
+        self.files.last().is_some_and(|last| last.rows.differ_from(&self.path))
     }
 
     /// Saves the list if it has a new file, or was not saved for a while. Blocks.
