@@ -194,7 +194,7 @@ pub(crate) struct Send {
     ///
     /// Each FILE must begin with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
-    /// fields or a quoted field that is not closed properly is invalid. Empty rows are skipped. --key-field and --event-time take the name of a column. It does not suit a log
+    /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped. --key-field and --event-time take the name of a column. It does not suit a log
     /// whose rotated files have no header, as after copytruncate.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,

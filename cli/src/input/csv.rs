@@ -11,6 +11,8 @@ use crate::terminal::units::counted;
 /// If the header has as many of two, the later one counts: it is rarer in names.
 const SEPARATORS: [u8; 3] = *b",;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+/// Characters after the letters of an ID: `Q1` and `PM10` are names.
+const MIN_ID: usize = 3;
 /// Bytes of a row with newlines. In a longer one, the opening quote counts as a stray one.
 const MAX_QUOTED: usize = 1 << 20;
 
@@ -137,6 +139,10 @@ impl Table {
         let Columns { separator, names } =
             columns.as_ref().map_err(|why| format!("the header is invalid: {why}"))?;
         let fields = fields(row, *separator)?;
+        // Exports that were put together. In a single column it may be a value.
+        if names.len() > 1 && fields == *names {
+            return Ok(None);
+        }
         if fields.len() != names.len() {
             return Err(format!(
                 "the header has {}, but this row has {}",
@@ -157,14 +163,21 @@ impl Table {
     }
 }
 
-/// Returns whether a name of a column is a number, a date or a time.
+/// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001`.
 fn is_value(name: &str) -> bool {
-    name.contains(|c: char| c.is_ascii_digit())
-        && name.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
+    let is_figure = |text: &str| {
+        text.contains(|c: char| c.is_ascii_digit())
+            && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
+    };
+    let number = name.trim_start_matches(|c: char| c.is_ascii_uppercase());
+    is_figure(name) || number.len() >= MIN_ID && is_figure(number)
 }
 
 impl Columns {
     fn parse(header: &[u8]) -> Result<Columns, String> {
+        if header.starts_with(b"{\"") {
+            return Err("it is JSON: send JSON Lines without --csv".into());
+        }
         if header.contains(&b'\r') && !header.contains(&b'\n') {
             return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
         }
@@ -261,6 +274,8 @@ mod tests {
             ("\u{feff}\"a\nb\";c\r\n\r\n\"1;\"\"\r\n2\";3,5\r\n;\r\n", r#"{"a\nb":"1;\"\r\n2","c":"3,5"}"#),
             ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
             ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
+            ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
+            ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
             ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
             ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
             ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),

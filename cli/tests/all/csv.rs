@@ -46,7 +46,7 @@ fn an_invalid_row_is_named_and_a_missing_header_is_suspected() {
     dir.run("send x a --csv --resume --skip-invalid=bad --listen none").success();
     assert_eq!(received(&dir, "--format %j{id}"), ["1", "3"]);
     assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "2\n");
-    let said = dir.run_with_stdin("send y --csv --listen none", b"1,a\n2,b\n").success().stderr;
+    let said = dir.run_with_stdin("send y --csv --listen none", b"ORD-1001,a\nORD-1002,b\n").success().stderr;
     assert!(said.contains("taken as the header and not sent"), "{said}");
 }
 

@@ -63,7 +63,7 @@ fn check(args: &args::Recv) -> Result<(), String> {
             }
         }
     } else if args.merge.is_some() {
-        "--merge orders records by the time at which they were sent: leave it out. To order by event time, add --no-follow \
+        "--merge orders records by the time at which they were sent: leave out --merge. To order by event time, add --no-follow \
          --format '%e %c %s', and pipe the output to sort"
     } else if args.position.is_some() || args.cursor.is_some() {
         let option = if args.cursor.is_some() { "--cursor" } else { "--position" };

@@ -65,6 +65,9 @@ const CONFIRMATION: Duration = Duration::from_secs(5);
 /// How long a pipe is read on after a stop. Its writer may have got the same signal, and what it has written is nowhere else.
 const DRAIN_TIME: Duration = Duration::from_millis(250);
 
+/// How long a stopped guest waits for its node, which may have got the same signal. Without the last place, the next run begins earlier.
+const LAST_PLACE: Duration = Duration::from_millis(500);
+
 /// How sending ended.
 enum End {
     /// All of the input is durable.
@@ -137,6 +140,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
     }
+    let deadline =
+        if matches!(end, Ok(End::Stopped(_))) && stand_in.has_guest() { LAST_PLACE } else { SHUTDOWN };
     let done = match end {
         Ok(End::Complete) => {
             sending.remember_files(channel).await;
@@ -179,7 +184,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
     // The node's own end is no lost connection.
     drop(lost);
-    let stopped = (node.shutdown(SHUTDOWN).await, stand_in.finish().await);
+    let stopped = (node.shutdown(deadline).await, stand_in.finish().await);
     // An error of the shutdown would hide why sending failed.
     let exit = done?;
     stopped.0?;

@@ -76,6 +76,10 @@ impl StandIn {
         Ok((guest, StandIn(Some(Task { stop, ended }))))
     }
 
+    pub(super) fn has_guest(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Ready if the directory is free and cannot be opened. Cancel safe.
     pub(super) async fn failed(&mut self) -> Error {
         let Some(task) = &mut self.0 else { return pending().await };

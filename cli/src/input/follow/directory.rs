@@ -77,7 +77,7 @@ impl Directory {
             let (first, more) = (new.next()?.display(), new.count());
             Some(format!(
                 "{first} is not followed{}",
-                if more > 0 { format!(", nor are {more} more") } else { String::new() }
+                if more > 0 { format!(" (and {more} more)") } else { String::new() }
             ))
         };
         let path = self.path.display();
