@@ -90,7 +90,7 @@ impl Continuing<'_> {
                 && !name_after_gzip(file).exists()
                 && !known.is_in(file)
                 && is_no_rotation(file, &log.path)
-                && modified(file) > modified(&log.path)
+                && modified(file) >= modified(&log.path)
         };
         if let Some(file) = log.rotated.iter().filter(|_| known.is_in(&log.path)).find(is_own) {
             self.options.status.warn(format_args!(
