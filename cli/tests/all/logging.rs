@@ -210,6 +210,7 @@ fn no_log_line_is_written_per_record_even_at_trace() {
     {
         let lines = events(&err);
         assert!(lines.iter().any(|(level, _)| level == "TRACE"), "{command}: {err}");
-        assert!(lines.len() < RECORDS / 20, "{command}: {} events for {RECORDS} records", lines.len());
+        // Each batch has some, and the scheduler decides how small batches are.
+        assert!(lines.len() < RECORDS / 2, "{command}: {} events for {RECORDS} records", lines.len());
     }
 }
