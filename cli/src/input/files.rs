@@ -290,7 +290,7 @@ fn read_one(
             Err(error) if error.can_be_skipped() => {
                 let why = anyhow!("{error}");
                 out(Step::TooLong(error))?;
-                // Who ignores the step gets an error.
+                // A caller that ignores the step gets an error.
                 if !reading.skips {
                     return Err(why.context(name.to_owned()));
                 }

@@ -108,7 +108,7 @@ impl History {
         files.len() > 1 && files.last().is_some_and(|seen| !seen.is_read)
     }
 
-    /// Whether the file was seen while it was the log.
+    /// Returns whether the file was seen while it was the log.
     pub(super) fn has_seen(&self, content: &Content) -> bool {
         let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         files.iter().any(|seen| seen.is_head_of(content))

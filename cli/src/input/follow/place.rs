@@ -148,7 +148,7 @@ impl Place {
         Place { offset: end.offset, line: end.line, tail: end.tail, ..self }
     }
 
-    /// Whether `later` is a place further on in the same file, which was not truncated in between.
+    /// Returns whether `later` is a place further on in the same file, which was not truncated in between.
     pub(super) fn leads_to(&self, later: &Place) -> bool {
         let has_same_head = self.head == later.head || self.head.0 < later.head.0;
         self.file == later.file && self.offset <= later.offset && has_same_head
@@ -221,18 +221,18 @@ impl Place {
         Ok(rest + later + len)
     }
 
-    /// Whether its file may have this modification time now. bzip2 keeps only whole seconds.
+    /// Returns whether its file may have this modification time now. bzip2 keeps only whole seconds.
     pub(super) fn may_have_time(&self, modified: i64) -> bool {
         modified >= self.modified
             || modified == self.modified.saturating_sub(self.modified.rem_euclid(SECOND))
     }
 
-    /// Whether its file had this very time. Whole seconds do not count: archives and builds give them to many files.
+    /// Returns whether its file had this very time. Whole seconds do not count: archives and builds give them to many files.
     pub(super) fn has_exact_time(&self, modified: i64) -> bool {
         modified == self.modified && modified % SECOND != 0
     }
 
-    /// Whether `file` was rotated before the one with this place.
+    /// Returns whether `file` was rotated before the one with this place.
     pub(crate) fn is_after(&self, file: &Path) -> bool {
         let has_place = |content: Content| self.is_in(&content).unwrap_or(false);
         match rotation::modified(file) {
