@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use netchan_proto::{AsRecord, ChannelName, Durability, Offset, Start, Timestamp};
 use netchan_store::disk::{Disk, RealDisk};
-use netchan_store::{Log, LogOptions, Store, StoreOptions};
+use netchan_store::{AppendError, Log, LogOptions, Store, StoreOptions};
 
 const PAYLOAD: &[u8] = &[b'x'; 100];
 const RECORDS: u64 = 100_000;
@@ -18,6 +18,16 @@ fn log(dir: &tempfile::TempDir) -> (Store, Log) {
     let options = LogOptions { durability: Durability::Os, ..LogOptions::default() };
     let log = store.create_or_open(&name, &options).expect("the log opens");
     (store, log)
+}
+
+/// Appends a record. Waits while the queue is full, as it is whenever the disk is slower than this thread.
+fn append_one(log: &Log) -> Offset {
+    loop {
+        match log.append_blocking(&PAYLOAD.as_record()) {
+            Err(AppendError::Full) => std::thread::yield_now(),
+            appended => return appended.expect("the log takes records"),
+        }
+    }
 }
 
 /// Nanoseconds since 1970.
@@ -32,7 +42,7 @@ fn append(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("log");
     group.throughput(Throughput::Elements(1)).measurement_time(Duration::from_secs(2));
     group.bench_function("append 100 B", |bencher| {
-        bencher.iter(|| log.append_blocking(&PAYLOAD.as_record()).expect("the log takes records"));
+        bencher.iter(|| append_one(&log));
     });
     group.finish();
 }
@@ -42,7 +52,7 @@ fn seek(criterion: &mut Criterion) {
     let (_store, log) = log(&dir);
     let begin = now();
     for _ in 0..RECORDS {
-        log.append_blocking(&PAYLOAD.as_record()).expect("the log takes records");
+        append_one(&log);
     }
     log.sync().expect("the log syncs");
     let duration = now() - begin;
