@@ -74,7 +74,7 @@ Filter (--filter):
 `payload > 30`.
   `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false.
-  JSON is read only up to the field, so a line that is invalid after it can match. NaN and Infinity are no numbers.
+  JSON is searched for the field, not validated: a damaged line can match, though %j prints nothing for it. NaN and Infinity are no numbers.
 
 Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \

@@ -148,7 +148,9 @@ impl<'a> Cursor<'a> {
                     depth = depth.checked_sub(1)?;
                 }
                 _ if depth == 0 => {
-                    return if self.scalar().is_empty() { None } else { Some(()) };
+                    // A line that was cut off in a number may run into the next one.
+                    let scalar = self.scalar();
+                    return (!scalar.is_empty() && !scalar.contains(&b'{')).then_some(());
                 }
                 _ => self.rest = rest,
             }
@@ -167,5 +169,21 @@ fn end_of_plain(bytes: &[u8]) -> Option<usize> {
     match bytes.iter().take(16).position(is_end) {
         Some(at) => Some(at),
         None => memchr2(b'"', b'\\', bytes.get(16..)?).map(|at| at + 16),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::filter::{Filter, View};
+
+    #[test]
+    fn a_line_that_was_cut_off_has_no_fields_of_the_one_after_it() {
+        let filter = Filter::parse("json.celsius == 60").unwrap();
+        let (cut, next) = (r#"{"n":9,"id":"a","ts":17.5,"ok":true}"#, r#"{"n":10,"celsius":60}"#);
+        for end in 0..cut.len() {
+            let line = [&cut[..end], next].concat();
+            let record = View { payload: line.as_bytes(), ..View::default() };
+            assert_eq!(filter.matches(&record), Ok(end == 0), "{line}");
+        }
     }
 }
