@@ -249,7 +249,7 @@ fn of_given_rotated_files_only_one_that_was_missed_is_named() {
     assert_eq!(run(&dir, "$NC send x a.log* --resume; $NC send x a.log* --resume"), "");
     let said =
         run(&dir, "mv a.log.1 a.log.2; echo 2 >a.log.1; touch -d @2 a.log.1; $NC send x a.log* --resume");
-    assert!(said.contains("a.log.1 was not sent"), "{said}");
+    assert!(said.contains("a.log.1 is not sent"), "{said}");
     run(&dir, "$NC send x a.log.1 --resume");
     assert_eq!(received(&dir), "1 3 2");
 }

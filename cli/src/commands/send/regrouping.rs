@@ -8,7 +8,9 @@ use tokio::task::spawn_blocking;
 use super::continuing::Continuing;
 use super::logs::{TailInput, check_count, saved_place};
 use super::sender::ChannelSender;
-use crate::input::follow::{Known, Log, Role, SentLog, is_no_rotation, name_after_gzip, name_before_gzip};
+use crate::input::follow::{
+    Known, Log, Role, SentLog, is_copy_of, is_no_rotation, name_after_gzip, name_before_gzip,
+};
 
 impl Continuing<'_> {
     /// Returns the files to send in order, each with the index of its sender. Adds to `senders`, which has
@@ -99,9 +101,14 @@ impl Continuing<'_> {
                 log.path.display()
             ));
         } else if let Some(sent) = sent.filter(|sent| sent.is_whole() && !known.note.is_empty()) {
-            if let Some(file) = log.rotated.iter().find(|file| sent.lacks(file)) {
+            let is_unrotated = log.is_unrotated(known);
+            let is_left_out = |file: &&PathBuf| match is_unrotated {
+                true => sent.has_nothing_of(file) && !is_copy_of(file, &log.path),
+                false => sent.lacks(file),
+            };
+            if let Some(file) = log.rotated.iter().find(is_left_out) {
                 self.options.status.tell(format_args!(
-                    "{} was not sent as a part of {}, and is older than what was: to add it, give it alone with --resume",
+                    "{} is not sent: it has the name of a rotation of {}, but was never a part of that. To add it, give it alone with --resume",
                     file.display(),
                     log.path.display()
                 ));

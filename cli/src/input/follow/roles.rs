@@ -100,6 +100,13 @@ impl Log {
         self.rotated.iter().any(|file| is_modified_since(file, &place) || known.is_in(file))
     }
 
+    /// Returns whether it is surely still the file that the last run read, so that this run reads no other. Blocks.
+    pub(crate) fn is_unrotated(&self, known: &Known) -> bool {
+        let Ok(Note::Place { place, .. }) = known.note.parse() else { return false };
+        !self.is_rotated_since(&place, self.rotated.iter().any(|file| known.is_in(file)))
+            && known.is_in(&self.path)
+    }
+
     /// The role of a file if nothing of the log was sent. All lines are sent once in either role.
     fn first_role(&self, file: &Path) -> Role {
         let is_likely = || {

@@ -236,14 +236,20 @@ impl SentLog {
 
     /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
     pub(crate) fn lacks(&self, file: &Path) -> bool {
-        let (Some(last), Ok(content)) = (self.files.last(), Content::open(file, true)) else { return false };
+        let times = rotation::modified(file).zip(self.files.last());
+        times.is_some_and(|(time, last)| time < last.place.modified) && self.has_nothing_of(file)
+    }
+
+    /// Returns whether `file` has surely not been sent as a part of the log so far.
+    pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
+        let Ok(content) = Content::open(file, true) else { return false };
         // It may be a copy of the first lines alone.
         let has_head_of = |sent: &SentFile| {
             sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
         };
         self.is_whole
             && content.len().is_ok_and(|len| len > 0)
-            && rotation::modified(file).is_some_and(|time| time < last.place.modified)
+            && !self.files.is_empty()
             && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
             && !rotation::rotated(&self.path, &[])
                 .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
