@@ -465,3 +465,14 @@ fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
     }
     dir.spawn(&format!("send {address}/c --follow small.log large.log")).wait_for_line("size limit");
 }
+
+#[test]
+fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
+    let dir = TestDir::new();
+    append(&dir, "app.log", b"broken\n{\"id\":1}\n");
+    let mut sender = dir.spawn("send app --follow app.log --key-field id --skip-invalid --acks");
+    sender.wait_for_stdout(2);
+    sender.signal("USR1");
+    sender.wait_for_line("app.log: all its valid lines are in the channel");
+    stop(sender);
+}

@@ -46,15 +46,15 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         && args.filter.as_ref().is_some_and(|filter| filter.text().contains("json."))
     {
         status.tell(format_args!(
-            "the latest record is a number, and has no fields: compare it as in `payload > 30`.{effect}"
+            "{channel}: the latest record is a number, and has no fields: compare it as in `payload > 30`.{effect}"
         ));
     }
     if compares_payload && json.is_object() {
-        status.tell(format_args!("the latest record is a JSON object, and no number: compare one of its fields, as json.NAME.{effect}"));
+        status.tell(format_args!("{channel}: the latest record is a JSON object, and no number: compare one of its fields, as json.NAME.{effect}"));
     }
     if let Some((field, number)) = args.filter.as_ref().and_then(|filter| quoted_number(&json, filter.text()))
     {
-        status.tell(format_args!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));
+        status.tell(format_args!("{channel}: {field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));
     }
     for path in paths {
         if let Some(similar) = similar(&json, &path) {

@@ -17,6 +17,7 @@ use crate::input::follow::{
     Backlog, Beginning, EarlierTarget, Known, Log, Options, Place, SavedPlace, SentLog, Start, Tail,
     is_copy_of, name_after_gzip, name_before_gzip,
 };
+use crate::terminal::units::counted;
 
 /// Where a sender begins.
 #[derive(Clone, Debug, Default)]
@@ -238,7 +239,10 @@ impl Continuing<'_> {
             return;
         };
         if publisher.info().await.is_ok_and(|info| info.next.0 > 0) {
-            let more = if new.len() > 1 { format!(" and {} more", new.len() - 1) } else { String::new() };
+            let more = match new.len() as u64 - 1 {
+                0 => String::new(),
+                more => format!(" and {}", counted(more, "more file")),
+            };
             self.options.status.tell(format_args!(
                 "{}{more}: new to {}, sending from the first line (no earlier --follow or --resume has sent it from this path)",
                 first.display(),

@@ -228,7 +228,10 @@ impl Input {
             return Err(error);
         }
         if let Some(files) = (Log { path: PathBuf::new(), rotated: added }).rotated_in_words() {
-            status.tell(format_args!("{files} added to {} now", channel.target));
+            status.tell(format_args!(
+                "{files} sent to {} now, after the later lines that it has already",
+                channel.target
+            ));
         }
         continuing.mention_copies(&new);
         continuing.mention_new(&senders[0], &new).await;

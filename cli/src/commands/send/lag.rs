@@ -48,6 +48,7 @@ impl Lag {
     pub(super) fn report_on_signal(
         tails: Option<&[TailInput]>,
         all: Option<Paths>,
+        skips_invalid: bool,
         status: Status,
     ) -> Result<Lag> {
         let Some(tails) = tails else { return Ok(Lag(Arc::default())) };
@@ -58,7 +59,7 @@ impl Lag {
         tokio::spawn(async move {
             while asked.recv().await.is_some() {
                 let all = all.as_ref().map(|all| all.borrow().clone());
-                reported.report(&all.unwrap_or_default(), status);
+                reported.report(&all.unwrap_or_default(), skips_invalid, status);
             }
         });
         Ok(lag)
@@ -106,7 +107,13 @@ impl Lag {
     }
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.
-    fn report(&self, all: &[PathBuf], status: Status) {
+    fn report(&self, all: &[PathBuf], skips_invalid: bool, status: Status) {
+        // Earlier runs may have skipped lines, and nothing remembers that.
+        let is_sent = if skips_invalid {
+            "all its valid lines are in the channel"
+        } else {
+            "all of it is in the channel"
+        };
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
         for log in all.iter().filter(|log| !paths.contains(log)) {
@@ -130,8 +137,8 @@ impl Lag {
                     "{path}: at least {} are not in the channel yet. Some are from files that are gone, and are lost if this command stops",
                     bytes(read)
                 )),
-                Ok(0) if file.has_lost => status.warn(format_args!("{path}: all of it is in the channel, apart from what was reported as lost")),
-                Ok(0) => status.warn(format_args!("{path}: all of it is in the channel")),
+                Ok(0) if file.has_lost => status.warn(format_args!("{path}: {is_sent}, apart from what was reported as lost")),
+                Ok(0) => status.warn(format_args!("{path}: {is_sent}")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
                     "{path}: up to {} are not in the channel, which has not been reached yet",
                     bytes(left)

@@ -87,7 +87,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let input = Input::open(&args, &target, status)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
-    let lag = Lag::report_on_signal(input.tails(), input.paths(), status)?;
+    let lag = Lag::report_on_signal(input.tails(), input.paths(), args.skip_invalid.is_some(), status)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);

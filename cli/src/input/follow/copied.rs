@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use super::current::Current;
+use super::messages::{edited, emptied, gone, how_to_keep, replaced};
 use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
-use super::{KEEP_ROTATED, Options, Out, Tail, backup, edited, emptied, gone, replaced, rotation, rows};
+use super::{Options, Out, Tail, backup, rotation, rows};
 use crate::input::Step;
 use crate::input::content::{Content, Version};
 
@@ -150,7 +151,12 @@ impl Tail {
                 false => self.options.status.warn(emptied(&self.path, current.line)),
             }
         } else {
-            self.lost = Some(gone(&self.path, current.line, (current.line > 0).then_some(place.modified)));
+            self.lost = Some(gone(
+                &self.path,
+                &self.options,
+                current.line,
+                (current.line > 0).then_some(place.modified),
+            ));
         }
         self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
@@ -205,8 +211,9 @@ impl Tail {
         } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
-                 files can be missed without a message: {KEEP_ROTATED}",
-                self.path.display()
+                 files can be missed without a message: {}",
+                self.path.display(),
+ how_to_keep(&self.path, &self.options)
             ));
         }
         Ok(())
@@ -250,6 +257,9 @@ impl Current {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
         let header = line_end(&self.head).filter(|_| rows::is_table(&self.path, options)).unwrap_or(0);
+        if self.offset <= header as u64 {
+            return Ok(false);
+        }
         let first = line_end(&self.head[header..]).map_or(&self.head[..], |end| &self.head[..header + end]);
         if log.bytes(0, first.len())? == first {
             return Ok(true);

@@ -6,7 +6,7 @@
 //! producer *before* the records after it are sent. The next run goes there, and passes over the records that the log has.
 //!
 //! A log may be rotated at any time, also while nothing runs. [`rotation`] then finds the file that the place is in, and those
-//! that came after it in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
+//! that came [`next`] in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
 //! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
 //! [`directories`]. The [`backlog`] is what a first run leaves out, and [`checksums`] find edits.
@@ -28,6 +28,8 @@ mod late;
 mod link;
 mod logs;
 mod measured;
+mod messages;
+mod next;
 mod packed;
 mod past;
 mod place;
@@ -44,15 +46,13 @@ mod series;
 mod tests;
 
 use std::cell::Cell;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use netchan::Timestamp;
+use anyhow::{Result, ensure};
 
 pub(crate) use self::backlog::Backlog;
 pub(crate) use self::chunk_start::ChunkStart;
@@ -68,8 +68,9 @@ use self::late::Late;
 pub(crate) use self::link::EarlierTarget;
 pub(crate) use self::logs::Log;
 pub(crate) use self::measured::{Measured, ReadFile};
+use self::next::Next;
 pub(crate) use self::past::Beginning;
-use self::past::{Mark, Past};
+use self::past::Past;
 use self::place::{Note, Relation};
 pub(crate) use self::place::{Place, machine, producer};
 pub(crate) use self::registry::{Registered, forget, register, registered_as};
@@ -78,13 +79,10 @@ pub(crate) use self::rotation::{dated_target, name_after_gzip, name_before_gzip}
 pub(crate) use self::rows::Rows;
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
-use self::series::Series;
-use crate::args::time::in_message;
 use crate::input::content::{Content, FileId};
 use crate::input::split::Split;
 use crate::input::{PlaceWhen, Step};
 use crate::terminal::status::Status;
-use crate::terminal::units::counted;
 
 /// How often files are looked at.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -103,11 +101,6 @@ const COPY_TIME: Duration = Duration::from_secs(5);
 
 /// How long the last record of a file waits for more lines, if it may have several.
 pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
-
-const KEEP_ROTATED: &str = "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)";
-const FILL_GAP: &str =
-    "If you have rotated files elsewhere, put them back and run the command with --resume for them and";
-const SHARED_SOURCE: &str = "This also happens if two machines share a --source or /etc/machine-id";
 
 /// How files are read.
 #[derive(Clone, Debug)]
@@ -270,14 +263,6 @@ pub(crate) struct Tail {
     backup: Cell<Option<FileId>>,
 }
 
-/// The file after the current one.
-enum Next {
-    None,
-    /// It has content only since a moment.
-    Soon,
-    File(Content, PathBuf),
-}
-
 impl Tail {
     /// Goes to where the file's next record is. Blocks.
     ///
@@ -401,7 +386,7 @@ impl Tail {
             let waits = follows && (!is_complete || current.is_in_quotes) && matches!(next, Next::None);
             if waits && !self.has_mentioned_rest && current.is_quiet(pauses.line)? {
                 self.has_mentioned_rest = true;
-                status.tell(unfinished(&self.path, current));
+                status.tell(messages::unfinished(&self.path, current));
             }
             let is_quiet = current.is_quiet(if current.is_in_quotes { QUOTE_TIME } else { pauses.line })?;
             let end = match next {
@@ -477,35 +462,6 @@ impl Tail {
         }
     }
 
-    /// A file is about to be read. Tells of files before it that were deleted before that.
-    fn report_gone(&self, file: &Current, is_log: bool, out: Out<'_>) -> Result<()> {
-        let is_after_deleted =
-            self.current.as_ref().is_some_and(|last| last.is_gone() && last.content.id != file.content.id);
-        if is_after_deleted && !is_log && !file.head.is_empty() && !self.history.has_seen(&file.content) {
-            out(Step::Lost(format!(
-                "{} was rotated while this command was suspended or held up. If files before {} were deleted meanwhile, their lines are lost to \
-                 the channel; {KEEP_ROTATED}",
-                self.path.display(),
-                file.path.display()
-            )))?;
-        }
-        let gone = self.history.read(&file.content, &self.path, is_log);
-        // If the log was truncated since it was opened, what it had is among them, and is read from its copy.
-        let gone = gone.saturating_sub(usize::from(gone > 0 && !file.is_intact()?));
-        if gone == 0 {
-            return Ok(());
-        }
-        let (files, them, their) = match gone {
-            1 => ("1 rotated file was".to_owned(), "it", "its"),
-            _ => (format!("{gone} rotated files were"), "they", "their"),
-        };
-        out(Step::Lost(format!(
-            "{}: {files} moved away, compressed other than by gzip, or deleted before {them} could be sent, and {their} lines are \
-             lost to the channel; {KEEP_ROTATED}",
-            self.path.display()
-        )))
-    }
-
     /// Saves the place after the last record, unless it is saved. A file that was sealed takes no more notes.
     ///
     /// # Errors
@@ -531,227 +487,4 @@ impl Tail {
     pub(crate) fn reached(&self) -> Option<(FileId, u64)> {
         self.current.as_ref().map(|current| (current.content.id, current.offset))
     }
-
-    /// Opens the first file. Returns whether there is one.
-    fn begin(&mut self, out: Out<'_>) -> Result<bool> {
-        if self.is_left.load(Ordering::Relaxed) {
-            return Ok(false);
-        }
-        let deleted = self.first_file.take().filter(Content::is_deleted);
-        let rotated = match self.rotated_after {
-            Some(time) => self.first_rotated(time, None, out)?,
-            None => None,
-        };
-        let found = match rotated {
-            Some(found) => Some(found),
-            None => self.open_log()?.or_else(|| Some((deleted?, self.path.clone()))),
-        };
-        let Some((content, path)) = found else {
-            return Ok(false);
-        };
-        let (time, is_log) = (self.rotated_after, path == self.path);
-        let first = Current::after(time.unwrap_or(i64::MAX), content, path, is_log)?;
-        if let Some(time) = time.filter(|_| is_log)
-            && self.first_rotated(time, None, out)?.is_some()
-        {
-            // It was rotated since the directory was read.
-            return self.begin(out);
-        }
-        self.report_gone(&first, is_log, out)?;
-        let beside = self.past.newest(&self.path, &self.options.files)?;
-        // An empty file cannot be recognised once it is compressed or copied, and no older one shows that none is missing.
-        let may_be_gone = self.was_empty.take().is_some_and(|file| !file.is_of(&first.content));
-        if may_be_gone && !is_log && beside.is_none() && !first.head.is_empty() {
-            self.options.status.tell(format_args!(
-                "{} was empty at the last run, and has been rotated since: sending from {}, the oldest file. If older ones were deleted \
-                 meanwhile, their lines were not sent",
-                self.path.display(),
-                first.path.display()
-            ));
-        }
-        self.current = Some(Current { beside, ..first });
-        Ok(true)
-    }
-
-    /// Opens the file under its own name. `None` if there is none yet.
-    fn open_log(&self) -> Result<Option<(Content, PathBuf)>> {
-        match Content::open(&self.path, self.unpacks()) {
-            Ok(content) => {
-                let dir = self.path.parent().unwrap_or(Path::new("/"));
-                // The next run would know the file by another path, and send it again.
-                ensure!(
-                    !self.options.follows || dir.canonicalize().is_ok_and(|resolved| resolved == dir),
-                    "the directory {} has become a link: start again to follow the file there",
-                    dir.display()
-                );
-                Ok(Some((content, self.path.clone())))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.options.follows => Ok(None),
-            Err(error) => Err(error).with_context(|| format!("{} cannot be read", self.path.display())),
-        }
-    }
-
-    /// The oldest rotated file after the current one that can be read, or after `time` if there is no current one.
-    fn first_rotated(
-        &mut self,
-        time: i64,
-        current: Option<FileId>,
-        out: Out<'_>,
-    ) -> Result<Option<(Content, PathBuf)>> {
-        let log = fs::metadata(&self.path).ok().map(|metadata| FileId::of(&metadata));
-        let series = Series::look(&self.path, &self.options.files, current, |file| self.past.age(file))?;
-        for file in series.after(current, time) {
-            if Some(file.id) == log || Some(file.id) == current {
-                continue;
-            }
-            let why = match file.open(self.unpacks()) {
-                Ok((content, _)) if self.past.has(&content, &series, current) => continue,
-                // It may be an old one, and going there would make the assumed order look certain.
-                Ok((content, _))
-                    if series.is_assumed && current.is_some() && content.len().is_ok_and(|len| len == 0) =>
-                {
-                    continue;
-                }
-                Ok((content, _)) if self.skips_backup(file, &content, &series) => {
-                    self.past.add(Mark::new(&content, content.len()?, None)?);
-                    continue;
-                }
-                Ok((content, path)) => match packed::advice(&content, &path, self.options.follows) {
-                    Some(advice) if self.options.follows => advice,
-                    Some(advice) => bail!(advice),
-                    None => match packed::damage(&content, &path) {
-                        Some(damage) => damage,
-                        None => return Ok(Some((content, path))),
-                    },
-                },
-                // gzip has finished since the directory was read.
-                Err(_) if !file.path.exists() && name_after_gzip(&file.path).exists() => {
-                    return self.first_rotated(time, current, out);
-                }
-                // It was deleted.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => format!("{} was not sent: {error}", file.path.display()),
-            };
-            if self.unreadable.is_none_or(|time| file.modified > time) {
-                self.unreadable = Some(file.modified);
-                out(Step::Lost(why))?;
-            }
-        }
-        Ok(None)
-    }
-
-    /// The file after the current one, if the current one was rotated away.
-    fn next(&mut self, out: Out<'_>) -> Result<Next> {
-        let Some(current) = &mut self.current else { return Ok(Next::None) };
-        let log = fs::metadata(&self.path).ok();
-        current.is_log = log.as_ref().is_some_and(|log| FileId::of(log) == current.content.id);
-        if current.is_log || self.is_left.load(Ordering::Relaxed) {
-            self.upcoming = None;
-            return Ok(Next::None);
-        }
-        // Before the directory is read: gzip deletes a file that is there under another name.
-        let is_upcoming_deleted = self.upcoming.as_ref().is_some_and(Content::is_deleted);
-        let log_created = log.as_ref().and_then(|log| log.created().ok());
-        let is_younger = log_created.zip(current.content.created).is_some_and(|(log, file)| log <= file);
-        current.is_copy = !current.content.is_gzip && (is_younger || current.is_log_truncated);
-        let is_line_open = current.has_open_line() && !current.is_copy;
-        let is_within_line = self.options.follows && is_line_open;
-        // Some writers may still have it open, and write to it after the next files were rotated.
-        let modified = current.modified.min(current.content.version()?.modified);
-        let time = self.rotated_after.map_or(modified, |time| time.max(modified));
-        let was_gone = current.is_gone();
-        if was_gone {
-            let place = current.place(&self.options);
-            if place.is_blank() && current.content.version()?.len > 0 {
-                // Its first lines tell which file that is.
-                return Ok(Next::Soon);
-            }
-            let packed = self.find_rotated(&place, modified)?.map(|(content, _)| content);
-            if let Some(current) = &mut self.current {
-                current.packed = packed;
-            }
-        }
-        let id = self.current.as_ref().map(|current| current.packed.as_ref().unwrap_or(&current.content).id);
-        if !self.is_at_backup()?
-            && let Some((content, path)) = self.first_rotated(time, id, out)?
-        {
-            // If gzip has finished since, this may be the current file again.
-            let has_just_gone = !was_gone && self.current.as_ref().is_some_and(Current::is_gone);
-            return Ok(if has_just_gone { Next::Soon } else { Next::File(content, path) });
-        }
-        // A new log may get its owner later.
-        let now = Content::open(&self.path, self.unpacks()).ok();
-        match &self.upcoming {
-            // Unless a longer version was renamed over it.
-            Some(deleted) if is_upcoming_deleted => {
-                if deleted.len()? > 0 && now.as_ref().is_none_or(|now| !backup::is_start_of(deleted, now)) {
-                    let mut name = self.path.clone();
-                    name.as_mut_os_string().push(" (deleted)");
-                    return Ok(Next::File(deleted.try_clone()?, name));
-                }
-                self.upcoming = now;
-            }
-            Some(_) => {}
-            None => self.upcoming = now,
-        }
-        if log.is_none_or(|log| log.len() == 0) {
-            return Ok(Next::None);
-        }
-        let Pauses { reopen, line, .. } = self.options.pauses;
-        if self.next_since.get_or_insert_with(Instant::now).elapsed()
-            < if is_within_line { line } else { reopen }
-        {
-            return Ok(Next::Soon);
-        }
-        Ok(self.open_log()?.map_or(Next::None, |(content, path)| Next::File(content, path)))
-    }
-}
-
-fn cannot_list(path: &Path) -> String {
-    format!("the directory of {} cannot be read", path.display())
-}
-
-fn gone(path: &Path, lines: u64, modified: Option<i64>) -> String {
-    format!(
-        "{0}: the file of which {1} sent{2} is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
-         that are left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {KEEP_ROTATED}",
-        path.display(),
-        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
-        modified.map(|time| format!(", up to {},", in_message(Timestamp(time)))).unwrap_or_default(),
-    )
-}
-
-fn unfinished(path: &Path, current: &Current) -> String {
-    let path = path.display();
-    if current.is_in_quotes {
-        format!(
-            "row {} of {path} has an open quote: it and the lines after it wait for the closing one",
-            current.line + 1
-        )
-    } else {
-        format!(
-            "the last line of {path} has no newline yet, and waits for it. If such files are complete, add --complete"
-        )
-    }
-}
-
-fn replaced(path: &Path) -> String {
-    format!("{} was replaced: sending the new file from its first line", path.display())
-}
-
-fn emptied(path: &Path, lines: u64) -> String {
-    format!(
-        "{0} was emptied or edited, with {1} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. \
-         {FILL_GAP} {0}",
-        path.display(),
-        counted(lines, "sent line")
-    )
-}
-
-fn edited(log: &Path) -> String {
-    format!(
-        "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
-         channel twice. To avoid this, only append to it",
-        log.display()
-    )
 }

@@ -8,13 +8,12 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
+use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, replaced};
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{
-    Known, SHARED_SOURCE, Start, Tail, cannot_list, edited, emptied, gone, packed, replaced, rotation,
-};
+use super::{Known, Start, Tail, packed, rotation};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -242,7 +241,7 @@ impl Tail {
                     rotation::find(&self.path, None, self.unpacks(), others, |content| prefix.is_in(content));
                 let Some((content, path)) = found.with_context(what)? else {
                     ensure!(self.options.follows, "{}", self.changed());
-                    self.lost = Some(gone(&self.path, prefix.records, None));
+                    self.lost = Some(gone(&self.path, &self.options, prefix.records, None));
                     self.set_past(None).with_context(what)?;
                     return Ok(Start::default());
                 };
@@ -399,7 +398,8 @@ impl Tail {
             if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.warn(emptied(&self.path, lines));
             } else {
-                self.lost = Some(gone(&self.path, lines, (lines > 0).then_some(place.modified)));
+                self.lost =
+                    Some(gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)));
             }
         }
         self.has_gap = !place.is_blank();

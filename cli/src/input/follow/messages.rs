@@ -1,0 +1,75 @@
+//! Messages about files that were replaced, edited or removed between two reads.
+
+use std::path::Path;
+
+use netchan::Timestamp;
+
+use super::current::Current;
+use super::{Options, rows};
+use crate::args::time::in_message;
+use crate::terminal::units::counted;
+
+const FILL_GAP: &str =
+    "If you have rotated files elsewhere, put them back and run the command with --resume for them and";
+pub(super) const SHARED_SOURCE: &str =
+    "This also happens if two machines share a --source or /etc/machine-id";
+
+/// Advice against losing a file before it is sent.
+pub(super) fn how_to_keep(path: &Path, options: &Options) -> &'static str {
+    match rows::is_export(path, options) {
+        true => "give each export a name of its own, and keep it until it is sent",
+        false => {
+            "keep rotated files in the log's directory until they are sent (in logrotate: a high `rotate`, and no `olddir`)"
+        }
+    }
+}
+
+pub(super) fn cannot_list(path: &Path) -> String {
+    format!("the directory of {} cannot be read", path.display())
+}
+
+pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
+    format!(
+        "{0}: the file of which {1} sent{2} is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
+         that are left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {3}",
+        path.display(),
+        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
+        modified.map(|time| format!(", up to {},", in_message(Timestamp(time)))).unwrap_or_default(),
+        how_to_keep(path, options),
+    )
+}
+
+pub(super) fn unfinished(path: &Path, current: &Current) -> String {
+    let path = path.display();
+    if current.is_in_quotes {
+        format!(
+            "row {} of {path} has an open quote: it and the lines after it wait for the closing one",
+            current.line + 1
+        )
+    } else {
+        format!(
+            "the last line of {path} has no newline yet, and waits for it. If such files are complete, add --complete"
+        )
+    }
+}
+
+pub(super) fn replaced(path: &Path) -> String {
+    format!("{} was replaced: sending the new file from its first line", path.display())
+}
+
+pub(super) fn emptied(path: &Path, lines: u64) -> String {
+    format!(
+        "{0} was emptied or edited, with {1} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. \
+         {FILL_GAP} {0}",
+        path.display(),
+        counted(lines, "sent line")
+    )
+}
+
+pub(super) fn edited(log: &Path) -> String {
+    format!(
+        "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
+         channel twice. To avoid this, only append to it",
+        log.display()
+    )
+}
