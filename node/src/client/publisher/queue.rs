@@ -245,11 +245,14 @@ impl SendQueue {
         }
         if let Some(error) = &state.ended {
             let fate = match sequence {
-                _ if sequence < state.written => "was written, but is not known to be durable",
-                _ if sequence < state.unsent => "may or may not be in the channel",
-                _ => "was not sent",
+                _ if sequence < state.written => {
+                    format!("record {sequence} was written, but is not known to be durable")
+                }
+                _ if sequence < state.unsent => format!("record {sequence} may or may not be in the channel"),
+                _ if sequence == state.unsent => format!("record {sequence} was not sent"),
+                _ => format!("records {} to {sequence} were not sent", state.unsent),
             };
-            return Poll::Ready(Err(error.clone().about(format_args!("record {sequence} {fate}"))));
+            return Poll::Ready(Err(error.clone().about(fate)));
         }
         state.waiting_for(level).wait(sequence, ticket, waker);
         Poll::Pending
