@@ -183,3 +183,21 @@ fn the_configuration_file_may_be_saved_by_windows() {
     let done = dir.run("config");
     assert!(done.stderr.contains("line 2: the byte 0xe9 is not UTF-8"), "{}", done.stderr);
 }
+
+#[test]
+fn the_last_words_of_a_writer_that_got_the_same_signal_are_sent() {
+    let arrive = |_| {
+        let dir = TestDir::new();
+        let (sender, mut pipe) = dir.spawn_piped("send app --listen none --acks");
+        pipe.write_all(b"running\n").unwrap();
+        sender.wait_for_stdout(2);
+        sender.signal("TERM");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+        let _ = pipe.write_all(b"stopping\n");
+        drop(pipe);
+        sender.wait();
+        received(&dir, "app") == "running\nstopping\n"
+    };
+    // A busy machine may keep this thread from writing in time.
+    assert!((0..10).any(arrive));
+}

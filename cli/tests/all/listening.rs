@@ -334,3 +334,15 @@ fn a_sender_reads_a_token_from_a_pipe_once() {
     assert_eq!(dir.run("recv x --from earliest --count 1").success().lines(), ["1"]);
     drop(sender);
 }
+
+#[test]
+fn serve_waits_for_a_sender_that_is_about_to_give_up_the_port() {
+    let dir = TestDir::new();
+    let mut sender = dir.spawn("-v send app /dev/null --serve --listen 127.0.0.1:0 --data-dir other");
+    let address = address(&mut sender, "to receive from it").replace("/app", "");
+    let mut node = dir.spawn(&format!("serve --listen {address}"));
+    // Nothing shows that it has tried. If it has not yet, the test is only easier.
+    std::thread::sleep(Duration::from_millis(300));
+    sender.kill();
+    node.wait_for_line(&format!("on {address}"));
+}

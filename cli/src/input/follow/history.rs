@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::thread;
 
 use super::POLL_INTERVAL;
-use super::place::{Hash, WINDOW};
+use super::place::{Hash, WINDOW, begins_with};
 use crate::input::content::{Content, FileId};
 
 /// Files of one log that are remembered. Of more, the oldest are forgotten.
@@ -21,14 +21,13 @@ struct Seen {
     /// The same when it was noticed first.
     first_len: u64,
     /// Length and hash of its first bytes, which a copy or a compressed file has too.
-    head: (usize, Hash),
+    head: (u64, Hash),
     is_read: bool,
 }
 
 impl Seen {
     fn is_head_of(&self, content: &Content) -> bool {
-        let (len, hash) = self.head;
-        len > 0 && content.bytes(0, len).is_ok_and(|head| Hash::of(&head) == hash)
+        self.head.0 > 0 && begins_with(content, self.head).unwrap_or(false)
     }
 }
 
@@ -82,9 +81,9 @@ impl History {
             files.push(Seen { id, len: 0, first_len: len, head: (0, Hash::of(b"")), is_read: false });
         }
         let Some(last) = files.last_mut() else { return };
-        if last.head.0 < WINDOW && len > last.len {
+        if last.head.0 < WINDOW as u64 && len > last.len {
             let head = Content::open(log, true).and_then(|content| content.bytes(0, WINDOW));
-            last.head = head.map_or(last.head, |head| (head.len(), Hash::of(&head)));
+            last.head = head.map_or(last.head, |head| (head.len() as u64, Hash::of(&head)));
         }
         last.len = len;
     }
