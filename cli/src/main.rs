@@ -96,7 +96,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         address::check(&command, &settled.config).await?;
         limits::survive_large_files();
         match command {
-            Command::Send(args) => commands::send::run(args, status).await,
+            Command::Send(args) => commands::send::run(*args, status).await,
             Command::Recv(args) => commands::recv::run(args, status).await,
             Command::Copy(args) => commands::copy::run(args, status).await,
             Command::Work(args) => commands::work::run(args, status).await,

@@ -124,7 +124,7 @@ pub(crate) enum Color {
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Command {
-    Send(Send),
+    Send(Box<Send>),
     Recv(Recv),
     Copy(Copy),
     Work(Work),

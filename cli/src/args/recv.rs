@@ -54,7 +54,7 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
-  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if there is none, or no valid JSON
+  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if there is none, or the JSON is damaged
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
   %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.

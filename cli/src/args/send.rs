@@ -44,6 +44,7 @@ Examples:
   netchan send app app.log --resume --source web1    # known by this name, wherever it is
   netchan send orders orders.csv orders.jsonl        # in this order; *.gz and directories too
   printf 'id,item\\n7,tea\\n' | netchan send orders --csv   # each row as a JSON object
+  printf '7,tea\\n' | netchan send orders --csv --columns id,item
   netchan send orders orders.csv --key-delimiter ,   # the first column is the key
   netchan send build7:4747/app app.log --token-file token
   find . -print0 | netchan send -0 files             # file names may contain newlines
@@ -121,7 +122,7 @@ pub(crate) struct Send {
     pub(crate) follow: bool,
     /// Send only what earlier runs have not sent of FILE
     ///
-    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv or --multiline each time.
+    /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv, --columns or --multiline each time.
     /// A last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
     /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it has other rows. If FILE was edited instead, so that the first or
@@ -192,12 +193,17 @@ pub(crate) struct Send {
     pub(crate) json: bool,
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
-    /// Each FILE must begin with a header, which is not sent. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
+    /// The first row of each FILE is its header and is not sent, unless --columns is given. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
-    /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped. --key-field and --event-time take the name of a column. It does not suit a log
-    /// whose rotated files have no header, as after copytruncate.
+    /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped. --key-field and --event-time take the name of a column.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
+    /// With --csv: the names of the columns, for FILEs without a header
+    ///
+    /// Write them as a header would have them, with the separator of the FILEs: id,item or 'id;item'. A row that has just these names is
+    /// skipped, so this also suits a log that loses its header when it is rotated.
+    #[arg(long, help_heading = INPUT, value_name = "NAMES", requires = "csv")]
+    pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
     /// The command reports them, and how many there were. A line above 16 MiB, the most that a record can have, is invalid too.

@@ -16,7 +16,7 @@ Examples:
 /// It reads every byte of the channels, checks all checksums and the order of records, and reports what is damaged and where. It changes
 /// nothing and takes no lock, so it can run beside the node. The exit code is 1 if something is damaged.
 ///
-/// The counts include deleted records whose disk space has not been freed yet.
+/// `(state)` is the log in which a node keeps its cursors. The counts include deleted records whose disk space has not been freed yet.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = VERIFY_HELP)]
 pub(crate) struct Verify {

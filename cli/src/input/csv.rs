@@ -101,23 +101,41 @@ pub(crate) fn header(input: impl Read, limit: usize) -> Option<Vec<u8>> {
 }
 
 /// Turns the rows of one file into JSON objects.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     /// `None` before the header.
     columns: Option<Result<Columns, String>>,
+    /// They are those of all files, which need no header.
+    is_given: bool,
+    /// The last row was taken as the header, and the next one may show that it was none.
+    is_after_header: bool,
     warning: Option<String>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Columns {
     separator: u8,
     names: Vec<String>,
 }
 
 impl Table {
+    /// For files without a header. `names` are written as one.
+    ///
+    /// # Errors
+    /// Says what is wrong with them.
+    pub(crate) fn with_columns(names: &str) -> Result<Table, String> {
+        if is_empty(names.as_bytes()) {
+            return Err("it has no names".into());
+        }
+        Ok(Table { columns: Some(Ok(Columns::parse(names.as_bytes())?)), is_given: true, ..Table::default() })
+    }
+
     /// Begins with another file, of which the `header` may have been passed.
     pub(crate) fn begin(&mut self, header: Option<&[u8]>) {
-        self.columns = header.map(|header| Columns::parse(clean(header)));
+        if !self.is_given {
+            (self.columns, self.is_after_header) =
+                (header.map(|header| Columns::parse(clean(header))), false);
+        }
     }
 
     /// Returns the object for a row; `None` for the header, and for an empty row.
@@ -131,21 +149,25 @@ impl Table {
         }
         let Some(columns) = &self.columns else {
             let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
-            self.warning = columns.names.iter().find(|name| is_value(name)).map(|name| {
-                format!("it is taken as the header and not sent, though {name} looks like a value")
-            });
+            self.warning = columns.names.iter().find(|name| is_value(name)).map(|name| doubt("it", name));
+            self.is_after_header = self.warning.is_none();
             return Ok(None);
         };
         let Columns { separator, names } =
             columns.as_ref().map_err(|why| format!("the header is invalid: {why}"))?;
         let fields = fields(row, *separator)?;
         // Exports that were put together. In a single column it may be a value.
-        if names.len() > 1 && fields == *names {
+        if names.len() > 1 && fields.iter().map(|field| field.trim()).eq(names) {
             return Ok(None);
+        }
+        if std::mem::take(&mut self.is_after_header) {
+            let alike = names.iter().zip(&fields).find(|(name, field)| has_digits_as(name, field));
+            self.warning = alike.map(|(name, _)| doubt("the row before it", name));
         }
         if fields.len() != names.len() {
             return Err(format!(
-                "the header has {}, but this row has {}",
+                "{} has {}, but this row has {}",
+                if self.is_given { "--columns" } else { "the header" },
                 counted(names.len() as u64, "field"),
                 fields.len()
             ));
@@ -157,10 +179,35 @@ impl Table {
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
     }
 
-    /// A doubt about the last row, which was taken as the header.
+    /// A doubt about the row that was taken as the header, which the last row has raised.
     pub(crate) fn take_warning(&mut self) -> Option<String> {
         self.warning.take()
     }
+}
+
+fn doubt(row: &str, name: &str) -> String {
+    format!(
+        "{row} is taken as the header and not sent, though {name} looks like a value. For files without a header, give --columns"
+    )
+}
+
+/// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
+fn has_digits_as(name: &str, field: &str) -> bool {
+    let runs = |text: &str| {
+        let class = |c: char| {
+            if c.is_ascii_digit() {
+                '0'
+            } else if c.is_alphabetic() {
+                'a'
+            } else {
+                c
+            }
+        };
+        let mut runs: Vec<char> = text.trim().chars().map(class).collect();
+        runs.dedup();
+        runs
+    };
+    runs(name).contains(&'0') && runs(name) == runs(field)
 }
 
 /// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001`.

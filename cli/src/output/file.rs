@@ -321,8 +321,8 @@ pub(crate) fn truncate_to(
     status.tell_often(
         "truncated output",
         format_args!(
-            "{}: the last run was killed, so the {} bytes after its saved position are removed, and its records among them are \
-             received again. Let no other program write to this file",
+            "{}: the last run was killed after it had written {} bytes beyond its saved position. They are removed, and \
+             those records are received again",
             path.display(),
             length - expected
         ),

@@ -18,12 +18,12 @@ fn grants() -> Result<(Vec<Grant>, Option<PathBuf>)> {
     let words: Vec<_> = std::env::args_os().collect();
     let Settled { cli, config, trouble, .. } = settle(&words, |name| std::env::var_os(name))?;
     trouble.map_or(Ok(()), Err)?;
-    match cli.command {
-        Command::Serve(args::Serve { listen, .. }) | Command::Send(args::Send { listen, .. }) => {
-            Ok((listen.grant, config.path))
-        }
-        _ => Ok((Vec::new(), config.path)),
-    }
+    let grants = match cli.command {
+        Command::Serve(serve) => serve.listen.grant,
+        Command::Send(send) => send.listen.grant,
+        _ => Vec::new(),
+    };
+    Ok((grants, config.path))
 }
 
 /// Reads the grants and all files with tokens again.

@@ -101,3 +101,32 @@ fn a_file_in_utf16_waits_in_a_followed_directory_until_it_is_converted() {
     shell(&dir, r"printf 'id\n2\n' >new; mv new d/a.csv").success();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
 }
+
+#[test]
+fn a_first_row_that_is_built_like_the_second_is_not_dropped_in_silence() {
+    let dir = TestDir::new();
+    let said =
+        |rows: &str| dir.run_with_stdin("send x --csv --listen none", rows.as_bytes()).success().stderr;
+    for rows in ["1001,tea\n", "A9,tea\nB10,coffee\n", "tea,ab12cd\ncoffee,ef34gh\n"] {
+        assert!(said(rows).contains("give --columns"), "{rows}");
+    }
+    for rows in ["id,item\nA17,tea\n", "Q1,PM10\n17,2.5\n", "line1,b\n12 Main St,x\nline2,y\n"] {
+        assert_eq!(said(rows), "", "{rows}");
+    }
+}
+
+#[test]
+fn given_columns_hold_for_a_log_that_loses_its_header_when_it_is_rotated() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.log --resume --csv --columns 'id;price' --listen none";
+    shell(&dir, &format!("printf 'id;price\\n1;2,5\\n' >a.log; {send}")).success();
+    let rotate = "echo '2;3' >>a.log; cp a.log a.log.1; printf '3;\"4\\n5\"\\n' >a.log";
+    assert_eq!(shell(&dir, &format!("{rotate}; {send}")).success().stderr, "");
+    let expected =
+        [r#"{"id":"1","price":"2,5"}"#, r#"{"id":"2","price":"3"}"#, r#"{"id":"3","price":"4\n5"}"#];
+    assert_eq!(received(&dir, ""), expected);
+    let refused = dir.run_with_stdin("send x --csv --columns id,price --listen none", b"4;5\n").code(1);
+    assert!(refused.stderr.contains("--columns has 2 fields, but this row has 1"), "{}", refused.stderr);
+    let refused = dir.run_with_stdin("send x --csv --columns , --listen none", b"4,5\n").code(1);
+    assert!(refused.stderr.contains("--columns: it has no names"), "{}", refused.stderr);
+}

@@ -63,8 +63,8 @@ fn check(args: &args::Recv) -> Result<(), String> {
             }
         }
     } else if args.merge.is_some() {
-        "--merge orders records by the time at which they were sent: leave out --merge. To order by event time, add --no-follow \
-         --format '%e %c %s', and pipe the output to sort"
+        "--merge orders records by the time at which they were sent: leave out --merge. To order by event time, end the command \
+         with: --no-follow --format '%e %c %s' --null | sort -zs -k1,1 | tr '\\0' '\\n'"
     } else if args.position.is_some() || args.cursor.is_some() {
         let option = if args.cursor.is_some() { "--cursor" } else { "--position" };
         return Err(format!(

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use netchan::Target;
 use regex::bytes::Regex;
 
 use super::sender::producer;
 use crate::args;
+use crate::input::csv::Table;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
@@ -283,4 +284,13 @@ pub(super) fn split(args: &args::Send) -> Split {
         None if args.whole => Split::Whole,
         None => Split::At(args.cutting.bytes()),
     }
+}
+
+/// How rows become records, with `--csv`.
+///
+/// # Errors
+/// `--columns` is no header.
+pub(super) fn table(args: &args::Send) -> Result<Option<Table>> {
+    let given = args.columns.as_deref().map(Table::with_columns).transpose();
+    Ok(given.map_err(|why| anyhow!("--columns: {why}"))?.or_else(|| args.csv.then(Table::default)))
 }

@@ -12,7 +12,7 @@ use super::failures::with_advice;
 use super::full;
 use super::invalid::InvalidLines;
 use super::lag::Lag;
-use super::logs::split;
+use super::logs::{split, table};
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
 use super::sender::{Channel, ChannelSender};
@@ -49,7 +49,8 @@ pub(super) struct Sending {
     word: &'static str,
     /// The input has several records, so that invalid ones can be skipped.
     is_split: bool,
-    is_csv: bool,
+    /// With `--csv`, what a new source gets.
+    table: Option<Table>,
     /// Each source is one file over its rotations, so that a line may continue another file's last one.
     has_tails: bool,
     /// Records sent by this run.
@@ -122,7 +123,7 @@ impl Sending {
             wait: args.wait,
             word: split(args).word(),
             is_split: !args.whole,
-            is_csv: args.csv,
+            table: table(args)?,
             has_tails: args.follow || args.resume,
             sent: 0,
             invalid: InvalidLines::open(args, status)?,
@@ -153,7 +154,7 @@ impl Sending {
                 (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
                 _ => self.builder.clone(),
             },
-            table: self.is_csv.then(Table::default),
+            table: self.table.clone(),
             name: String::new(),
             lines: 0,
             sequence: begin.sequence,
@@ -366,7 +367,7 @@ impl Sending {
     async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
         let len = chunk.bytes().len();
         self.turn_to(at).await?;
-        let is_plain = self.sources[at].builder.is_plain() && !self.is_csv;
+        let is_plain = self.sources[at].builder.is_plain() && self.table.is_none();
         let source = &mut self.sources[at];
         if is_plain && source.skip > 0 {
             let skipped = source.skip.min(chunk.count());

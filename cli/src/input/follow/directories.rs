@@ -352,7 +352,7 @@ impl Directories {
         let Some(log) = followed.or_else(|| self.rules.named.iter().find(is_named)) else { return false };
         if !rotation::is_rotated(path, log) && !log.is_symlink() {
             self.status.warn(format_args!(
-                "{} is not followed: it was {}, and its lines are sent as those of that log",
+                "{} is not followed: it was {}, and no line of it is sent twice",
                 path.display(),
                 log.display()
             ));
@@ -489,16 +489,19 @@ impl Directories {
                 other.display()
             ))),
             (Err(error), _) => version.map(|_| Obstacle::Other(error.to_string())),
-            (Ok(content), _) if self.unreadable(&content, log).is_some() => {
-                self.unreadable(&content, log).map(Obstacle::Other)
-            }
-            // A compressed file is read only when it is complete.
-            (Ok(content), _) if content.is_gzip && last != version => Some(Obstacle::Growing),
-            (Ok(_), _) if last == version && reported == Some(Obstacle::Damaged) => Some(Obstacle::Damaged),
-            (Ok(_), _) if last == version && matches!(reported, Some(Obstacle::Copy(_))) => reported.clone(),
-            (Ok(content), _) => packed::damage(&content, log)
-                .map(|_| Obstacle::Damaged)
-                .or_else(|| self.original_of(log, version).map(Obstacle::Copy)),
+            (Ok(content), _) => match self.unreadable(&content, log) {
+                Some(why) => Some(Obstacle::Other(why)),
+                // A compressed file is read only when it is complete.
+                None if content.is_gzip && last != version => Some(Obstacle::Growing),
+                None if last == version
+                    && matches!(reported, Some(Obstacle::Damaged | Obstacle::Copy(_))) =>
+                {
+                    reported.clone()
+                }
+                None => packed::damage(&content, log)
+                    .map(|_| Obstacle::Damaged)
+                    .or_else(|| self.original_of(log, version).map(Obstacle::Copy)),
+            },
         };
         if let Some(Obstacle::Copy(_)) = obstacle {
             self.copies.insert(log.to_owned());

@@ -68,7 +68,7 @@ pub(super) fn emptied(path: &Path, lines: u64) -> String {
 
 pub(super) fn edited(log: &Path) -> String {
     format!(
-        "{} was edited or replaced, and has lines that were sent before: all its lines are sent, so that after an edit some are in the \
+        "{} was edited or replaced, and has lines that were read before. All its lines are sent: any that were sent already are in the \
          channel twice. To avoid this, only append to it",
         log.display()
     )
