@@ -7,7 +7,7 @@ use anyhow::Result;
 use netchan::Node;
 
 use super::{Settled, settle, tokens};
-use crate::args::{self, Command, Grant, Home};
+use crate::args::{Command, Grant, Home};
 use crate::terminal::status::Status;
 
 /// How often a sender looks whether the files have changed.
