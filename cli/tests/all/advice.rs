@@ -406,6 +406,7 @@ fn a_lone_serve_beside_another_program_is_no_cluster() {
 fn a_misspelt_field_is_named_also_while_receiving_goes_on() {
     let dir = TestDir::new();
     dir.run_with_stdin("send s/temp", b"{\"celsius\":31}\n").success();
+    dir.run_with_stdin("send s/plain", b"31\n").success();
     dir.spawn("recv s/* --filter json.celcius>30 --cursor alerts")
         .wait_for_line("no field celcius. Did you mean celsius");
     dir.spawn("recv s/temp --filter json.celsius>'30'").wait_for_line("leave out the quotes");

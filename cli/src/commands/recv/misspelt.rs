@@ -1,5 +1,7 @@
 //! Finds JSON fields in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use netchan::{Node, Pattern, Record, Start};
@@ -16,54 +18,69 @@ use crate::terminal::status::Status;
 /// Between looks at a channel without records.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// Channels of a pattern that are looked at.
+const MAX_CHANNELS: usize = 8;
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
-/// Names the fields that a recent record lacks, if it has one of nearly the same name. Waits for a first record until the `end`.
+/// Names the fields that recent records lack, if they have one of nearly the same name. Waits for a first record until the `end`.
 pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
-    let paths = paths(&args);
-    let compares_payload = args.filter.as_ref().is_some_and(|filter| {
-        Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").is_ok_and(|comparison| comparison.is_match(filter.text()))
-    });
-    if paths.is_empty() && !compares_payload || args.via.is_some() || status.is_quiet() {
+    let (paths, filter) = (paths(&args), args.filter.as_ref().map_or("", |filter| filter.text()));
+    if paths.is_empty() && !compares_payload(filter) || args.via.is_some() || status.is_quiet() {
         return;
     }
-    let mut pause = FIRST_PAUSE;
-    let (channel, record) = loop {
-        if let Ok(Some(found)) = timeout(ANSWER_TIME, recent(&node, &args.target)).await {
-            break found;
+    let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
+    loop {
+        let _ = timeout(ANSWER_TIME, add_latest(&node, &args.target, &mut latest)).await;
+        if !latest.is_empty() {
+            break;
         }
         if timeout(pause, &mut end).await.is_ok() {
             return;
         }
         pause = MAX_PAUSE.min(pause * 2);
-    };
-    let Ok(json) = serde_json::from_slice::<Value>(&record.payload) else { return };
+    }
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };
-    if json.is_number()
-        && !compares_payload
-        && args.filter.as_ref().is_some_and(|filter| filter.text().contains("json."))
-    {
-        status.tell(format_args!(
-            "{channel}: the latest record is a number, and has no fields: compare it as in `payload > 30`.{effect}"
-        ));
-    }
-    if compares_payload && json.is_object() {
-        status.tell(format_args!("{channel}: the latest record is a JSON object, and no number: compare one of its fields, as json.NAME.{effect}"));
-    }
-    if let Some((field, number)) = args.filter.as_ref().and_then(|filter| quoted_number(&json, filter.text()))
-    {
-        status.tell(format_args!("{channel}: {field} is a number in the latest record, and never matches the text '{number}': leave out the quotes.{effect}"));
-    }
-    for path in paths {
-        if let Some(similar) = similar(&json, &path) {
-            status.tell(format_args!(
-                "{channel}: the latest record has no field {}. Did you mean {similar}?{effect}",
-                path.join(".")
-            ));
+    let mut told = BTreeSet::new();
+    for (channel, record) in latest {
+        let Ok(json) = serde_json::from_slice(&record.payload) else { continue };
+        for hint in hints(&json, filter, &paths).into_iter().filter(|hint| told.insert(hint.clone())) {
+            status.tell(format_args!("{channel}: {hint}{effect}"));
         }
     }
+}
+
+/// What keeps the filter or the fields at `paths` from applying to a channel's latest record.
+fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
+    let mut hints = Vec::new();
+    if json.is_number() && !compares_payload(filter) && filter.contains("json.") {
+        hints.push(
+            "the latest record is a number, and has no fields: compare it as in `payload > 30`.".into(),
+        );
+    }
+    if json.is_object() && compares_payload(filter) && !filter.contains("json.") {
+        hints.push(
+            "the latest record is a JSON object, and no number: compare one of its fields, as json.NAME."
+                .into(),
+        );
+    }
+    if let Some((field, number)) = quoted_number(json, filter) {
+        hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
+    }
+    hints.extend(paths.iter().filter_map(|path| {
+        Some(format!(
+            "the latest record has no field {}. Did you mean {}?",
+            path.join("."),
+            similar(json, path)?
+        ))
+    }));
+    hints
+}
+
+fn compares_payload(filter: &str) -> bool {
+    filter.contains("payload")
+        && Regex::new(r"\bpayload\s*[<>]=?\s*-?\d").is_ok_and(|comparison| comparison.is_match(filter))
 }
 
 /// The paths of the JSON fields that the command line names.
@@ -94,20 +111,25 @@ fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)
     found.find(|(field, _)| field.split('.').skip(1).fold(json, |json, name| &json[name]).is_number())
 }
 
-/// The last record of the channel, or of one that matches.
-async fn recent(node: &Node, target: &str) -> Option<(String, Record)> {
-    let name = match Pattern::is_meant(target) {
-        true => {
-            let newest =
-                node.channels(target).await.ok()?.into_iter().max_by_key(|info| info.last_time)?.name;
-            let remote = netchan::parse_pattern(target).ok()?.0;
-            remote.map_or_else(|| format!("./{newest}"), |remote| format!("{remote}/{newest}"))
+/// Adds the last record of the channel, or of those that match and got one most recently.
+async fn add_latest(node: &Node, target: &str, latest: &mut Vec<(String, Record)>) -> Option<()> {
+    let mut names = vec![target.to_owned()];
+    if Pattern::is_meant(target) {
+        let mut channels = node.channels(target).await.ok()?;
+        channels.sort_by_key(|info| Reverse(info.last_time));
+        let place = netchan::parse_pattern(target)
+            .ok()?
+            .0
+            .map_or_else(|| ".".to_owned(), |remote| remote.to_string());
+        names = channels.iter().take(MAX_CHANNELS).map(|info| format!("{place}/{}", info.name)).collect();
+    }
+    for name in names {
+        let receiver = node.receiver(&name).from(Start::Last(1)).follow(false).wait(false);
+        if let Ok(Some(record)) = async { receiver.open().await?.recv().await }.await {
+            latest.push((name.trim_start_matches("./").to_owned(), record));
         }
-        false => target.to_owned(),
-    };
-    let receiver = node.receiver(&name).from(Start::Last(1)).follow(false).wait(false);
-    let record = receiver.open().await.ok()?.recv().await.ok()??;
-    Some((name.trim_start_matches("./").to_owned(), record))
+    }
+    Some(())
 }
 
 /// The path in `json` that was probably meant, if it does not have `path`.
