@@ -39,7 +39,7 @@ recv waits for a channel that does not exist yet, and reconnects after a lost co
 new records). With a PATTERN it keeps running, since new channels may match.
 
 If the input of `send` did not end with a newline, neither does the output, so a file arrives unchanged. To always end with a newline, use `--format %s`. \
-With --cursor, output to stdout always ends with a newline.";
+With --filter, and with --cursor on stdout, the output always ends with a newline.";
 
 const RECV_HELP: &str = "\
 Patterns:
@@ -54,7 +54,7 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
-  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if there is none, or the JSON is damaged
+  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if it is missing or NaN, or the JSON is damaged
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
   %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
@@ -91,7 +91,7 @@ Loading a database:
       SELECT coalesce(iif(json_valid(body), nullif(body ->> 'id', ''), NULL), '$NETCHAN_POSITION'),
         body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
       FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
-  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
+  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7}, with id in lower case, is stored under its ID, and later records with that \
 ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL. \
 readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
@@ -162,8 +162,7 @@ pub(crate) struct Recv {
     ///
     /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
-    /// --last counts the selected records in
-    /// the order in which they were sent.
+    /// --last counts the selected records in the order in which they were sent. `--by event-time` cannot be combined with --merge, --position or --cursor.
     #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
     pub(crate) by: By,
     /// The earliest time that --since or --until select, by whichever clock.
@@ -269,7 +268,7 @@ pub(crate) struct Recv {
     /// 0s commits after each record if --exec is given, and otherwise after each batch of at most 64 KiB.
     #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "cursor", conflicts_with = "position", default_value = "1s", hide_short_help = true)]
     pub(crate) commit_every: Duration,
-    /// Order the records of all matching channels by time
+    /// Order the records of all matching channels by their time of sending
     ///
     /// Stored records are ordered exactly. A new record waits for earlier ones of other channels, for at most WINDOW (by default 100ms). A
     /// record that arrives later than that is printed at once, out of order.

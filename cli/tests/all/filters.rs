@@ -184,3 +184,14 @@ fn what_event_times_cannot_do_is_refused_with_an_advice() {
     }
     assert!(!dir.path("at").exists());
 }
+
+#[test]
+fn a_selected_line_ends_with_a_newline_even_if_it_was_sent_without_one() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --listen none", b"whole\nhalf").success();
+    let receive = "recv x --from earliest --no-follow";
+    assert_eq!(dir.run(receive).success().stdout, b"whole\nhalf");
+    assert_eq!(dir.run(&format!("{receive} --filter size==4")).success().stdout, b"half\n");
+    dir.run(&format!("{receive} --filter size==4 --output found")).success();
+    assert_eq!(std::fs::read(dir.path("found")).unwrap(), b"half\n");
+}

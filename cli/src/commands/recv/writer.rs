@@ -355,8 +355,12 @@ fn open(
     status: Status,
 ) -> Result<Output> {
     // Files of earlier runs have no channel.
-    let encoder =
-        |escape| Encoder::new(style(args), args.ending.bytes(), escape).with_fields(!args.files, args.epoch);
+    // A filter selects lines, as grep does: there is no file to restore.
+    let selects = args.filter.is_some();
+    let encoder = |escape| {
+        let encoder = Encoder::new(style(args), args.ending.bytes(), escape);
+        encoder.with_fields(!args.files, args.epoch).ending_all(selects)
+    };
     if let Some(command) = &args.exec {
         let on_failure = args.on_failure.unwrap_or_default();
         return Ok(Output::Exec(Exec::new(
@@ -415,7 +419,7 @@ fn open(
             Output::Stream(OutputStream::new(
                 file,
                 // Unlike a position file, a cursor cannot tell the next run to finish the line.
-                encoder(escape).ending_all(args.cursor.is_some()),
+                encoder(escape).ending_all(selects || args.cursor.is_some()),
                 saved.is_some_and(|saved| saved.unterminated),
             ))
         }
