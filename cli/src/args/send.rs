@@ -114,7 +114,7 @@ pub(crate) struct Send {
     /// a backup; the next run sends the missing lines that the files still have.
     ///
     /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it (and fails if
-    /// it has no other). Two different --follow
+    /// only followed files are given). Two different --follow
     /// commands for one file and channel repeat no line, but one of them may end with an error.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
@@ -194,7 +194,7 @@ pub(crate) struct Send {
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
     /// The first row of each FILE is its header and is not sent, unless --columns is given. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
-    /// separated by commas, semicolons or tabs, as in the header, and may have newlines if they are in quotes. A row with another number of
+    /// separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes. A row with another number of
     /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped. --key-field and --event-time take the name of a column.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,

@@ -1,4 +1,4 @@
-//! CSV as RFC 4180 has it, with commas, semicolons or tabs: where rows end, and a row as a JSON object.
+//! CSV as RFC 4180 has it, with commas, semicolons, tabs or bars: where rows end, and a row as a JSON object.
 //!
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
@@ -8,8 +8,8 @@ use super::encoding::{not_utf8, trim};
 use super::split::{Found, Split, Splitter};
 use crate::terminal::units::counted;
 
-/// If the header has as many of two, the later one counts: it is rarer in names.
-const SEPARATORS: [u8; 3] = *b",;\t";
+/// If the header has as many of two, the later one counts.
+const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Characters after the letters of an ID: `Q1` and `PM10` are names.
 const MIN_ID: usize = 3;
@@ -321,6 +321,8 @@ mod tests {
             ("\u{feff}\"a\nb\";c\r\n\r\n\"1;\"\"\r\n2\";3,5\r\n;\r\n", r#"{"a\nb":"1;\"\r\n2","c":"3,5"}"#),
             ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
             ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
+            ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
+            ("a|b,c\n1|2,3\n", r#"{"a|b":"1|2","c":"3"}"#),
             ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
             ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
             ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),

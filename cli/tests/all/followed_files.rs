@@ -473,6 +473,6 @@ fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
     let mut sender = dir.spawn("send app --follow app.log --key-field id --skip-invalid --acks");
     sender.wait_for_stdout(2);
     sender.signal("USR1");
-    sender.wait_for_line("app.log: all its valid lines are in the channel");
+    sender.wait_for_line("app.log: this run has skipped 1 invalid line; nothing else waits");
     stop(sender);
 }

@@ -479,3 +479,18 @@ fn a_log_that_was_compressed_or_copied_by_hand_is_sent_once() {
     shell(&dir, &format!("echo 4 >>a.log; {resume}")).success();
     assert_eq!(received(&dir), "1234");
 }
+
+#[test]
+fn adding_rotated_files_again_beside_the_follower_is_no_failure() {
+    let dir = TestDir::new();
+    shell(
+        &dir,
+        "echo 1 >a.log.1; touch -d @1000 a.log.1; echo 2 >a.log; $NC send x a.log* --resume; echo 3 >>a.log",
+    )
+    .success();
+    let _sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 3").success();
+    assert!(shell(&dir, "$NC send x a.log* --resume").success().stderr.contains("a.log is left to process"));
+    assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("nothing was sent"));
+    assert_eq!(received(&dir), "123");
+}

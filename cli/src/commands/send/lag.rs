@@ -17,7 +17,7 @@ use super::directories::Paths;
 use super::logs::TailInput;
 use crate::input::follow::Place;
 use crate::terminal::status::Status;
-use crate::terminal::units::bytes;
+use crate::terminal::units::{bytes, counted};
 
 /// Places of a file that are remembered until the records before them are durable.
 const MAX_PLACES: usize = 1024;
@@ -34,6 +34,8 @@ struct File {
     is_reached: bool,
     /// Lines of it were reported as lost.
     has_lost: bool,
+    /// Invalid lines of this run.
+    skipped: u64,
     /// The place after the last record that was sent.
     sent: Option<Place>,
     /// The places that are not durable yet, each with its acknowledgement and its bytes since the place before.
@@ -84,6 +86,10 @@ impl Lag {
         self.files().entry(at).and_modify(|file| file.has_lost = true);
     }
 
+    pub(super) fn add_skipped(&self, at: usize) {
+        self.files().entry(at).and_modify(|file| file.skipped += 1);
+    }
+
     /// The next record of a file is at this place.
     pub(super) fn set_place(&self, at: usize, place: &Place) {
         if let Some(file) = self.files().get_mut(&at) {
@@ -108,12 +114,6 @@ impl Lag {
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.
     fn report(&self, all: &[PathBuf], skips_invalid: bool, status: Status) {
-        // Earlier runs may have skipped lines, and nothing remembers that.
-        let is_sent = if skips_invalid {
-            "all its valid lines are in the channel"
-        } else {
-            "all of it is in the channel"
-        };
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
         for log in all.iter().filter(|log| !paths.contains(log)) {
@@ -131,6 +131,17 @@ impl Lag {
         for file in files.values_mut() {
             file.forget_durable();
             let path = file.path.display();
+            let is_sent = match file.skipped {
+                // Nothing remembers what earlier runs have skipped.
+                0 if skips_invalid => {
+                    "all of it is in the channel, unless an earlier run has skipped invalid lines".into()
+                }
+                0 => "all of it is in the channel".into(),
+                skipped => format!(
+                    "this run has skipped {}; nothing else waits to be sent",
+                    counted(skipped, "invalid line")
+                ),
+            };
             let read: u64 = file.pending.iter().map(|(.., count)| count).sum();
             match Place::bytes_after(file.durable.as_ref(), &file.path, &paths) {
                 Ok(left) if left < read => status.warn(format_args!(
@@ -156,7 +167,15 @@ impl Lag {
 
 impl File {
     fn new(path: PathBuf, durable: Option<Place>) -> File {
-        File { path, durable, is_reached: false, has_lost: false, sent: None, pending: VecDeque::new() }
+        File {
+            path,
+            durable,
+            is_reached: false,
+            has_lost: false,
+            skipped: 0,
+            sent: None,
+            pending: VecDeque::new(),
+        }
     }
 
     fn forget_durable(&mut self) {

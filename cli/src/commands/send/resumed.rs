@@ -11,6 +11,7 @@ use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered, SentLog};
 use crate::terminal::status::Status;
+use crate::terminal::units::counted;
 
 /// The logs of `--resume`.
 ///
@@ -26,13 +27,21 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         registered.iter().map(|(log, it)| (log.clone(), it.known_as.clone())).collect();
     let follower =
         |log: &Log| saved_place(renamed.get(&log.path).unwrap_or(&log.path), args, target)?.follower();
-    if let Some((log, pid)) = logs.iter().find_map(|log| Some((log.path.display(), follower(log)?))) {
-        let text = format!(
-            "{log} is left to process {pid}, which sends it with --follow, and so are other logs that are followed"
-        );
-        logs.retain(|log| follower(log).is_none());
-        ensure!(!args.seal && (!logs.is_empty() || !backlog.is_empty()), "{text}: nothing was sent");
-        status.tell(format_args!("{text}; sending the other files"));
+    if let Some((log, pid)) =
+        logs.iter().find_map(|log| Some((log.path.display().to_string(), follower(log)?)))
+    {
+        let text = format!("{log} is left to process {pid}, which sends it with --follow");
+        let followed: Vec<Log> = logs.extract_if(.., |log| follower(log).is_some()).collect();
+        let text = match followed.len() as u64 - 1 {
+            0 => text,
+            more => format!("{text} ({} followed too)", counted(more, "more given file")),
+        };
+        let has_others =
+            !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
+        ensure!(!args.seal && has_others, "{text}: nothing was sent");
+        status.tell(format_args!(
+            "{text}, and so are its rotations since then. Of other files, only unsent lines are sent"
+        ));
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
     let logs: Vec<Log> = older.chain(logs).collect();

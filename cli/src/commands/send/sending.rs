@@ -463,7 +463,10 @@ impl Sending {
         source.has_moved = true;
         let why = format!("{}, {why}", source.name);
         match &mut self.invalid {
-            Some(invalid) => invalid.add(&why, rest),
+            Some(invalid) => {
+                self.lag.add_skipped(at);
+                invalid.add(&why, rest)
+            }
             None => {
                 self.advice = self.is_split.then(|| self.how_to_send_the_others(at));
                 bail!("{why}")
