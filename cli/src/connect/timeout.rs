@@ -187,6 +187,14 @@ impl ConnectTimeout {
         }
     }
 
+    /// A record has arrived. The events that tell of its connection may wait behind many more.
+    pub(crate) fn see_record(&mut self, status: Status) {
+        if self.was_reported {
+            self.set_connected();
+            self.report_connected(status);
+        }
+    }
+
     /// Says that the wait is over, if it was reported.
     pub(crate) fn report_connected(&mut self, status: Status) {
         if std::mem::take(&mut self.was_reported) && !status.is_verbose() {

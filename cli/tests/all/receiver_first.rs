@@ -21,3 +21,14 @@ fn a_receiver_that_waits_for_a_node_gets_a_channel_that_is_sealed_at_once() {
     assert_same(&by_pattern.kill().stdout, &lines, "by pattern");
     sender.kill();
 }
+
+#[test]
+fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
+    let (dir, far) = (TestDir::new(), TestDir::new());
+    dir.run_with_stdin("send x --listen none", "line\n".repeat(100_000).as_bytes()).success();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let mut receiver = far.spawn_with(&format!("recv {address}/x --from earliest --exec"), "sleep 0.1");
+    receiver.wait_for_line("retrying");
+    let _node = dir.spawn(&format!("serve --listen {address}"));
+    receiver.wait_for_line("x: connected");
+}

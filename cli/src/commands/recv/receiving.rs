@@ -196,8 +196,11 @@ impl Receiving {
     ) -> Result<Ended> {
         while self.left != Some(0) {
             let next = self.next(reader_gone, &mut handover).await?;
-            if let (Next::Record(Ok(Some(first))), 0) = (&next, self.received) {
-                self.save_start(first.offset)?;
+            if let Next::Record(Ok(Some(record))) = &next {
+                self.timeout.see_record(self.status);
+                if self.received == 0 {
+                    self.save_start(record.offset)?;
+                }
             }
             match next {
                 Next::Record(Ok(Some(record))) if self.is_after_end(&record) => {}
