@@ -152,3 +152,17 @@ fn a_grant_without_its_file_is_a_problem() {
     let done = TestDir::new().run("doctor --listen none --grant read=missing").code(1);
     assert!(done.lines().iter().any(|line| line.starts_with("problem  tokens")), "{:?}", done.lines());
 }
+
+#[test]
+fn an_address_on_which_the_running_node_does_not_listen_is_a_warning() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --listen none", b"one\n").success();
+    let receiver = dir.spawn("recv x --from earliest");
+    receiver.wait_for_stdout(4);
+    says(
+        &dir.run(&format!("doctor --json --listen {}", free())),
+        "port",
+        "warning",
+        &["nothing listens", "netchan serve"],
+    );
+}
