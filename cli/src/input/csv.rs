@@ -107,9 +107,17 @@ pub(crate) struct Table {
     columns: Option<Result<Columns, String>>,
     /// They are those of all files, which need no header.
     is_given: bool,
-    /// The last row was taken as the header, and the next one may show that it was none.
-    is_after_header: bool,
-    warning: Option<String>,
+    /// The last row, if it was taken as the header: the next one may show that it was none.
+    header: Option<Vec<u8>>,
+    doubt: Option<Doubt>,
+}
+
+/// A row that was taken as the header, and may be none.
+#[derive(Clone, Debug)]
+pub(crate) struct Doubt {
+    pub(crate) row: Vec<u8>,
+    /// The name in it that looks like a value.
+    pub(crate) name: String,
 }
 
 #[derive(Clone, Debug)]
@@ -133,8 +141,7 @@ impl Table {
     /// Begins with another file, of which the `header` may have been passed.
     pub(crate) fn begin(&mut self, header: Option<&[u8]>) {
         if !self.is_given {
-            (self.columns, self.is_after_header) =
-                (header.map(|header| Columns::parse(clean(header))), false);
+            (self.columns, self.header) = (header.map(|header| Columns::parse(clean(header))), None);
         }
     }
 
@@ -149,8 +156,10 @@ impl Table {
         }
         let Some(columns) = &self.columns else {
             let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
-            self.warning = columns.names.iter().find(|name| is_value(name)).map(|name| doubt("it", name));
-            self.is_after_header = self.warning.is_none();
+            match columns.names.iter().find(|name| is_value(name)) {
+                Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
+                None => self.header = Some(row.to_vec()),
+            }
             return Ok(None);
         };
         let Columns { separator, names } =
@@ -160,9 +169,9 @@ impl Table {
         if names.len() > 1 && fields.iter().map(|field| field.trim()).eq(names) {
             return Ok(None);
         }
-        if std::mem::take(&mut self.is_after_header) {
+        if let Some(row) = self.header.take() {
             let alike = names.iter().zip(&fields).find(|(name, field)| has_digits_as(name, field));
-            self.warning = alike.map(|(name, _)| doubt("the row before it", name));
+            self.doubt = alike.map(|(name, _)| Doubt { row, name: name.clone() });
         }
         if fields.len() != names.len() {
             return Err(format!(
@@ -179,16 +188,10 @@ impl Table {
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
     }
 
-    /// A doubt about the row that was taken as the header, which the last row has raised.
-    pub(crate) fn take_warning(&mut self) -> Option<String> {
-        self.warning.take()
+    /// The doubt about the header that the last row has raised.
+    pub(crate) fn take_doubt(&mut self) -> Option<Doubt> {
+        self.doubt.take()
     }
-}
-
-fn doubt(row: &str, name: &str) -> String {
-    format!(
-        "{row} is taken as the header and not sent, though {name} looks like a value. For files without a header, give --columns"
-    )
 }
 
 /// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.

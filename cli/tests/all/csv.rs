@@ -97,7 +97,7 @@ fn a_file_in_utf16_waits_in_a_followed_directory_until_it_is_converted() {
     let dir = TestDir::new();
     shell(&dir, r"mkdir d; printf '\377\376a\000\n\000' >d/a.csv; printf 'id\n1\n' >d/b.csv").success();
     let mut sender = dir.spawn("send x --follow d --csv --listen none");
-    sender.wait_for_line("a.csv is not followed yet: it is UTF-16");
+    sender.wait_for_line("a.csv is left out as it is now: it is UTF-16");
     shell(&dir, r"printf 'id\n2\n' >new; mv new d/a.csv").success();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
 }
@@ -110,6 +110,8 @@ fn a_first_row_that_is_built_like_the_second_is_not_dropped_in_silence() {
     for rows in ["1001,tea\n", "A9,tea\nB10,coffee\n", "tea,ab12cd\ncoffee,ef34gh\n"] {
         assert!(said(rows).contains("give --columns"), "{rows}");
     }
+    dir.run_with_stdin("send x --csv --skip-invalid=bad --listen none", b"m1,a\nm2,b\n").success();
+    assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "m1,a\n");
     for rows in ["id,item\nA17,tea\n", "Q1,PM10\n17,2.5\n", "line1,b\n12 Main St,x\nline2,y\n"] {
         assert_eq!(said(rows), "", "{rows}");
     }

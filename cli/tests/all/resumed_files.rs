@@ -491,6 +491,6 @@ fn adding_rotated_files_again_beside_the_follower_is_no_failure() {
     let _sender = dir.spawn("send x a.log --follow --listen none");
     dir.run("recv x --from earliest --count 3").success();
     assert!(shell(&dir, "$NC send x a.log* --resume").success().stderr.contains("a.log is left to process"));
-    assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("nothing was sent"));
+    assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("Nothing was sent"));
     assert_eq!(received(&dir), "123");
 }

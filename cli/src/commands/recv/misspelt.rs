@@ -68,6 +68,9 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
     if let Some((field, number)) = quoted_number(json, filter) {
         hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
     }
+    if let Some((field, text)) = unreadable_number(json, filter) {
+        hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is, and matches no comparison with one."));
+    }
     hints.extend(paths.iter().filter_map(|path| {
         Some(format!(
             "the latest record has no field {}. Did you mean {}?",
@@ -108,7 +111,24 @@ fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)
         .captures_iter(filter)
         .map(|found| found.extract().1)
         .map(|[field, number]| (field, number));
-    found.find(|(field, _)| field.split('.').skip(1).fold(json, |json, name| &json[name]).is_number())
+    found.find(|(field, _)| value_of(json, field).is_number())
+}
+
+/// A field that the filter compares with a number, and its text in `json`, if that has digits and more: `33,5`, `46 C`.
+fn unreadable_number<'a>(json: &'a Value, filter: &'a str) -> Option<(&'a str, &'a str)> {
+    let comparison = Regex::new(r"\b(json\.[\w.]+)\s*[<>]=?\s*-?[\d.]+(?:[\s)]|$)").ok()?;
+    comparison.captures_iter(filter).find_map(|found| {
+        let (_, [field]) = found.extract();
+        let text = value_of(json, field).as_str()?;
+        let is_unreadable =
+            text.contains(|c: char| c.is_ascii_digit()) && text.trim().parse::<f64>().is_err();
+        is_unreadable.then_some((field, text))
+    })
+}
+
+/// The value of a filter's `field`, such as `json.a.b`.
+fn value_of<'a>(json: &'a Value, field: &str) -> &'a Value {
+    field.split('.').skip(1).fold(json, |json, name| &json[name])
 }
 
 /// Adds the last record of the channel, or of those that match and got one most recently.

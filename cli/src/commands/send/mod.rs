@@ -369,7 +369,7 @@ async fn deliver(
         (Err(error), Ok(())) => {
             // This stores the place of an invalid line. Without it the next run begins at an earlier place, and loses nothing.
             let _ = timeout(CONFIRMATION, sending.close()).await;
-            Err(anyhow!("{error:#}. Sent by this run: {}, durable{}", sending.sent(), sending.advice()))
+            Err(anyhow!("{error:#}. {}{}", sending.confirmed(), sending.advice()))
         }
         (Err(error), Err(full)) => {
             let is_full = |error: &netchan::Error| error.kind() == ErrorKind::DiskFull;

@@ -11,7 +11,6 @@ use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered, SentLog};
 use crate::terminal::status::Status;
-use crate::terminal::units::counted;
 
 /// The logs of `--resume`.
 ///
@@ -30,18 +29,27 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
     if let Some((log, pid)) =
         logs.iter().find_map(|log| Some((log.path.display().to_string(), follower(log)?)))
     {
-        let text = format!("{log} is left to process {pid}, which sends it with --follow");
         let followed: Vec<Log> = logs.extract_if(.., |log| follower(log).is_some()).collect();
-        let text = match followed.len() as u64 - 1 {
-            0 => text,
-            more => format!("{text} ({} followed too)", counted(more, "more given file")),
-        };
+        let mut text = format!("{log} is left to process {pid}, which follows it and its rotations");
+        if followed.len() > 1 {
+            text = format!(
+                "{text} ({} followed too)",
+                match followed.len() - 1 {
+                    1 => "1 more file is".into(),
+                    more => format!("{more} more files are"),
+                }
+            );
+        }
         let has_others =
             !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
-        ensure!(!args.seal && has_others, "{text}: nothing was sent");
-        status.tell(format_args!(
-            "{text}, and so are its rotations since then. Of other files, only unsent lines are sent"
-        ));
+        ensure!(!args.seal && has_others, "{text}. Nothing was sent");
+        let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
+        match (Log { path: PathBuf::new(), rotated: others.cloned().collect() }).rotated_in_words() {
+            Some(files) => {
+                status.tell(format_args!("{text}. {files} not followed: sending what is new there"))
+            }
+            None => status.tell(format_args!("{text}. There is nothing else to send")),
+        }
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
     let logs: Vec<Log> = older.chain(logs).collect();

@@ -19,7 +19,7 @@ use super::sender::{Channel, ChannelSender};
 use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
-use crate::input::csv::Table;
+use crate::input::csv::{Doubt, Table};
 use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
@@ -194,6 +194,14 @@ impl Sending {
     /// The senders of all files and partitions.
     pub(super) fn logs(&self) -> OpenLogs {
         self.sources.open()
+    }
+
+    /// For messages when sending ended early, with all records durable.
+    pub(super) fn confirmed(&self) -> String {
+        match self.sent {
+            0 => "Nothing was sent by this run".into(),
+            _ => format!("Sent by this run: {}, durable", self.sent()),
+        }
     }
 
     /// For messages when sending ended before all records were known to be durable.
@@ -390,8 +398,15 @@ impl Sending {
                     self.status
                         .warn_often("event time", format_args!("{name}, {} {lines}: {warning}", self.word));
                 }
-                if let Some(warning) = source.table.as_mut().and_then(Table::take_warning) {
-                    self.status.warn(format_args!("{}, row {}: {warning}", source.name, source.lines));
+                if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
+                    self.status.warn(format_args!(
+                        "{}: the first row is taken as the header and not sent, though {name} looks like a value. For files without a \
+                         header, give --columns",
+                        source.name
+                    ));
+                    self.invalid
+                        .iter_mut()
+                        .try_for_each(|invalid| invalid.keep(&[&row[..], b"\n"].concat()))?;
                 }
                 match sent {
                     Ok(Some(sent)) => sent,
@@ -478,7 +493,7 @@ impl Sending {
     fn how_to_send_the_others(&self, at: usize) -> String {
         let Source { name, lines, .. } = &self.sources[at];
         if self.sent == 0 {
-            "To send the others, add --skip-invalid".into()
+            "If only some lines are like this, --skip-invalid leaves them out".into()
         } else if self.has_tails {
             "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
         } else {
