@@ -80,7 +80,11 @@ fn main() -> ExitCode {
     status::finish();
     let exit = exit.unwrap_or_else(|error| {
         let target = cli.command.clone().target().cloned().filter(|_| !cli.command.has_via());
-        status::fail(hints::with_hint(&error, target.as_deref()));
+        let place = target
+            .as_deref()
+            .filter(|_| settled.place.is_none())
+            .and_then(|target| settled.config.with_place(target));
+        status::fail(hints::with_hint(&error, target.as_deref(), place.as_deref()));
         Exit::Error
     });
     exit.into()

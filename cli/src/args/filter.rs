@@ -35,6 +35,11 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         {
             marked(text, &error, &format!("{error}; the event time is header.event-time"))
         }
+        _ if text.get(..error.at).is_some_and(|before| before.contains("contains"))
+            && error.to_string().contains(r"\xHH") =>
+        {
+            marked(text, &error, &format!("{error}; for a regular expression, write `matches` or `imatches`"))
+        }
         _ if error.at == 0 && is_plain_text(text) => marked(
             text,
             &error,

@@ -114,7 +114,7 @@ pub(crate) struct Send {
     /// a backup; the next run sends the missing lines that the files still have.
     ///
     /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it (and fails if
-    /// only followed files are given). Two different --follow
+    /// it is given neither other files nor rotated ones). Two different --follow
     /// commands for one file and channel repeat no line, but one of them may end with an error.
     ///
     /// SIGUSR1 has it print how much of each FILE is not in the channel yet.

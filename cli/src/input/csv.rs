@@ -163,7 +163,7 @@ impl Table {
             return Ok(None);
         };
         let Columns { separator, names } =
-            columns.as_ref().map_err(|why| format!("the header is invalid: {why}"))?;
+            columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = fields(row, *separator)?;
         // Exports that were put together. In a single column it may be a value.
         if names.len() > 1 && fields.iter().map(|field| field.trim()).eq(names) {
@@ -338,7 +338,7 @@ mod tests {
             ("\0\0a\n1;2\n", r#"{"a":"1;2"}"#),
             (
                 "\"a\"b\n1\n",
-                "field 1 goes on after its closing quote|the header is invalid: field 1 goes on after its closing quote",
+                "field 1 goes on after its closing quote|the file has no valid header (field 1 goes on after its closing quote)",
             ),
         ] {
             assert_eq!(read(input.as_bytes()), expected, "{input:?}");

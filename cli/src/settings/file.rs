@@ -182,6 +182,14 @@ impl Config {
         };
         Ok(Some(Named { name, place, rest }))
     }
+
+    /// `target` as `@PLACE/NAME`, if a place has its address.
+    pub(crate) fn with_place(&self, target: &str) -> Option<String> {
+        self.places.iter().find_map(|(name, place)| {
+            let rest = target.strip_prefix(place.address.as_deref()?)?;
+            (rest.is_empty() || rest.starts_with('/')).then(|| format!("@{name}{rest}"))
+        })
+    }
 }
 
 /// A place in a target, and the rest of the target.

@@ -14,8 +14,9 @@ use crate::args;
 pub(crate) const SEALED: &str =
     "a seal cannot be undone: send to another channel, or delete this one with netchan rm";
 
-/// The error in one line, with a hint if there is one. `target` is the channel or node that the user named.
-pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
+/// The error in one line, with a hint if there is one. `target` is the channel or node that the user named, and
+/// `with_place` another name of it, from the configuration file.
+pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place: Option<&str>) -> String {
     let text = one_line(error);
     let Some(error) = error.downcast_ref::<Error>() else { return text };
     match (error.kind(), target) {
@@ -50,7 +51,12 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>) -> String {
             "{text}; to name a channel of another data directory, use --data-dir DIR, and for the TO of `copy` --to-data-dir DIR"
         ),
         (ErrorKind::Auth, _) => {
-            format!("{}: give it with --token-file FILE", at_node(text, target.unwrap_or_default()))
+            let place = with_place.map(|target| format!(", or write {target} for the token of that place"));
+            format!(
+                "{}: give it with --token-file FILE{}",
+                at_node(text, target.unwrap_or_default()),
+                place.unwrap_or_default()
+            )
         }
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
@@ -149,7 +155,7 @@ mod tests {
     }
 
     fn hint(kind: ErrorKind, target: &str) -> String {
-        with_hint(&Error::new(kind, "x").into(), Some(target))
+        with_hint(&Error::new(kind, "x").into(), Some(target), None)
     }
 
     #[test]

@@ -262,6 +262,20 @@ fn a_command_in_a_hint_names_the_place_that_was_given() {
 }
 
 #[test]
+fn a_missing_token_and_a_misplaced_regular_expression_are_answered_with_what_to_type() {
+    let dir = TestDir::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let mut node = dir.spawn(&format!("serve --listen {address} --token secret"));
+    node.wait_for_line("serving");
+    fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\ntoken = 'secret'\n")).unwrap();
+    assert_says(&dir.run(&format!("--config c.toml info {address}/x")).code(1).stderr, &["write @a/x"]);
+    assert_says(
+        &dir.spawn_with("recv x --filter", r"payload contains '5\d'").wait().code(2).stderr,
+        &["write `matches`"],
+    );
+}
+
+#[test]
 fn a_file_after_skip_invalid_is_not_taken_as_input_in_silence() {
     let dir = TestDir::new();
     fs::write(dir.path("in"), "1\n").unwrap();

@@ -42,7 +42,10 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         }
         let has_others =
             !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
-        ensure!(!args.seal && has_others, "{text}. Nothing was sent");
+        ensure!(
+            !args.seal && has_others,
+            "{text}. Nothing was sent. To send a file with other options, move it to a directory that is not followed"
+        );
         let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
         match (Log { path: PathBuf::new(), rotated: others.cloned().collect() }).rotated_in_words() {
             Some(files) => {
