@@ -1,5 +1,6 @@
 //! The command line of `netchan recv`.
 
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -85,15 +86,18 @@ the command runs again for each record after the position that --cursor or --pos
 Loading a database:
   Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
     sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch, pos)'
-    netchan recv orders --from earliest --position orders.at --exec 'sh load.sh' --on-failure retry
+    netchan recv orders --from earliest --position orders.at --json --epoch \\
+      --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
-      SELECT coalesce(iif(json_valid(body), nullif(body ->> 'id', ''), NULL), '$NETCHAN_POSITION'),
-        body, $NETCHAN_EPOCH, $NETCHAN_OFFSET
-      FROM (SELECT trim(CAST(readfile('/dev/stdin') AS TEXT), char(13, 65279)) AS body)\"
+      SELECT coalesce(iif(json_valid(body), nullif(body ->> 'id', ''), NULL), r ->> 'position'),
+        body, r ->> 'epoch', r ->> 'offset'
+      FROM (SELECT value AS r,
+          trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
+        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))\"
   This removes a carriage return and a byte-order mark. JSON such as {\"id\":7}, with id in lower case, is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL. \
-readfile needs the stdin that recv gives it, not a pipe.
+ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
+It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
@@ -133,6 +137,7 @@ Examples:
   netchan recv orders --from earliest --output records/ --files         # a file for each record
   netchan recv 'logs/**' --from earliest --no-follow --output copy/     # a file for each channel
   netchan recv jobs --from earliest --exec 'wc -c' --position jobs.at
+  netchan recv jobs --from earliest --exec 'wc -l' --batch 1000
   netchan recv jobs --from earliest --exec 'echo $NETCHAN_OFFSET; cat' --on-failure retry
   netchan recv jobs --from earliest --cursor worker --commit-every 5s
   netchan recv jobs --cursor mail --from earliest --exec 'wc -c' --commit-every 0s
@@ -232,6 +237,13 @@ pub(crate) struct Recv {
     /// `read` needs --format '%s\n'.
     #[arg(long, help_heading = OUTPUT, value_name = "COMMAND", conflicts_with_all = ["output", "null", "delimiter", "raw"])]
     pub(crate) exec: Option<String>,
+    /// Give each command of --exec up to this many records, each followed by a newline
+    ///
+    /// It gets the records that have arrived, and waits for no more: all of one channel, and no more after 4 MiB. They count as received
+    /// together, so --on-failure skip is refused. Of the variables, only NETCHAN_CHANNEL is set. Add --json for the other fields, and if records may have
+    /// newlines.
+    #[arg(long, help_heading = OUTPUT, value_name = "RECORDS", requires = "exec", conflicts_with_all = ["output", "null", "delimiter", "raw"], hide_short_help = true)]
+    pub(crate) batch: Option<NonZeroU32>,
     /// Next step after a command of --exec failed [default: stop]
     #[arg(long, help_heading = OUTPUT, value_name = "ACTION", value_enum, requires = "exec", conflicts_with_all = ["output", "null", "delimiter", "raw"], hide_short_help = true)]
     pub(crate) on_failure: Option<OnFailure>,

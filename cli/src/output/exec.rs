@@ -1,10 +1,11 @@
-//! `recv --exec COMMAND`: runs a command for each record, one after the other.
+//! `recv --exec COMMAND`: runs a command for each record, or each batch of them, one after the other.
 //!
 //! A record counts as received when its command has succeeded. After a SIGKILL, or a failure, the next run starts with the same
 //! record: a command sees each record at least once.
 
 use std::fmt;
 use std::io::{self, Seek, Write};
+use std::num::NonZeroU32;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -29,24 +30,66 @@ use crate::terminal::status::Status;
 /// The first delay before a failed command is run again, and the longest.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 
+/// A batch ends once it has so many bytes.
+const MAX_BATCH_BYTES: usize = 4 << 20;
+
 /// Looks at the output without blocking.
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 /// Ctrl-C goes to the command too, and may end it this much before our own signal arrives.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
-/// Runs a command for each record.
+/// Runs a command for each batch.
 #[derive(Debug)]
 pub(crate) struct Exec {
     command: String,
     on_failure: OnFailure,
     encoder: Encoder,
-    scratch: Vec<u8>,
+    /// `--batch`.
+    max_records: Option<NonZeroU32>,
     /// The stdout of the commands. They fail once its reader is gone.
     stdout: OwnedFd,
 }
 
-/// The result for a record.
+/// The records for one run of the command. They follow each other in one channel. Without `--batch` there is one.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) channel: ChannelName,
+    /// The channel, for messages.
+    label: String,
+    first: Record,
+    /// The position after the first.
+    after: Position,
+    pub(crate) count: u64,
+    input: Vec<u8>,
+}
+
+impl Batch {
+    /// One that will begin with `first`.
+    pub(crate) fn new(channel: ChannelName, label: String, first: &Record, after: Position) -> Batch {
+        Batch { channel, label, first: first.clone(), after, count: 0, input: Vec::new() }
+    }
+
+    /// The position of its first record.
+    pub(crate) fn start(&self) -> Position {
+        Position { offset: self.first.offset, ..self.after }
+    }
+}
+
+impl fmt::Display for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let offset = self.first.offset;
+        match self.count {
+            1 if self.first.payload.trim_ascii().is_empty() => {
+                write!(f, "the empty record at offset {offset}")
+            }
+            1 => write!(f, "the record at offset {offset}"),
+            count => write!(f, "the {count} records from offset {offset} on"),
+        }
+    }
+}
+
+/// The result for a batch.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     /// The command succeeded: the record counts as received.
@@ -63,24 +106,44 @@ pub(crate) enum Outcome {
 
 impl Exec {
     /// `command` is a shell command; it gets records as `encoder` writes them.
-    pub(crate) fn new(command: String, on_failure: OnFailure, encoder: Encoder, stdout: OwnedFd) -> Exec {
-        Exec { command, on_failure, encoder, scratch: Vec::new(), stdout }
+    pub(crate) fn new(
+        command: String,
+        on_failure: OnFailure,
+        max_records: Option<NonZeroU32>,
+        encoder: Encoder,
+        stdout: OwnedFd,
+    ) -> Exec {
+        Exec { command, on_failure, encoder: encoder.ending_all(true), max_records, stdout }
     }
 
-    /// Runs the command for a record, for which it has had so many `failures`. `label` names the channel in messages.
+    /// Returns whether the command takes several records.
+    pub(crate) fn is_batched(&self) -> bool {
+        self.max_records.is_some()
+    }
+
+    /// Adds the record before the position `after`. Returns whether the batch is full.
+    pub(crate) fn add(&mut self, batch: &mut Batch, after: Position, record: &Record) -> bool {
+        let Batch { channel, count, input, .. } = batch;
+        match self.max_records {
+            Some(_) => self.encoder.push_terminated(input, channel, || after, record, &mut false),
+            None => self.encoder.push(input, channel, || after, record),
+        }
+        *count += 1;
+        self.max_records.is_none_or(|max| *count >= max.get().into()) || input.len() >= MAX_BATCH_BYTES
+    }
+
+    /// Runs the command for a batch, for which it has had so many `failures`.
     ///
     /// # Errors
     /// The command cannot be started, or it failed and the reader of stdout is gone ([`OutputClosed`]).
     pub(crate) async fn process(
-        &mut self,
-        channel: &ChannelName,
-        after: Position,
-        (record, failures): (&Record, u32),
-        label: &str,
+        &self,
+        batch: &Batch,
+        failures: u32,
         stop: &mut Stop,
         status: Status,
     ) -> Result<Outcome> {
-        let ended = self.run(channel, after, record).await.context("the command of --exec cannot be run")?;
+        let ended = self.run(batch).await.context("the command of --exec cannot be run")?;
         if ended.is_success() {
             return Ok(Outcome::Done);
         }
@@ -94,8 +157,7 @@ impl Exec {
         if let Some(exit) = stopped {
             return Ok(Outcome::Stopped(exit));
         }
-        let what = if record.payload.trim_ascii().is_empty() { "empty record" } else { "record" };
-        let failure = format!("{label}: the command {ended} for the {what} at offset {}", record.offset);
+        let failure = format!("{}: the command {ended} for {batch}", batch.label);
         let failure = match ended.0.code() {
             Some(126 | 127) => {
                 format!("{failure} (the shell could not find or start a program: correct the command)")
@@ -112,17 +174,16 @@ impl Exec {
         })
     }
 
-    async fn run(
-        &mut self,
-        channel: &ChannelName,
-        after: Position,
-        record: &Record,
-    ) -> io::Result<CommandExit> {
-        self.scratch.clear();
-        self.encoder.push(&mut self.scratch, channel, || after, record);
-        let environment = environment(channel, Some(after), record);
-        let mut command = shell(&self.command, &self.scratch, environment)?;
-        Ok(CommandExit(command.status().await?))
+    async fn run(&self, batch: &Batch) -> io::Result<CommandExit> {
+        let mut environment = environment(&batch.channel, Some(batch.after), &batch.first);
+        if self.is_batched() {
+            // The values of the first record would pass for those of all.
+            environment
+                .iter_mut()
+                .filter(|(name, _)| *name != "NETCHAN_CHANNEL")
+                .for_each(|(_, value)| *value = None);
+        }
+        Ok(CommandExit(shell(&self.command, &batch.input, environment)?.status().await?))
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod addresses;
 mod advice;
+mod batches;
 mod bench;
 mod channel_names;
 mod channel_settings;

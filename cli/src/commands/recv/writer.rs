@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::source::Source;
 use crate::args;
+use crate::args::OnFailure;
 use crate::args::format::Format;
 use crate::output::channel_files::ChannelFiles;
 use crate::output::encoder::{Encoder, Style};
@@ -354,18 +355,23 @@ fn open(
     stdout: &OwnedFd,
     status: Status,
 ) -> Result<Output> {
-    // Files of earlier runs have no channel.
     // A filter selects lines, as grep does: there is no file to restore.
     let selects = args.filter.is_some();
+    // Files of earlier runs have no channel.
     let encoder = |escape| {
         let encoder = Encoder::new(style(args), args.ending.bytes(), escape);
         encoder.with_fields(!args.files, args.epoch).ending_all(selects)
     };
     if let Some(command) = &args.exec {
         let on_failure = args.on_failure.unwrap_or_default();
+        ensure!(
+            args.batch.is_none() || on_failure != OnFailure::Skip,
+            "--on-failure skip would drop a whole batch for one record: leave out --batch, or have the command pass over bad records"
+        );
         return Ok(Output::Exec(Exec::new(
             command.clone(),
             on_failure,
+            args.batch,
             encoder(Escape::Off),
             cloned(stdout)?,
         )));

@@ -1,5 +1,7 @@
 //! The loop of `recv`: takes records from a [`Source`] to a [`Writer`] until an end that the arguments name.
 
+mod executing;
+
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::task::Poll;
@@ -7,8 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Pattern, Position,
-    Record, Start, parse_names,
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position, Record, Start,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -21,11 +22,11 @@ use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL};
 use crate::exit::Exit;
 use crate::output::closed::OutputClosed;
 use crate::output::commit_schedule::CommitSchedule;
-use crate::output::exec::Outcome;
+use crate::output::exec::Batch;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::events;
 use crate::terminal::progress::Progress;
-use crate::terminal::status::{self, Status};
+use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
 /// How long the last commit may take, and each one with `--no-follow`.
@@ -36,9 +37,6 @@ const SLOW_COMMIT: Duration = Duration::from_secs(3);
 
 /// The same for the last commit, while a user waits for the command to end.
 const SLOW_LAST_COMMIT: Duration = Duration::from_secs(2);
-
-/// How often to look whether the cursor was moved, while a record waits to be retried.
-const MOVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The cursor of `--cursor`.
 struct Cursor {
@@ -56,6 +54,8 @@ enum Next {
     SaveIsDue,
     /// Frames came without a record.
     MayHaveMoved,
+    /// No more records are available for the batch.
+    BatchIsDue,
     /// The cursor is to be moved.
     CommitIsDue,
     /// Output files are to be opened again.
@@ -77,8 +77,10 @@ pub(super) struct Receiving {
     source: Source,
     writer: Writer,
     cursor: Option<Cursor>,
-    /// The offset of the last record, if that is not done yet: the next run starts with it.
-    unfinished: Option<Offset>,
+    /// The first record that is not done yet, with the positions before it: the next run starts there.
+    unfinished: Option<(Offset, ChannelPositions)>,
+    /// The records for the next command of `--exec`. They are unfinished.
+    batch: Option<Batch>,
     /// How many records are still wanted. `None`: all.
     left: Option<u64>,
     received: u64,
@@ -131,6 +133,7 @@ impl Receiving {
             writer,
             cursor,
             unfinished: None,
+            batch: None,
             left: args.count,
             received: 0,
             is_at_end: false,
@@ -198,14 +201,16 @@ impl Receiving {
             let next = self.next(reader_gone, &mut handover).await?;
             if let Next::Record(Ok(Some(record))) = &next {
                 self.timeout.see_record(self.status);
-                if self.received == 0 {
+                if self.received == 0 && self.batch.is_none() {
                     self.save_start(record.offset)?;
                 }
+            } else if !self.execute().await? {
+                break;
             }
             match next {
                 Next::Record(Ok(Some(record))) if self.is_after_end(&record) => {}
                 Next::Record(Ok(Some(record))) if self.writer.exec().is_some() => {
-                    self.execute(&record).await?;
+                    self.add_to_batch(&record).await?
                 }
                 Next::Record(Ok(Some(record))) => self.take(&record)?,
                 Next::Record(Ok(None)) => {
@@ -215,6 +220,7 @@ impl Receiving {
                 Next::Stopped => break,
                 Next::Record(Err(error)) => self.report(error)?,
                 Next::SaveIsDue => self.writer.save_now()?,
+                Next::BatchIsDue => self.end_batch()?,
                 // The position is written before the next wait.
                 Next::MayHaveMoved => {}
                 Next::CommitIsDue => self.commit().await?,
@@ -237,7 +243,8 @@ impl Receiving {
                     events::print(&event, &self.target, self.status);
                 }
             }
-            if self.cursor.as_mut().is_some_and(|cursor| cursor.schedule.is_due()) {
+            // A commit may find the cursor moved, which the positions before a batch would undo.
+            if self.batch.is_none() && self.cursor.as_mut().is_some_and(|cursor| cursor.schedule.is_due()) {
                 self.commit().await?;
             }
         }
@@ -281,6 +288,9 @@ impl Receiving {
         if let Poll::Ready(record) = available {
             return Ok(Next::Record(record));
         }
+        if self.batch.is_some() {
+            return Ok(Next::BatchIsDue);
+        }
         self.write()?;
         if self.cursor.as_mut().is_some_and(|cursor| cursor.schedule.is_due()) {
             return Ok(Next::CommitIsDue);
@@ -320,7 +330,7 @@ impl Receiving {
     /// Saves the position of the first record, which may take long. After a kill, --last and --since would mean another start.
     fn save_start(&mut self, first: Offset) -> Result<()> {
         if self.writer.saved_positions().is_none() && self.keeps_place {
-            self.unfinished = Some(first);
+            self.set_unfinished(first);
             self.write()?;
             self.writer.save_now()?;
             self.unfinished = None;
@@ -330,7 +340,7 @@ impl Receiving {
 
     fn take(&mut self, record: &Record) -> Result<()> {
         if !self.writer.has_room_for(record) {
-            self.unfinished = Some(record.offset);
+            self.set_unfinished(record.offset);
             self.write()?;
             if self.hangup.came() {
                 self.reopen()?;
@@ -342,85 +352,19 @@ impl Receiving {
             self.unfinished = None;
         }
         self.writer.push(&self.source, record)?;
-        self.count();
+        self.count(1);
         Ok(())
     }
 
-    /// Runs the command for a record until the record counts as received, or the program is to end.
-    async fn execute(&mut self, record: &Record) -> Result<()> {
-        let Some(channel) = self.source.channel().cloned() else { return Ok(()) };
-        self.unfinished = Some(record.offset);
-        let (after, label) = (self.source.position_after(record.offset), self.source.label());
-        let mut failures = 0;
-        let outcome = loop {
-            let Some(exec) = self.writer.exec() else { return Ok(()) };
-            let outcome = exec
-                .process(&channel, after, (record, failures), &label, &mut self.stop, self.status)
-                .await?;
-            let Outcome::Retry(delay, failure) = outcome else { break outcome };
-            failures = failures.saturating_add(1);
-            let advice =
-                if failures == 1 { self.how_to_skip(&channel, record.offset) } else { String::new() };
-            self.status.warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}{advice}"));
-            let here = (&channel, Position { offset: record.offset, ..after });
-            let moved = commit_until_moved(&mut self.source, self.cursor.as_mut(), here, self.status);
-            tokio::select! {
-                exit = self.stop.wait() => break Outcome::Stopped(exit),
-                moved = moved => {
-                    self.unfinished = None;
-                    return moved.inspect_err(|_| self.cursor = None);
-                }
-                () = sleep(delay) => {}
-            }
-        };
-        match outcome {
-            Outcome::Done | Outcome::Retry(..) => {}
-            Outcome::Skipped => self.exit = self.exit.max(Exit::Command),
-            Outcome::Failed(failure) => {
-                (self.exit, self.left) = (Exit::Command, Some(0));
-                match self.source.offset_to_continue(Some(record.offset)) {
-                    Some(offset) if self.keeps_place => status::fail(format_args!(
-                        "{failure}; to continue with this record, run the same command again; to skip it, add --on-failure skip --count 1 \
-                         once; to see it, use --from {offset} --count 1 without a saved position"
-                    )),
-                    // Another channel's record may come first.
-                    None if self.keeps_place => status::fail(format_args!(
-                        "{failure}; to continue with this record, run the same command again"
-                    )),
-                    Some(offset) => status::fail(format_args!(
-                        "{failure}; to continue with this record, run again with --from {offset}"
-                    )),
-                    None => status::fail(failure),
-                }
-                return Ok(());
-            }
-            Outcome::Stopped(exit) => {
-                self.stopped(exit);
-                return Ok(());
-            }
-        }
-        self.unfinished = None;
-        self.count();
-        self.write()?;
-        if let (Some(exit), true) = (self.stop.asked(), self.left != Some(0)) {
-            self.stopped(exit);
-        }
-        Ok(())
+    /// The last record of the source, which has this offset, is not done.
+    fn set_unfinished(&mut self, offset: Offset) {
+        self.unfinished = Some((offset, self.source.positions_at(offset)));
     }
 
-    /// Advice on how to skip a record that is retried.
-    fn how_to_skip(&self, channel: &ChannelName, offset: Offset) -> String {
-        let others = if Pattern::is_meant(&self.target) { ". The other channels wait meanwhile" } else { "" };
-        let Some(Cursor { name, .. }) = &self.cursor else { return others.to_owned() };
-        let node = parse_names(&self.target).ok().and_then(|(node, _)| node).map(|node| format!("{node}/"));
-        let (node, next) = (node.unwrap_or_default(), offset.plus(1));
-        format!("{others}. To skip the record, run `netchan cursor set {node}{channel} {name} --from {next}`")
-    }
-
-    fn count(&mut self) {
-        self.received += 1;
+    fn count(&mut self, records: u64) {
+        self.received += records;
         if let Some(left) = &mut self.left {
-            *left -= 1;
+            *left -= records;
         }
     }
 
@@ -446,7 +390,7 @@ impl Receiving {
     fn write(&mut self) -> Result<()> {
         let (source, unfinished) = (&self.source, &self.unfinished);
         let positions = || match unfinished {
-            Some(offset) => source.positions_at(*offset),
+            Some((_, before)) => before.clone(),
             None => source.positions(),
         };
         self.writer.write(positions)?;
@@ -563,7 +507,7 @@ impl Receiving {
     fn stopped(&mut self, exit: Exit) {
         (self.exit, self.left) = (exit, Some(0));
         let received = counted(self.received, "record");
-        match self.source.offset_to_continue(self.unfinished) {
+        match self.source.offset_to_continue(self.unfinished.as_ref().map(|(offset, _)| *offset)) {
             Some(_) if self.keeps_place => {
                 self.status
                     .say(format_args!("stopped after {received}; to continue, run the same command again"));
@@ -574,42 +518,6 @@ impl Receiving {
             }
             None if self.received == 0 => self.status.say("stopped before anything was received"),
             None => self.status.say(format_args!("stopped after {received}")),
-        }
-    }
-}
-
-/// Commits what was processed again and again, while the record `here` waits for its next attempt. Ready when the cursor of its channel was
-/// moved, so that receiving continues there. Cancel safe.
-///
-/// # Errors
-/// The cursor is lost.
-async fn commit_until_moved(
-    source: &mut Source,
-    cursor: Option<&mut Cursor>,
-    (channel, here): (&ChannelName, Position),
-    status: Status,
-) -> Result<()> {
-    let Some(Cursor { schedule, .. }) = cursor else { return std::future::pending().await };
-    let written = schedule.begin().unwrap_or_default();
-    let others =
-        written.iter().filter(|(other, _)| *other != channel).map(|(other, at)| (other.clone(), *at));
-    // Apart, so that an error tells whose cursor was moved.
-    let mut others = Some(others.collect::<ChannelPositions>()).filter(|others| !others.is_empty());
-    loop {
-        let is_own = others.is_none();
-        let positions = others.take().unwrap_or_else(|| [(channel.clone(), here)].into_iter().collect());
-        match source.commit(&positions).await {
-            Err(error) if error.kind() == ErrorKind::CursorMoved => {
-                schedule.reset();
-                status.warn_often("moved", format_args!("{error}; continuing from there"));
-                if is_own {
-                    return Ok(());
-                }
-            }
-            // Receiving reports a roll-back.
-            Err(error) if error.kind() != ErrorKind::BeyondEnd => return Err(error.into()),
-            _ if is_own => sleep(MOVE_CHECK_INTERVAL).await,
-            _ => {}
         }
     }
 }
