@@ -33,7 +33,7 @@ pub(super) fn find<'a>(filter: &Ast, payload: &'a [u8], path: &[Step]) -> Option
             Step::Index(index) => at.enter_item(*index)?,
         }
     }
-    at.value()
+    at.value(path.is_empty())
 }
 
 struct Cursor<'a> {
@@ -66,8 +66,8 @@ impl<'a> Cursor<'a> {
         Some(())
     }
 
-    /// Parses the value at the current position.
-    fn value(mut self) -> Option<Value<'a>> {
+    /// Parses the value at the current position. Unless it `is_whole` payload, something must follow it: `{"a":2` may have been `{"a":25}`.
+    fn value(mut self, is_whole: bool) -> Option<Value<'a>> {
         self.pass_space();
         match *self.rest.first()? {
             b'"' => {
@@ -76,6 +76,7 @@ impl<'a> Cursor<'a> {
             }
             b'{' | b'[' => Some(Value::Container),
             _ => match self.scalar() {
+                _ if self.rest.is_empty() && !is_whole => None,
                 b"true" => Some(Value::True),
                 b"false" => Some(Value::False),
                 b"null" => Some(Value::Null),
