@@ -229,7 +229,7 @@ pub(crate) struct Recv {
     #[arg(short, long, help_heading = OUTPUT, value_name = "FILE|DIR/")]
     pub(crate) output: Option<PathBuf>,
     /// With --output DIR/: write each record to its own file, named by the record's offset
-    #[arg(long, help_heading = OUTPUT, requires = "output", conflicts_with_all = ["exec", "on_failure", "null", "delimiter"], hide_short_help = true)]
+    #[arg(long, help_heading = OUTPUT, requires = "output", conflicts_with_all = ["exec", "batch", "on_failure", "null", "delimiter"], hide_short_help = true)]
     pub(crate) files: bool,
     /// Run this shell command for each record, with the record on its stdin
     ///
@@ -237,11 +237,10 @@ pub(crate) struct Recv {
     /// `read` needs --format '%s\n'.
     #[arg(long, help_heading = OUTPUT, value_name = "COMMAND", conflicts_with_all = ["output", "null", "delimiter", "raw"])]
     pub(crate) exec: Option<String>,
-    /// Give each command of --exec up to this many records, each followed by a newline
+    /// Give each command of --exec up to this many records, as recv would print them
     ///
-    /// It gets the records that have arrived, and waits for no more: all of one channel, and no more after 4 MiB. They count as received
-    /// together, so --on-failure skip is refused. Of the variables, only NETCHAN_CHANNEL is set. Add --json for the other fields, and if records may have
-    /// newlines.
+    /// It gets the records that have arrived, at most about 4 MiB, and waits for no more. They count as received together, so --on-failure skip
+    /// is refused. The variables such as NETCHAN_OFFSET are not set: --json and --format have these fields, and --json suits records with newlines.
     #[arg(long, help_heading = OUTPUT, value_name = "RECORDS", requires = "exec", conflicts_with_all = ["output", "null", "delimiter", "raw"], hide_short_help = true)]
     pub(crate) batch: Option<NonZeroU32>,
     /// Next step after a command of --exec failed [default: stop]

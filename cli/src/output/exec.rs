@@ -22,6 +22,7 @@ use crate::args::{OnFailure, time};
 use crate::exit::Exit;
 use crate::input::json;
 use crate::limits::with_own_descriptors;
+use crate::output::batch::{Batch, Entry};
 use crate::output::closed::{OutputClosed, has_no_reader};
 use crate::output::encoder::Encoder;
 use crate::stop::Stop;
@@ -29,9 +30,6 @@ use crate::terminal::status::Status;
 
 /// The first delay before a failed command is run again, and the longest.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
-
-/// A batch ends once it has so many bytes.
-const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Looks at the output without blocking.
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -49,44 +47,6 @@ pub(crate) struct Exec {
     max_records: Option<NonZeroU32>,
     /// The stdout of the commands. They fail once its reader is gone.
     stdout: OwnedFd,
-}
-
-/// The records for one run of the command. They follow each other in one channel. Without `--batch` there is one.
-#[derive(Debug)]
-pub(crate) struct Batch {
-    pub(crate) channel: ChannelName,
-    /// The channel, for messages.
-    label: String,
-    first: Record,
-    /// The position after the first.
-    after: Position,
-    pub(crate) count: u64,
-    input: Vec<u8>,
-}
-
-impl Batch {
-    /// One that will begin with `first`.
-    pub(crate) fn new(channel: ChannelName, label: String, first: &Record, after: Position) -> Batch {
-        Batch { channel, label, first: first.clone(), after, count: 0, input: Vec::new() }
-    }
-
-    /// The position of its first record.
-    pub(crate) fn start(&self) -> Position {
-        Position { offset: self.first.offset, ..self.after }
-    }
-}
-
-impl fmt::Display for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let offset = self.first.offset;
-        match self.count {
-            1 if self.first.payload.trim_ascii().is_empty() => {
-                write!(f, "the empty record at offset {offset}")
-            }
-            1 => write!(f, "the record at offset {offset}"),
-            count => write!(f, "the {count} records from offset {offset} on"),
-        }
-    }
 }
 
 /// The result for a batch.
@@ -121,15 +81,9 @@ impl Exec {
         self.max_records.is_some()
     }
 
-    /// Adds the record before the position `after`. Returns whether the batch is full.
-    pub(crate) fn add(&mut self, batch: &mut Batch, after: Position, record: &Record) -> bool {
-        let Batch { channel, count, input, .. } = batch;
-        match self.max_records {
-            Some(_) => self.encoder.push_terminated(input, channel, || after, record, &mut false),
-            None => self.encoder.push(input, channel, || after, record),
-        }
-        *count += 1;
-        self.max_records.is_none_or(|max| *count >= max.get().into()) || input.len() >= MAX_BATCH_BYTES
+    /// Returns whether the command takes no more records than those of `batch`.
+    pub(crate) fn is_full(&self, batch: &Batch) -> bool {
+        self.max_records.is_none_or(|max| batch.len() >= max.get().into()) || batch.is_full()
     }
 
     /// Runs the command for a batch, for which it has had so many `failures`.
@@ -137,7 +91,7 @@ impl Exec {
     /// # Errors
     /// The command cannot be started, or it failed and the reader of stdout is gone ([`OutputClosed`]).
     pub(crate) async fn process(
-        &self,
+        &mut self,
         batch: &Batch,
         failures: u32,
         stop: &mut Stop,
@@ -157,7 +111,7 @@ impl Exec {
         if let Some(exit) = stopped {
             return Ok(Outcome::Stopped(exit));
         }
-        let failure = format!("{}: the command {ended} for {batch}", batch.label);
+        let failure = batch.failure(ended);
         let failure = match ended.0.code() {
             Some(126 | 127) => {
                 format!("{failure} (the shell could not find or start a program: correct the command)")
@@ -174,16 +128,17 @@ impl Exec {
         })
     }
 
-    async fn run(&self, batch: &Batch) -> io::Result<CommandExit> {
-        let mut environment = environment(&batch.channel, Some(batch.after), &batch.first);
-        if self.is_batched() {
-            // The values of the first record would pass for those of all.
-            environment
-                .iter_mut()
-                .filter(|(name, _)| *name != "NETCHAN_CHANNEL")
-                .for_each(|(_, value)| *value = None);
+    async fn run(&mut self, batch: &Batch) -> io::Result<CommandExit> {
+        let (mut input, mut variables) = (Vec::new(), Vec::new());
+        for Entry { channel, after, record } in batch.entries() {
+            if self.is_batched() {
+                self.encoder.push_terminated(&mut input, channel, || *after, record, &mut false);
+            } else {
+                self.encoder.push(&mut input, channel, || *after, record);
+                variables.extend(environment(channel, Some(*after), record));
+            }
         }
-        Ok(CommandExit(shell(&self.command, &batch.input, environment)?.status().await?))
+        Ok(CommandExit(shell(&self.command, &input, variables)?.status().await?))
     }
 }
 

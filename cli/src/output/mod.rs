@@ -3,6 +3,7 @@
 //! [`encoder`] turns records into bytes; [`stream`], [`channel_files`], [`record_files`] and [`exec`] are the outputs they can go to.
 //! [`position`] and [`commit_schedule`] keep track of where the next run continues. Nothing here knows a connection.
 
+pub(crate) mod batch;
 pub(crate) mod channel_files;
 pub(crate) mod closed;
 pub(crate) mod commit_schedule;

@@ -14,7 +14,7 @@ fn receive(dir: &TestDir, words: &str, command: &str) -> crate::program::Output 
 fn a_command_gets_whole_lines_up_to_the_size_of_a_batch_and_the_count() {
     let dir = TestDir::new();
     shell(&dir, "printf '1\\n2\\n3\\n4\\n5' | $NC send x").success();
-    let show = "echo $NETCHAN_CHANNEL$NETCHAN_OFFSET $(tr \"\\n\" ,)";
+    let show = "echo x$NETCHAN_OFFSET $(tr \"\\n\" ,)";
     assert_eq!(receive(&dir, "x --batch 2", show).success().lines(), ["x 1,2,", "x 3,4,", "x 5,"]);
     assert_eq!(receive(&dir, "x --batch 2 --count 3", show).success().lines(), ["x 1,2,", "x 3,"]);
     assert!(receive(&dir, "x --batch 2 --on-failure skip", show).code(1).stderr.contains("a whole batch"));
@@ -42,12 +42,12 @@ fn a_failed_batch_comes_again_whole_and_no_other() {
     for place in ["--position at", "--cursor c"] {
         let dir = TestDir::new();
         shell(&dir, "seq 1 5 | $NC send s/a; seq 6 9 | $NC send s/b").success();
-        let words = format!("'s/*' --batch 3 {place}");
+        let words = format!("'s/*' --batch 3 --format %c:%s {place}");
         for bad in [2, 7, 5, 9] {
-            let load = format!("cat >in; ! grep -qx {bad} in && sed s,^,$NETCHAN_CHANNEL:, in >>loaded");
+            let load = format!("cat >in; ! grep -q {bad} in && cat in >>loaded");
             receive(&dir, &words, &load);
         }
-        receive(&dir, &words, "sed s,^,$NETCHAN_CHANNEL:, >>loaded").success();
+        receive(&dir, &words, "cat >>loaded").success();
         let loaded = shell(&dir, "sort -s -t: -k1,1 loaded").success().lines().join(" ");
         assert_eq!(loaded, "s/a:1 s/a:2 s/a:3 s/a:4 s/a:5 s/b:6 s/b:7 s/b:8 s/b:9", "{place}");
     }
@@ -89,4 +89,24 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
     assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4", "-||5"]);
+}
+
+#[test]
+fn the_records_of_a_channel_whose_cursor_is_moved_leave_the_batch_that_is_retried() {
+    let dir = TestDir::new();
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("serving");
+    shell(&dir, "echo a0 | $NC send s/a; printf 'bad\\nb1\\n' | $NC send s/b; echo a1 | $NC send s/a")
+        .success();
+    for (cursor, batch) in [("one", ""), ("many", "--batch 10")] {
+        let words = format!(
+            "recv s/* --from earliest --no-follow --cursor {cursor} {batch} --on-failure retry --exec"
+        );
+        let mut receiver = dir.spawn_with(&words, "cat >in; ! grep -q bad in && grep . in");
+        receiver.wait_for_line("retrying");
+        dir.run(&format!("cursor set s/b {cursor} --from 1")).success();
+        let mut lines = receiver.wait().success().lines();
+        lines.sort();
+        assert_eq!(lines, ["a0", "a1", "b1"], "{cursor}");
+    }
 }

@@ -238,15 +238,18 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
     let received = async {
-        while receiving.run(&mut reader_gone, Handover::new(&node, args, is_remote)).await?
-            == Ended::ForHandover
-        {
-            node.shutdown(SHUTDOWN).await?;
-            // It lets the waiting program go first.
-            node = start_node(args, is_remote).await?;
+        loop {
+            match receiving.run(&mut reader_gone, Handover::new(&node, args, is_remote)).await? {
+                Ended::Done => return Ok(()),
+                Ended::AfterMove => {}
+                Ended::ForHandover => {
+                    node.shutdown(SHUTDOWN).await?;
+                    // It lets the waiting program go first.
+                    node = start_node(args, is_remote).await?;
+                }
+            }
             receiving.reopen_source(&node, args).await?;
         }
-        Ok(())
     };
     let ended = match received.await {
         Err(error) if is_output_closed(&error) => {

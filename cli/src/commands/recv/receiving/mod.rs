@@ -20,9 +20,9 @@ use super::writer::Writer;
 use crate::args;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL};
 use crate::exit::Exit;
+use crate::output::batch::Batch;
 use crate::output::closed::OutputClosed;
 use crate::output::commit_schedule::CommitSchedule;
-use crate::output::exec::Batch;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::events;
 use crate::terminal::progress::Progress;
@@ -70,6 +70,8 @@ pub(super) enum Ended {
     Done,
     /// All is written and committed, and receiving is to go on with another node.
     ForHandover,
+    /// The same with this node, from where a cursor was moved to.
+    AfterMove,
 }
 
 /// Records being received.
@@ -77,10 +79,12 @@ pub(super) struct Receiving {
     source: Source,
     writer: Writer,
     cursor: Option<Cursor>,
-    /// The first record that is not done yet, with the positions before it: the next run starts there.
-    unfinished: Option<(Offset, ChannelPositions)>,
-    /// The records for the next command of `--exec`. They are unfinished.
-    batch: Option<Batch>,
+    /// The offset of the last record, if that is not done yet: the next run starts with it.
+    unfinished: Option<Offset>,
+    /// The records that the command of `--exec` has not taken yet. They are not done either.
+    batch: Batch,
+    /// A cursor was moved, perhaps after the source had reached its end.
+    is_moved: bool,
     /// How many records are still wanted. `None`: all.
     left: Option<u64>,
     received: u64,
@@ -133,7 +137,8 @@ impl Receiving {
             writer,
             cursor,
             unfinished: None,
-            batch: None,
+            batch: Batch::default(),
+            is_moved: false,
             left: args.count,
             received: 0,
             is_at_end: false,
@@ -167,6 +172,7 @@ impl Receiving {
         if let Some(advice) = &self.filter_advice
             && self.received == 0
             && self.unfinished.is_none()
+            && self.batch.is_empty()
             && self.source.positions().iter().any(has_passed)
         {
             self.status.warn(format_args!("no record matched the filter: {advice}"));
@@ -201,7 +207,7 @@ impl Receiving {
             let next = self.next(reader_gone, &mut handover).await?;
             if let Next::Record(Ok(Some(record))) = &next {
                 self.timeout.see_record(self.status);
-                if self.received == 0 && self.batch.is_none() {
+                if self.received == 0 && self.batch.is_empty() {
                     self.save_start(record.offset)?;
                 }
             } else if !self.execute().await? {
@@ -213,6 +219,13 @@ impl Receiving {
                     self.add_to_batch(&record).await?
                 }
                 Next::Record(Ok(Some(record))) => self.take(&record)?,
+                Next::Record(Ok(None)) if std::mem::take(&mut self.is_moved) => {
+                    self.write()?;
+                    self.commit().await?;
+                    if self.left != Some(0) {
+                        return Ok(Ended::AfterMove);
+                    }
+                }
                 Next::Record(Ok(None)) => {
                     self.is_at_end = true;
                     break;
@@ -243,8 +256,8 @@ impl Receiving {
                     events::print(&event, &self.target, self.status);
                 }
             }
-            // A commit may find the cursor moved, which the positions before a batch would undo.
-            if self.batch.is_none() && self.cursor.as_mut().is_some_and(|cursor| cursor.schedule.is_due()) {
+            // A commit may find a cursor moved, and the batch would have records from before that.
+            if self.batch.is_empty() && self.cursor.as_mut().is_some_and(|cursor| cursor.schedule.is_due()) {
                 self.commit().await?;
             }
         }
@@ -257,7 +270,7 @@ impl Receiving {
         self.write().map(|()| Ended::Done)
     }
 
-    /// Continues through another node, after [`Ended::ForHandover`].
+    /// Continues through `node`, unless receiving is [`Ended::Done`].
     ///
     /// # Errors
     /// The receiver cannot be opened.
@@ -288,7 +301,7 @@ impl Receiving {
         if let Poll::Ready(record) = available {
             return Ok(Next::Record(record));
         }
-        if self.batch.is_some() {
+        if !self.batch.is_empty() {
             return Ok(Next::BatchIsDue);
         }
         self.write()?;
@@ -330,7 +343,7 @@ impl Receiving {
     /// Saves the position of the first record, which may take long. After a kill, --last and --since would mean another start.
     fn save_start(&mut self, first: Offset) -> Result<()> {
         if self.writer.saved_positions().is_none() && self.keeps_place {
-            self.set_unfinished(first);
+            self.unfinished = Some(first);
             self.write()?;
             self.writer.save_now()?;
             self.unfinished = None;
@@ -340,7 +353,7 @@ impl Receiving {
 
     fn take(&mut self, record: &Record) -> Result<()> {
         if !self.writer.has_room_for(record) {
-            self.set_unfinished(record.offset);
+            self.unfinished = Some(record.offset);
             self.write()?;
             if self.hangup.came() {
                 self.reopen()?;
@@ -354,11 +367,6 @@ impl Receiving {
         self.writer.push(&self.source, record)?;
         self.count(1);
         Ok(())
-    }
-
-    /// The last record of the source, which has this offset, is not done.
-    fn set_unfinished(&mut self, offset: Offset) {
-        self.unfinished = Some((offset, self.source.positions_at(offset)));
     }
 
     fn count(&mut self, records: u64) {
@@ -388,10 +396,14 @@ impl Receiving {
 
     /// Writes all that was received, then saves its positions.
     fn write(&mut self) -> Result<()> {
-        let (source, unfinished) = (&self.source, &self.unfinished);
-        let positions = || match unfinished {
-            Some((_, before)) => before.clone(),
-            None => source.positions(),
+        let (source, unfinished, batch) = (&self.source, self.unfinished, &self.batch);
+        let positions = || {
+            let mut positions =
+                unfinished.map_or_else(|| source.positions(), |offset| source.positions_at(offset));
+            for (channel, start) in batch.starts() {
+                positions.set(channel.clone(), start);
+            }
+            positions
         };
         self.writer.write(positions)?;
         self.writer.save(positions)?;
@@ -444,6 +456,7 @@ impl Receiving {
             Ok(()) => cursor.schedule.set_committed(positions),
             Err(error) if error.kind() == ErrorKind::CursorMoved => {
                 cursor.schedule.reset();
+                self.is_moved = true;
                 self.status.warn_often("moved", format_args!("{error}; continuing from there"));
             }
             // The channel was rolled back, and perhaps the cursor. The source reports that after the records that it still holds.
@@ -504,10 +517,14 @@ impl Receiving {
         }
     }
 
+    fn first_unfinished(&self) -> Option<Offset> {
+        self.batch.entries().first().map(|entry| entry.record.offset).or(self.unfinished)
+    }
+
     fn stopped(&mut self, exit: Exit) {
         (self.exit, self.left) = (exit, Some(0));
         let received = counted(self.received, "record");
-        match self.source.offset_to_continue(self.unfinished.as_ref().map(|(offset, _)| *offset)) {
+        match self.source.offset_to_continue(self.first_unfinished()) {
             Some(_) if self.keeps_place => {
                 self.status
                     .say(format_args!("stopped after {received}; to continue, run the same command again"));
