@@ -87,7 +87,7 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
     /// .part wait for their final names.
     ///
-    /// With --follow, files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
     /// is moved within the given directories goes on where it was.
     #[arg(value_name = "FILE")]

@@ -358,3 +358,16 @@ fn an_edit_in_the_middle_of_a_followed_file_is_named() {
     rename(&dir, "new.tmp", "a.jsonl");
     sender.wait_for_line("a.jsonl was edited in its middle");
 }
+
+#[test]
+fn files_that_wait_at_the_start_are_sent_in_the_order_of_their_names() {
+    let (dir, mut expected) = (with_directory(), String::new());
+    for day in 10..30 {
+        let lines = format!("{day}\n").repeat(if day % 2 == 0 { 5_000 } else { 1 });
+        append(&dir, &format!("day{day}.csv"), &lines);
+        expected += &lines;
+    }
+    let _sender = follow(&dir, "logs");
+    let received = dir.run(&format!("recv x --from earliest --count {}", expected.lines().count())).success();
+    crate::program::assert_same(&received.stdout, expected.as_bytes(), "the channel");
+}

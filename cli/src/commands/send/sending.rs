@@ -1,5 +1,6 @@
 //! Sends the records of the input, at a limited rate if one was given.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -69,8 +70,10 @@ pub(super) struct Sending {
     status: Status,
     /// Records of the input are gone, and were not sent.
     has_lost: bool,
-    /// The sender of the last record, if files are sent one after the other.
-    in_order: Option<usize>,
+    /// Files are sent one after the other.
+    is_in_order: bool,
+    /// The senders whose records a later file has not waited for yet.
+    unflushed: BTreeSet<usize>,
 }
 
 /// A sender, and where its input is.
@@ -81,6 +84,8 @@ struct Source {
     table: Option<Table>,
     /// The file, for messages.
     name: String,
+    /// This run has read nothing of the file yet.
+    is_new_file: bool,
     /// Lines of the file that were read.
     lines: u64,
     /// The sequence of the next record.
@@ -137,7 +142,8 @@ impl Sending {
             progress,
             status,
             has_lost: false,
-            in_order: (!args.follow).then_some(0),
+            is_in_order: !args.follow,
+            unflushed: BTreeSet::new(),
         };
         for (at, (sender, begin)) in senders.into_iter().zip(begins).enumerate() {
             sending.add(at, sender, begin);
@@ -156,6 +162,7 @@ impl Sending {
             },
             table: self.table.clone(),
             name: String::new(),
+            is_new_file: true,
             lines: 0,
             sequence: begin.sequence,
             skip: begin.start.skip,
@@ -176,6 +183,7 @@ impl Sending {
         sender.flush().await.map_err(with_advice)?;
         saved.iter().for_each(SavedPlace::remove);
         self.sources.remove(at);
+        self.unflushed.remove(&at);
         self.lag.close(at);
         self.files.close(at);
         Ok(())
@@ -257,7 +265,8 @@ impl Sending {
             match step {
                 Step::File { name, lines, header } => {
                     self.sources[at].table.iter_mut().for_each(|table| table.begin(header.as_deref()));
-                    (self.sources[at].name, self.sources[at].lines) = (name, lines);
+                    let source = &mut self.sources[at];
+                    (source.name, source.lines, source.is_new_file) = (name, lines, true);
                     if let (false, Some(times)) = (self.has_tails, &mut self.sources[at].times) {
                         times.begin(b"");
                     }
@@ -328,18 +337,21 @@ impl Sending {
         }
     }
 
-    /// Waits until the file before is durable, if files are sent in order: each sender has a connection of its own, which may be faster.
-    async fn turn_to(&mut self, at: usize) -> Result<()> {
-        if let Some(before) = self.in_order.filter(|before| *before != at) {
-            self.sources[before].sender.flush().await?;
-            self.in_order = Some(at);
+    /// Waits until what other files have sent is durable, if files are sent in order or this one `begins`: each sender has a connection of its
+    /// own, which may be faster.
+    async fn turn_to(&mut self, at: usize, begins: bool) -> Result<()> {
+        if self.is_in_order || begins {
+            for before in std::mem::take(&mut self.unflushed).into_iter().filter(|before| *before != at) {
+                self.sources[before].sender.flush().await.map_err(with_advice)?;
+            }
         }
+        self.unflushed.insert(at);
         Ok(())
     }
 
     async fn save_place(&mut self, at: usize, place: Place, when: PlaceWhen, rows: Rows) -> Result<()> {
         // A place in the target of a link tells the next run that the earlier targets are sent.
-        self.turn_to(at).await?;
+        self.turn_to(at, false).await?;
         self.lag.set_place(at, &place);
         let source = &mut self.sources[at];
         source.lines = place.line();
@@ -374,7 +386,8 @@ impl Sending {
 
     async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
         let len = chunk.bytes().len();
-        self.turn_to(at).await?;
+        let begins = std::mem::take(&mut self.sources[at].is_new_file);
+        self.turn_to(at, begins).await?;
         let is_plain = self.sources[at].builder.is_plain() && self.table.is_none();
         let source = &mut self.sources[at];
         if is_plain && source.skip > 0 {
