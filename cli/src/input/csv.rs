@@ -8,7 +8,7 @@ use super::encoding::{not_utf8, trim};
 use super::split::{Found, Split, Splitter};
 use crate::terminal::units::counted;
 
-/// If the header has as many of two, the later one counts.
+/// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
 const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Characters after the letters of an ID: `Q1` and `PM10` are names.
@@ -38,7 +38,7 @@ impl Quoting {
 }
 
 /// Finds the ends of the rows of one file.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RowEnds {
     /// `None` before the header.
     separator: Option<u8>,
@@ -57,7 +57,7 @@ impl RowEnds {
     /// `is_all` if no more bytes follow.
     pub(super) fn find(&mut self, bytes: &[u8], is_all: bool) -> Option<usize> {
         let end = self.end(bytes, is_all)?;
-        if self.separator.is_none() && !is_empty(clean(&bytes[..end])) {
+        if self.separator.is_none() && !is_empty(clean(&bytes[..end]), &SEPARATORS) {
             *self = RowEnds::after(Some(&bytes[..end]));
         }
         Some(end)
@@ -94,9 +94,13 @@ impl RowEnds {
 
 /// The first row of `input` that is not empty.
 pub(crate) fn header(input: impl Read, limit: usize) -> Option<Vec<u8>> {
-    Splitter::new(input, Split::Rows, limit).map_while(Result::ok).find_map(|found| {
+    Splitter::new(input, Split::Rows(RowEnds::default()), limit).map_while(Result::ok).find_map(|found| {
         let Found::Records(chunk) = found else { return None };
-        chunk.pieces().map(|piece| piece.payload).find(|row| !is_empty(clean(row))).map(<[u8]>::to_vec)
+        chunk
+            .pieces()
+            .map(|piece| piece.payload)
+            .find(|row| !is_empty(clean(row), &SEPARATORS))
+            .map(<[u8]>::to_vec)
     })
 }
 
@@ -132,7 +136,7 @@ impl Table {
     /// # Errors
     /// Says what is wrong with them.
     pub(crate) fn with_columns(names: &str) -> Result<Table, String> {
-        if is_empty(names.as_bytes()) {
+        if is_empty(names.as_bytes(), &SEPARATORS) {
             return Err("it has no names".into());
         }
         Ok(Table { columns: Some(Ok(Columns::parse(names.as_bytes())?)), is_given: true, ..Table::default() })
@@ -151,7 +155,11 @@ impl Table {
     /// Says what is wrong with the row, or with the header.
     pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let row = clean(row);
-        if is_empty(row) {
+        let separators = match &self.columns {
+            Some(Ok(columns)) => std::slice::from_ref(&columns.separator),
+            _ => &SEPARATORS,
+        };
+        if is_empty(row, separators) {
             return Ok(None);
         }
         let Some(columns) = &self.columns else {
@@ -166,7 +174,7 @@ impl Table {
             columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = fields(row, *separator)?;
         // Exports that were put together. In a single column it may be a value.
-        if names.len() > 1 && fields.iter().map(|field| field.trim()).eq(names) {
+        if (names.len() > 1 || self.is_given) && fields.iter().map(|field| field.trim()).eq(names) {
             return Ok(None);
         }
         if let Some(row) = self.header.take() {
@@ -235,7 +243,7 @@ impl Columns {
         // With one column, a comma in a row is a mistake.
         let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
             let count = names.as_ref().map_or(0, Vec::len);
-            (count, count < 2 && *separator == b',')
+            (count > 1 && *separator != b'|', count, count < 2 && *separator == b',')
         };
         let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
@@ -254,11 +262,11 @@ fn clean(row: &[u8]) -> &[u8] {
 }
 
 /// Spreadsheets end with rows of nothing but separators, and may begin with `sep=;`.
-fn is_empty(row: &[u8]) -> bool {
+fn is_empty(row: &[u8], separators: &[u8]) -> bool {
     row.strip_prefix(b"sep=")
         .unwrap_or(row)
         .iter()
-        .all(|byte| SEPARATORS.contains(byte) || byte.is_ascii_whitespace())
+        .all(|byte| separators.contains(byte) || byte.is_ascii_whitespace())
 }
 
 fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
@@ -302,7 +310,7 @@ mod tests {
 
     fn read(input: impl Read) -> String {
         let (mut table, mut found) = (Table::default(), Vec::new());
-        for chunk in Splitter::new(input, Split::Rows, 1000) {
+        for chunk in Splitter::new(input, Split::Rows(RowEnds::default()), 1000) {
             let Found::Records(chunk) = chunk.unwrap() else { panic!("too long") };
             let rows = chunk.pieces().filter_map(|piece| table.read(piece.payload).transpose());
             found.extend(rows.map(|row| row.map_or_else(|why| why, |json| String::from_utf8(json).unwrap())));
@@ -325,7 +333,7 @@ mod tests {
             ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
             ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
             ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
-            ("a|b,c\n1|2,3\n", r#"{"a|b":"1|2","c":"3"}"#),
+            ("a|b|c,d\n|,\n,\n", r#"{"a|b|c":"|","d":""}"#),
             ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
             ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
             ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),

@@ -32,7 +32,7 @@ pub(crate) enum Split {
     /// Before each line that matches: the lines after it belong to its record.
     Before(FirstLine),
     /// At each newline that is not in a quoted field of CSV.
-    Rows,
+    Rows(RowEnds),
     /// Not at all.
     Whole,
 }
@@ -42,7 +42,7 @@ impl Split {
     pub(crate) fn word(&self) -> &'static str {
         match self {
             Split::At(delimiter) if delimiter == b"\n" => "line",
-            Split::Rows => "row",
+            Split::Rows(_) => "row",
             _ => "record",
         }
     }
@@ -51,13 +51,25 @@ impl Split {
     pub(crate) fn delimiter(&self) -> Option<&[u8]> {
         match self {
             Split::At(delimiter) => Some(delimiter),
-            Split::Before(_) | Split::Rows => Some(b"\n"),
+            Split::Before(_) | Split::Rows(_) => Some(b"\n"),
             Split::Whole => None,
         }
     }
 
     pub(crate) fn delimiter_len(&self) -> usize {
         self.delimiter().map_or(0, <[u8]>::len)
+    }
+
+    pub(crate) fn is_rows(&self) -> bool {
+        matches!(self, Split::Rows(_))
+    }
+
+    /// Where the rows of a table end, after its `header` if that was passed.
+    pub(crate) fn row_ends(&self, header: Option<&[u8]>) -> RowEnds {
+        match self {
+            Split::Rows(given) if *given != RowEnds::default() => *given,
+            _ => RowEnds::after(header),
+        }
     }
 
     /// Whether records are lines, or consist of lines.
@@ -262,6 +274,7 @@ impl<R: Read> Splitter<R> {
         let finder = Finder::new(split.delimiter().unwrap_or_default()).into_owned();
         let buffer = BytesMut::with_capacity(BUFFER);
         Splitter {
+            rows: split.row_ends(None),
             input,
             split,
             finder,
@@ -269,7 +282,6 @@ impl<R: Read> Splitter<R> {
             buffer,
             scanned: 0,
             line: 0,
-            rows: RowEnds::default(),
             records: 0,
             failed: None,
             excess: None,
@@ -321,7 +333,7 @@ impl<R: Read> Splitter<R> {
         let Some(delimiter) = self.split.delimiter() else { return Vec::new() };
         let mut ends = Vec::new();
         let from = self.scanned;
-        if self.split == Split::Rows && self.excess.is_none() {
+        if self.split.is_rows() && self.excess.is_none() {
             // Each row is searched from its start.
             while let Some(end) = self.rows.find(&self.buffer[self.scanned..], false) {
                 ends.push(index(self.scanned + end));
@@ -471,7 +483,7 @@ impl<R: Read> Splitter<R> {
 
     /// At the end of the input, what is left is a record, usually without a delimiter.
     fn last_chunk(&mut self) -> Option<Chunk> {
-        if self.split == Split::Rows
+        if self.split.is_rows()
             && !self.grows
             && let Some(end) = self.rows.find(&self.buffer, true)
         {

@@ -230,7 +230,7 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
     fs::remove_file(dir.path("app.log.2")).unwrap();
     fs::write(dir.path("app.log"), "4\n").unwrap();
     let done = dir.run("send app app.log --resume --listen none").code(3);
-    assert!(done.stderr.contains("are lost"), "{}", done.stderr);
+    assert!(done.stderr.contains("lines may be lost"), "{}", done.stderr);
     assert_eq!(received(&dir, "app"), "1\n3\n4\n");
 }
 

@@ -119,7 +119,7 @@ impl Lag {
         for log in all.iter().filter(|log| !paths.contains(log)) {
             if let Ok(left) = Place::bytes_after(None, log, all) {
                 status.warn(format_args!(
-                    "{}: up to {} are not in the channel: it is not followed yet",
+                    "{}: up to {} are not in the channel: it has just appeared, or an earlier message says why it is left out",
                     log.display(),
                     bytes(left)
                 ));

@@ -10,7 +10,7 @@ use regex::bytes::Regex;
 
 use super::sender::producer;
 use crate::args;
-use crate::input::csv::Table;
+use crate::input::csv::{RowEnds, Table};
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
@@ -280,7 +280,7 @@ pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
 pub(super) fn split(args: &args::Send) -> Split {
     match &args.multiline {
         Some(first) => Split::Before(Regex::clone(first).into()),
-        None if args.csv => Split::Rows,
+        None if args.csv => Split::Rows(RowEnds::after(args.columns.as_deref().map(str::as_bytes))),
         None if args.whole => Split::Whole,
         None => Split::At(args.cutting.bytes()),
     }

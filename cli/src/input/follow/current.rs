@@ -14,7 +14,7 @@ use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_bef
 use super::rows::Rows;
 use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
-use crate::input::csv::{self, RowEnds};
+use crate::input::csv;
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
 use crate::input::{PlaceWhen, Step};
@@ -263,7 +263,7 @@ impl Current {
             self.pass_line_end(options)?;
         }
         let header = header(&self.content, self.offset, options)?;
-        let rows = RowEnds::after(header.as_deref());
+        let rows = options.split.row_ends(header.as_deref());
         if !std::mem::replace(&mut self.is_named, true) {
             out(Step::File { name: self.path.display().to_string(), lines: self.line, header })?;
         }
@@ -288,7 +288,7 @@ impl Current {
                 Ok(Found::Records(chunk)) if chunk.is_open() && !is_sent(&chunk, end, options) => {
                     self.rest = Some(version.len);
                     self.rest_due = (!chunk.is_unterminated()).then(|| due(version, options));
-                    self.is_in_quotes = options.split == Split::Rows && rows.is_in_quotes(chunk.bytes());
+                    self.is_in_quotes = options.split.is_rows() && rows.is_in_quotes(chunk.bytes());
                     self.last_row = Some(chunk).filter(|_| options.is_complete);
                     self.see_head()?;
                     break;
@@ -462,7 +462,7 @@ impl Current {
 
 /// The header of a table, if it lies before `offset`.
 pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::Result<Option<Vec<u8>>> {
-    if options.split != Split::Rows {
+    if !options.split.is_rows() {
         return Ok(None);
     }
     Ok(csv::header(content.from(0)?.take(offset), options.limit))

@@ -10,7 +10,7 @@ use super::current::{Current, due};
 use super::place::Relation;
 use super::{Options, Out};
 use crate::input::Step;
-use crate::input::split::{Chunk, Found, Split, Splitter};
+use crate::input::split::{Chunk, Found, Splitter};
 
 /// What the old file's last record has in the new one.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Current {
     pub(super) fn rest_in(&self, new: &Current, is_finished: bool, options: &Options) -> Result<Rest> {
         // The next file of a table begins with a header.
         let Some(delimiter) =
-            options.split.delimiter().filter(|_| self.rest.is_some() && options.split != Split::Rows)
+            options.split.delimiter().filter(|_| self.rest.is_some() && !options.split.is_rows())
         else {
             return Ok(Rest::None);
         };

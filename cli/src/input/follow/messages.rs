@@ -9,6 +9,8 @@ use super::{Options, rows};
 use crate::args::time::in_message;
 use crate::terminal::units::counted;
 
+const SECOND: i64 = 1_000_000_000;
+
 const FILL_GAP: &str =
     "If you have rotated files elsewhere, put them back and run the command with --resume for them and";
 pub(super) const SHARED_SOURCE: &str =
@@ -30,11 +32,13 @@ pub(super) fn cannot_list(path: &Path) -> String {
 
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0}: the file of which {1} sent{2} is gone, or was edited. If it had unsent lines, or later files are gone too, those are lost; the files \
-         that are left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {3}",
+        "{0}: lines may be lost: the file of which {1} sent{2} is gone, or was edited, and later files may be gone too. The files that are \
+         left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
-        modified.map(|time| format!(", up to {},", in_message(Timestamp(time)))).unwrap_or_default(),
+        modified
+            .map(|time| format!(", up to {},", in_message(Timestamp(time / SECOND * SECOND))))
+            .unwrap_or_default(),
         how_to_keep(path, options),
     )
 }

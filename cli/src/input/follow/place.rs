@@ -316,7 +316,7 @@ impl Hash {
             Split::Before(first) => Hash::from_digest(
                 Sha256::new().chain_update(b"before").chain_update(first.as_str()).finalize().into(),
             ),
-            Split::Rows => Hash::of(b"rows"),
+            Split::Rows(_) => Hash::of(b"rows"),
             Split::Whole => Hash::of(b"whole"),
         }
     }

@@ -12,7 +12,6 @@ use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
 use super::{Log, Options, rotation};
 use crate::input::content::Content;
-use crate::input::csv::RowEnds;
 use crate::input::split::{Found, Split, Splitter};
 
 /// How much of a file was sent before.
@@ -118,7 +117,7 @@ impl SentFile {
         if let Some(len) = self.place.len.filter(|_| more > 0) {
             (end.offset, end.line, more) = (end.offset + len, end.line + 1, more - 1);
         }
-        let rows = RowEnds::after(header(content, end.offset, options)?.as_deref());
+        let rows = options.split.row_ends(header(content, end.offset, options)?.as_deref());
         for found in
             Splitter::new(content.from(end.offset)?, options.split.clone(), options.limit).in_table(rows)
         {

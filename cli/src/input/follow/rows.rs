@@ -10,7 +10,6 @@ use super::measured::checksum;
 use super::place::Hash;
 use super::{Options, rotation};
 use crate::input::content::Content;
-use crate::input::split::Split;
 
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;
@@ -76,7 +75,7 @@ impl Rows {
 /// Returns whether the first line of a file of this name is a header, which the next export has too.
 pub(super) fn is_table(path: &Path, options: &Options) -> bool {
     let name = rotation::without_packing(rotation::name(path)).to_ascii_lowercase();
-    options.split == Split::Rows || name.ends_with(b".csv") || name.ends_with(b".tsv")
+    options.split.is_rows() || name.ends_with(b".csv") || name.ends_with(b".tsv")
 }
 
 /// Returns whether it is usual that such a file is written anew.

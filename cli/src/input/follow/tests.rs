@@ -355,7 +355,7 @@ fn a_log_that_was_rotated_out_of_reach_is_reported_and_the_later_files_are_sent(
     fs::remove_file(writer.path(3)).unwrap();
     let mut run = Run::start(&log, options(false), &channel).unwrap();
     run.poll(&mut channel, usize::MAX);
-    assert!(run.lost.len() == 1 && run.lost[0].contains("are lost"), "{:?}", run.lost);
+    assert!(run.lost.len() == 1 && run.lost[0].contains("lines may be lost"), "{:?}", run.lost);
     let expected = [&writer.written[..1], &writer.written[2..]].concat();
     assert_eq!(channel.records, expected, "only the second line was in the deleted file alone");
 }
