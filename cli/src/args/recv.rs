@@ -249,7 +249,7 @@ pub(crate) struct Recv {
     /// Save the position in this file, and continue there
     ///
     /// A saved position overrides --from, --since and --last. Even a run that receives nothing saves where it started, so
-    /// the next run gets everything sent since.
+    /// the next run gets everything sent since. Only a first run that never reaches the node cannot; it names the --since for the next one.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.
@@ -263,7 +263,7 @@ pub(crate) struct Recv {
     /// Save the position on the channel's node under this name, and continue there
     ///
     /// A cursor is like a committed offset: the node stores it, so the next run can be on another machine.
-    /// A new cursor starts where --from, --since or --last say; an existing one ignores them. After a crash or a takeover, records since the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
+    /// A new cursor starts where --from, --since or --last say; an existing one ignores them. A run that never reaches the node creates none. After a crash or a takeover, records since the last commit come again. If another `recv` takes the cursor, this one ends with the error CURSOR_TAKEN.
     ///
     /// A backup of the node restores its cursors too. A later run then continues where the cursor was at that time, and is told no
     /// roll-back; --position is.

@@ -215,10 +215,15 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         notices::mention_deleted(&node, args, since, status).await;
     }
     let mut timeout = connect_timeout(args, is_remote, &node)?;
+    let began = time::now();
+    let mention_unsaved = || notices::mention_unsaved(args, is_first_run.then_some(began), status);
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
         source = open => source,
-        exit = stop.wait() => return Ok(exit),
+        exit = stop.wait() => {
+            mention_unsaved();
+            return Ok(exit);
+        }
         () = &mut reader_gone => return Ok(Exit::Done),
     };
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
@@ -265,6 +270,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ended => ended,
     };
     let finished = receiving.finish().await;
+    if receiving.is_unreached() {
+        mention_unsaved();
+    }
     if ended.is_err() {
         spelling.abort();
     }

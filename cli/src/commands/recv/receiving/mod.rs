@@ -184,6 +184,14 @@ impl Receiving {
         self.exit
     }
 
+    /// Returns whether the node has never answered, so that nothing is known of where receiving began.
+    pub(super) fn is_unreached(&self) -> bool {
+        self.timeout.is_unreached()
+            && self.received == 0
+            && self.writer.saved_positions().is_none()
+            && self.source.positions().is_empty()
+    }
+
     /// Returns whether no record was received.
     pub(super) fn is_empty(&self) -> bool {
         self.received == 0
