@@ -183,7 +183,7 @@ impl ErrorKind {
     /// What the user can do, where the text does not say it.
     fn advice(self) -> Option<&'static str> {
         match self {
-            ErrorKind::Auth => Some("use the token that the peer was started with"),
+            ErrorKind::Auth => Some("use the token that the peer expects"),
             ErrorKind::Permission => Some("use a token that has this right"),
             ErrorKind::Version => Some("update the older of the two programs"),
             ErrorKind::Forgotten => Some(
@@ -475,7 +475,7 @@ mod tests {
         assert!(!error.is_retryable());
         assert_eq!(
             error.to_string(),
-            "host:4747: AUTH_FAILED: no\u{fffd}way; use the token that the peer was started with"
+            "host:4747: AUTH_FAILED: no\u{fffd}way; use the token that the peer expects"
         );
     }
 

@@ -39,7 +39,8 @@ Examples:
 /// While serve is down, a running `send` takes its place until it is back, by default on 127.0.0.1:4747 without a token. To have the token, the grants and
 /// the limits hold then too, put them into the configuration file (`netchan config --example`).
 ///
-/// To end a grant, remove it from the configuration file, or replace the token in its file, and send SIGHUP. Senders notice both by themselves.
+/// To end a grant, remove it from the configuration file, or replace the token in its file, and send SIGHUP. A `send` that serves this machine's channels notices both by
+/// itself. Commands that connect with the old token end, and must be started again.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
 pub(crate) struct Serve {

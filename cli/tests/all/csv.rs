@@ -134,3 +134,21 @@ fn given_columns_hold_for_a_log_that_loses_its_header_when_it_is_rotated() {
     let refused = dir.run_with_stdin("send x --csv --columns , --listen none", b"4,5\n").code(1);
     assert!(refused.stderr.contains("--columns: it has no names"), "{}", refused.stderr);
 }
+
+#[test]
+fn a_corrected_export_is_said_to_repeat_rows_and_not_to_be_gone() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "id,item\n1,tea,x\n2,tea").unwrap();
+    let send = "send x a.csv --csv --complete --skip-invalid --listen none";
+    dir.run(&format!("{send} --resume")).success();
+    let correct =
+        |from: &str, to: &str| shell(&dir, &format!("sed s/{from}/{to}/ a.csv >new; mv new a.csv")).success();
+    correct("tea,x", "ale");
+    let mut sender = dir.spawn(&format!("{send} --follow"));
+    sender.wait_for_line(
+        "since the last run, and is sent from its first line: any rows that were sent already",
+    );
+    dir.run("recv x --from earliest --count 3").success();
+    correct("ale", "milk");
+    sender.wait_for_line("has lines that were read before");
+}

@@ -329,3 +329,14 @@ fn a_followed_export_that_differs_only_in_its_middle_is_sent_whole() {
     sender.wait_for_line("was edited or replaced");
     assert_eq!(wait(15_003)[12_500], "BBBB");
 }
+
+#[test]
+fn a_rotated_file_under_an_unusual_name_is_not_called_modified() {
+    let dir = TestDir::new();
+    run(
+        &dir,
+        "seq 5000 >a.log; $NC send x a.log --resume; mv a.log a.log.1; echo new >a.log; $NC send x a.log --resume",
+    );
+    let said = run(&dir, "mv a.log.1 a.log.1-2026122605.backup; $NC send x a.log* --resume");
+    assert!(said.contains("sending only what follows") && !said.contains("was modified"), "{said}");
+}

@@ -98,7 +98,10 @@ impl Continuing<'_> {
             list.path.display()
         );
         self.mention_earlier(&log, list, Some(part.end.line()));
-        Ok(Some(continuing(beginning.place(&log, &options.files, &options.split)?.at(&part.end), false)))
+        Ok(Some(continuing(
+            beginning.place(&log, &options.files, &options.split)?.at(&part.end, &log),
+            false,
+        )))
     }
 
     /// Asks the channel about the producer of a list, which takes it from any sender that has it.

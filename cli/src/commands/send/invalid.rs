@@ -17,6 +17,8 @@ pub(super) struct InvalidLines {
     file: Option<(File, PathBuf)>,
     is_synced: bool,
     count: u64,
+    /// Rows that were taken as headers, and may be none.
+    headers: u64,
     status: Status,
 }
 
@@ -40,7 +42,7 @@ impl InvalidLines {
                 .with_context(|| format!("{} cannot be written", path.display()))
         };
         let file = path.as_ref().map(open).transpose()?;
-        Ok(Some(InvalidLines { file, is_synced: true, count: 0, status }))
+        Ok(Some(InvalidLines { file, is_synced: true, count: 0, headers: 0, status }))
     }
 
     /// Keeps the next bytes of a line. [`add`](Self::add) ends it.
@@ -63,6 +65,15 @@ impl InvalidLines {
         self.count += 1;
         self.status.warn_often("invalid line", format_args!("skipped {why}"));
         self.keep(&[rest, b"\n"].concat())
+    }
+
+    /// Keeps a row that was taken as a header, and may be none.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub(super) fn add_header(&mut self, row: &[u8]) -> Result<()> {
+        self.headers += 1;
+        self.keep(&[row, b"\n"].concat())
     }
 
     /// Makes the lines survive a power failure. To be called before a place after them is saved.
@@ -93,6 +104,11 @@ impl InvalidLines {
         let were = if self.count == 1 { "was" } else { "were" };
         let count = counted(self.count, "invalid line");
         match &self.file {
+            Some((_, path)) if self.headers > 0 => self.status.warn(format_args!(
+                "{count} {were} not sent; see {}, which also has {}",
+                path.display(),
+                counted(self.headers, "doubtful header")
+            )),
             Some((_, path)) => {
                 self.status.warn(format_args!("{count} {were} not sent; see {}", path.display()));
             }

@@ -417,9 +417,7 @@ impl Sending {
                          header, give --columns",
                         source.name
                     ));
-                    self.invalid
-                        .iter_mut()
-                        .try_for_each(|invalid| invalid.keep(&[&row[..], b"\n"].concat()))?;
+                    self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&row))?;
                 }
                 match sent {
                     Ok(Some(sent)) => sent,

@@ -264,7 +264,7 @@ impl Current {
         if log.bytes(0, first.len())? == first {
             return Ok(true);
         }
-        let before = self.tail.strip_suffix(delimiter).unwrap_or_default();
+        let before = self.tail.strip_suffix(delimiter).unwrap_or(&self.tail);
         let last = memchr::memmem::rfind(before, delimiter).map(|at| &self.tail[at + delimiter.len()..]);
         last.filter(|last| last.len() > delimiter.len()).map_or(Ok(false), |last| log.has(last, 0))
     }

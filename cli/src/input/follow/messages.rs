@@ -57,6 +57,15 @@ pub(super) fn unfinished(path: &Path, current: &Current) -> String {
     }
 }
 
+/// For an export that is there, but not as the last run left it.
+pub(super) fn rewritten(path: &Path) -> String {
+    format!(
+        "{} was edited or replaced since the last run, and is sent from its first line: any rows that were sent already are in the channel \
+         twice, and unsent ones that it no longer has are lost",
+        path.display()
+    )
+}
+
 pub(super) fn replaced(path: &Path) -> String {
     format!("{} was replaced: sending the new file from its first line", path.display())
 }

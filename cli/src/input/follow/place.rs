@@ -143,9 +143,10 @@ impl Place {
         Ok(Place { file: Identity::of(content), head: (head.len() as u64, Hash::of(&head)), ..self })
     }
 
-    /// The same after what `end` says was sent.
-    pub(crate) fn at(self, end: &Place) -> Place {
-        Place { offset: end.offset, line: end.line, tail: end.tail, ..self }
+    /// The same after what `end` says was sent. That holds for the file as it is now, at `path`.
+    pub(crate) fn at(self, end: &Place, path: &Path) -> Place {
+        let modified = rotation::modified(path).unwrap_or(self.modified);
+        Place { modified, offset: end.offset, line: end.line, tail: end.tail, ..self }
     }
 
     /// Returns whether `later` is a place further on in the same file, which was not truncated in between.

@@ -8,12 +8,12 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
-use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, replaced};
+use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, replaced, rewritten};
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
-use super::{Known, Start, Tail, packed, rotation};
+use super::{Known, Start, Tail, packed, rotation, rows};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -395,7 +395,9 @@ impl Tail {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
-            if lines > 0 && is_same_file && !is_rotated {
+            if rows::is_export(&self.path, &self.options) && self.path.exists() && !is_rotated {
+                self.options.status.warn(rewritten(&self.path));
+            } else if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.warn(emptied(&self.path, lines));
             } else {
                 self.lost =
