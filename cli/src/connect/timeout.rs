@@ -140,9 +140,8 @@ impl ConnectTimeout {
         self.missing.as_ref().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel)
     }
 
-    /// Returns true if the node has been out of reach all along.
-    pub(crate) fn is_unreached(&self) -> bool {
-        !self.was_connected && self.missing.is_some() && !self.is_channel_missing()
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
     }
 
     /// Whether it waits for a channel that is missing.

@@ -83,6 +83,8 @@ pub(super) struct Receiving {
     unfinished: Option<Offset>,
     /// The records that the command of `--exec` has not taken yet. They are not done either.
     batch: Batch,
+    /// The node has answered. Until then an empty list of positions would say that it has no channels, and that all later ones are new.
+    is_reached: bool,
     /// A cursor was moved, perhaps after the source had reached its end.
     is_moved: bool,
     /// How many records are still wanted. `None`: all.
@@ -139,6 +141,7 @@ impl Receiving {
             unfinished: None,
             batch: Batch::default(),
             is_moved: false,
+            is_reached: timeout.is_local(),
             left: args.count,
             received: 0,
             is_at_end: false,
@@ -186,10 +189,7 @@ impl Receiving {
 
     /// Returns whether the node has never answered, so that nothing is known of where receiving began.
     pub(super) fn is_unreached(&self) -> bool {
-        self.timeout.is_unreached()
-            && self.received == 0
-            && self.writer.saved_positions().is_none()
-            && self.source.positions().is_empty()
+        !self.is_reached && self.writer.saved_positions().is_none() && self.source.positions().is_empty()
     }
 
     /// Returns whether no record was received.
@@ -213,6 +213,12 @@ impl Receiving {
     ) -> Result<Ended> {
         while self.left != Some(0) {
             let next = self.next(reader_gone, &mut handover).await?;
+            self.is_reached |= match &next {
+                Next::Record(Ok(_)) => true,
+                Next::Record(Err(error)) => error.kind() == ErrorKind::NoChannel,
+                Next::Event(event) => !matches!(event, Event::Lost { .. }),
+                _ => false,
+            };
             if let Next::Record(Ok(Some(record))) = &next {
                 self.timeout.see_record(self.status);
                 if self.received == 0 && self.batch.is_empty() {
@@ -404,6 +410,9 @@ impl Receiving {
 
     /// Writes all that was received, then saves its positions.
     fn write(&mut self) -> Result<()> {
+        if self.is_unreached() {
+            return Ok(());
+        }
         let (source, unfinished, batch) = (&self.source, self.unfinished, &self.batch);
         let positions = || {
             let mut positions =
