@@ -2,10 +2,7 @@
 //!
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
-use std::io::Read;
-
 use super::encoding::{not_utf8, trim};
-use super::split::{Found, Split, Splitter};
 use crate::terminal::units::counted;
 
 /// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
@@ -57,7 +54,7 @@ impl RowEnds {
     /// `is_all` if no more bytes follow.
     pub(super) fn find(&mut self, bytes: &[u8], is_all: bool) -> Option<usize> {
         let end = self.end(bytes, is_all)?;
-        if self.separator.is_none() && !is_empty(clean(&bytes[..end]), &SEPARATORS) {
+        if self.separator.is_none() && may_be_header(&bytes[..end]) {
             *self = RowEnds::after(Some(&bytes[..end]));
         }
         Some(end)
@@ -92,16 +89,9 @@ impl RowEnds {
     }
 }
 
-/// The first row of `input` that is not empty.
-pub(crate) fn header(input: impl Read, limit: usize) -> Option<Vec<u8>> {
-    Splitter::new(input, Split::Rows(RowEnds::default()), limit).map_while(Result::ok).find_map(|found| {
-        let Found::Records(chunk) = found else { return None };
-        chunk
-            .pieces()
-            .map(|piece| piece.payload)
-            .find(|row| !is_empty(clean(row), &SEPARATORS))
-            .map(<[u8]>::to_vec)
-    })
+/// Returns whether `row` is the header, if no row before it is.
+pub(crate) fn may_be_header(row: &[u8]) -> bool {
+    !is_empty(clean(row), &SEPARATORS)
 }
 
 /// Turns the rows of one file into JSON objects.
@@ -296,61 +286,4 @@ fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Gives one byte at a time.
-    struct Slow<'a>(&'a [u8]);
-
-    impl Read for Slow<'_> {
-        fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-            self.0.read(&mut into[..1])
-        }
-    }
-
-    fn read(input: impl Read) -> String {
-        let (mut table, mut found) = (Table::default(), Vec::new());
-        for chunk in Splitter::new(input, Split::Rows(RowEnds::default()), 1000) {
-            let Found::Records(chunk) = chunk.unwrap() else { panic!("too long") };
-            let rows = chunk.pieces().filter_map(|piece| table.read(piece.payload).transpose());
-            found.extend(rows.map(|row| row.map_or_else(|why| why, |json| String::from_utf8(json).unwrap())));
-        }
-        found.join("|")
-    }
-
-    #[test]
-    fn a_quote_that_stays_open_for_too_long_ends_with_its_line() {
-        let row = |len| [&b"\"a\n"[..], &vec![b'x'; len]].concat();
-        assert_eq!(RowEnds::default().find(&row(MAX_QUOTED - 2), false), None);
-        assert_eq!(RowEnds::default().find(&row(MAX_QUOTED), false), Some(2));
-    }
-
-    #[test]
-    fn rows_become_objects_however_the_input_is_cut() {
-        for (input, expected) in [
-            ("b,a\n1,x\n2,", r#"{"b":"1","a":"x"}|{"b":"2","a":""}"#),
-            ("\u{feff}\"a\nb\";c\r\n\r\n\"1;\"\"\r\n2\";3,5\r\n;\r\n", r#"{"a\nb":"1;\"\r\n2","c":"3,5"}"#),
-            ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
-            ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
-            ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
-            ("a|b|c,d\n|,\n,\n", r#"{"a|b|c":"|","d":""}"#),
-            ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
-            ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
-            ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
-            ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
-            ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),
-            ("a,b\n1,\"x\n2,y", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),
-            ("a,b\n1,\"x\ny\"", r#"{"a":"1","b":"x\ny"}"#),
-            ("a,b\n1,x;\"y\n2,z\n", r#"{"a":"1","b":"x;\"y"}|{"a":"2","b":"z"}"#),
-            ("sep=;\na;b, c\n1;2,5\n", r#"{"a":"1","b, c":"2,5"}"#),
-            ("\0\0a\n1;2\n", r#"{"a":"1;2"}"#),
-            (
-                "\"a\"b\n1\n",
-                "field 1 goes on after its closing quote|the file has no valid header (field 1 goes on after its closing quote)",
-            ),
-        ] {
-            assert_eq!(read(input.as_bytes()), expected, "{input:?}");
-            assert_eq!(read(Slow(input.as_bytes())), expected, "{input:?}");
-        }
-    }
-}
+mod tests;

@@ -465,7 +465,11 @@ pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::R
     if !options.split.is_rows() {
         return Ok(None);
     }
-    Ok(csv::header(content.from(0)?.take(offset), options.limit))
+    let rows = Splitter::new(content.from(0)?.take(offset), options.split.clone(), options.limit);
+    Ok(rows.map_while(Result::ok).find_map(|found| {
+        let Found::Records(chunk) = found else { return None };
+        chunk.pieces().map(|piece| piece.payload).find(|row| csv::may_be_header(row)).map(<[u8]>::to_vec)
+    }))
 }
 
 /// Whether a record to which more may belong is sent now.
