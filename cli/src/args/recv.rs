@@ -67,6 +67,7 @@ Filter (--filter):
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
   Lines:       in a record of several lines, matches '(?m)^Error' finds the start of any line
+  Bytes:       . matches only UTF-8; for lines that may have other bytes, write matches '(?-u)ERROR.*failed'
   Any case:    FIELD icontains 'error'; FIELD imatches 'err(or)?'
   Also:        FIELD exists; FIELD in (A, B)
   Conditions are joined with `and`, `or`, `not` and parentheses.
@@ -90,14 +91,15 @@ Loading a database:
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
-      SELECT coalesce(iif(json_valid(body), nullif(body ->> 'id', ''), NULL), r ->> 'position'),
+      SELECT coalesce(iif(json_valid(body),
+          nullif(coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'), ''), NULL), r ->> 'position'),
         body, r ->> 'epoch', r ->> 'offset'
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))\"
-  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7}, with id in lower case, is stored under its ID, and later records with that \
+  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
 ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
-It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
+If your IDs have another name, change the script. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):

@@ -83,7 +83,7 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let (commands, script) =
         (part("after a crash:\n", "  with this in"), part("load.sh:\n", "  This removes"));
     fs::write(dir.path("load.sh"), script).unwrap();
-    let orders = b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"id\":7,\"again\":1}\n{\"id\n\xff\n\n";
+    let orders = b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     shell(&dir, &commands.replace("netchan", "$NC")).success();
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")

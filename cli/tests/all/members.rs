@@ -152,6 +152,9 @@ fn a_new_channel_with_the_name_of_another_member_s_is_reported() {
     let (_second, other) = serve(&second, &format!("--join {seed}"));
     first.run_with_stdin("send known", b"old\n").success();
     second.run_with_stdin("send far", b"old\n").success();
+    wait_until("the second node to join", || {
+        (first.run("find far --token secret").lines().len() == 1).then_some(())
+    });
     let away = format!("--join {seed} --token secret --listen 127.0.0.1:0");
     let send = |name: &str| here.run_with_stdin(&format!("send {name} -q {away}"), b"new\n").success().stderr;
     for (name, at) in [("known", &seed), ("far", &other)] {

@@ -47,7 +47,7 @@ pub(super) fn unfinished(path: &Path, current: &Current) -> String {
     let path = path.display();
     if current.is_in_quotes {
         format!(
-            "row {} of {path} has an open quote: it and the lines after it wait for the closing one",
+            "row {} of {path} has an open quote: it and the lines after it wait for the closing one, with --complete for a minute",
             current.line + 1
         )
     } else {
