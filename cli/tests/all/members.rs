@@ -150,17 +150,17 @@ fn a_new_channel_with_the_name_of_another_member_s_is_reported() {
     let [first, second, here] = [TestDir::new(), TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
     let (_second, other) = serve(&second, &format!("--join {seed}"));
-    first.run_with_stdin("send known", b"old\n").success();
-    second.run_with_stdin("send far", b"old\n").success();
-    wait_until("the second node to join", || {
-        (first.run("find far --token secret").lines().len() == 1).then_some(())
-    });
     let away = format!("--join {seed} --token secret --listen 127.0.0.1:0");
     let send = |name: &str| here.run_with_stdin(&format!("send {name} -q {away}"), b"new\n").success().stderr;
-    for (name, at) in [("known", &seed), ("far", &other)] {
-        let said = send(name);
-        assert!(said.contains(&format!("netchan send {at}/{name}")), "{said}");
-        assert_eq!(send(name), "", "the channel is not new");
+    let mut names = (0..).map(|number| format!("name{number}"));
+    for (member, at) in [(&first, &seed), (&second, &other)] {
+        // Members have half a second to answer, which a busy machine may not give them.
+        let name = wait_until("a warning", || {
+            let name = names.next()?;
+            member.run_with_stdin(&format!("send {name}"), b"old\n").success();
+            send(&name).contains(&format!("netchan send {at}/{name}")).then_some(name)
+        });
+        assert_eq!(send(&name), "", "the channel is not new");
     }
     assert_eq!(send("unique"), "");
 }
@@ -344,7 +344,9 @@ fn a_program_beside_the_first_node_of_a_cluster_finds_the_channels_of_later_ones
     let mut joined = second.spawn(&format!("serve --listen 127.0.0.1:0 --join {seed} {token}"));
     joined.wait_for_line("serving");
     wait_until("both members", || {
-        (first.run(&format!("members --json {token}")).lines().len() == 2).then_some(())
+        // After a second the receiver hands the directory over, and the node's earlier ID is listed as one that has left.
+        let listed = first.run(&format!("members --json {token}")).lines();
+        (listed.iter().filter(|member| !member.contains(r#""state":"left""#)).count() == 2).then_some(())
     });
     second.run_with_stdin("send my_log", b"hello\n").success();
     assert_eq!(early.wait().success().stdout, b"hello\n");
