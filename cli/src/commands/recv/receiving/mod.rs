@@ -225,6 +225,10 @@ impl Receiving {
                     self.save_start(record.offset)?;
                 }
             } else if !self.execute().await? {
+                // The position of another channel has passed its gap.
+                if let Next::Record(Err(error)) = next {
+                    self.report(error)?;
+                }
                 break;
             }
             match next {
