@@ -46,7 +46,7 @@ const RECV_HELP: &str = "\
 Patterns:
   * in the name of a channel matches any text within one level, ** any number of levels.
   logs/* matches logs/web; logs/** also logs, logs/a/b.
-  Channels that are created later are received too, from their first record.
+  Channels that are created later are received too, from the first record that they still have. Records that such a channel has deleted before recv first finds it are not reported as a gap.
   Given by its name, a channel that is deleted ends recv with an error, and a position in it is not valid in a new one.
   If a channel of a pattern is deleted and created again, recv warns, but does not exit with 3: it cannot tell whether the old one had unread records.
 
