@@ -143,7 +143,7 @@ pub(crate) struct Send {
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
-    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv). If the line does grow later, its rest
+    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv), even if it was renamed into place, so lines of later files may come before it. If the line does grow later, its rest
     /// is read as another line, with a warning: have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,

@@ -167,6 +167,10 @@ impl Table {
         if (names.len() > 1 || self.is_given) && fields.iter().map(|field| field.trim()).eq(names) {
             return Ok(None);
         }
+        let is_in_row = |name: &String| fields.iter().any(|field| field.trim() == name);
+        if names.len() > 1 && fields.len() == names.len() && names.iter().all(is_in_row) {
+            return Err("it is the header in another order, and the rows after it would get the wrong names: split the file here".into());
+        }
         if let Some(row) = self.header.take() {
             let alike = names.iter().zip(&fields).find(|(name, field)| has_digits_as(name, field));
             self.doubt = alike.map(|(name, _)| Doubt { row, name: name.clone() });
