@@ -51,25 +51,26 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     }
 }
 
-/// What keeps the filter or the fields at `paths` from applying to a channel's latest record.
+/// Returns the reasons why the filter or the fields at `paths` do not apply to a channel's latest record.
 fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
     let mut hints = Vec::new();
-    if json.is_number() && !compares_payload(filter) && filter.contains("json.") {
-        hints.push(
-            "the latest record is a number, and has no fields: compare it as in `payload > 30`.".into(),
-        );
-    }
-    if json.is_object() && compares_payload(filter) && !filter.contains("json.") {
+    if filter.contains("json.") {
+        if json.is_number() && !compares_payload(filter) {
+            hints.push(
+                "the latest record is a number, and has no fields: compare it as in `payload > 30`.".into(),
+            );
+        }
+        if let Some((field, number)) = quoted_number(json, filter) {
+            hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
+        }
+        if let Some((field, text)) = unreadable_number(json, filter) {
+            hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is, and matches no comparison with one."));
+        }
+    } else if json.is_object() && compares_payload(filter) {
         hints.push(
             "the latest record is a JSON object, and no number: compare one of its fields, as json.NAME."
                 .into(),
         );
-    }
-    if let Some((field, number)) = quoted_number(json, filter) {
-        hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
-    }
-    if let Some((field, text)) = unreadable_number(json, filter) {
-        hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is, and matches no comparison with one."));
     }
     hints.extend(paths.iter().filter_map(|path| {
         Some(format!(

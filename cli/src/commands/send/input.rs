@@ -1,7 +1,6 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::mpsc as thread_channel;
 
 use anyhow::{Result, anyhow};
@@ -22,6 +21,7 @@ use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
 use crate::input::split::on_a_thread;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
+use crate::terminal::units::files_are;
 
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
@@ -227,7 +227,7 @@ impl Input {
         if let Some(error) = failed.take_if(|_| tails.is_empty()) {
             return Err(error);
         }
-        if let Some(files) = (Log { path: PathBuf::new(), rotated: added }).rotated_in_words() {
+        if let Some(files) = files_are(&added) {
             status.tell(format_args!(
                 "{files} sent to {} now, after the later lines that it has already",
                 channel.target

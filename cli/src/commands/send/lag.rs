@@ -131,7 +131,7 @@ impl Lag {
         for file in files.values_mut() {
             file.forget_durable();
             let path = file.path.display();
-            let is_sent = match file.skipped {
+            let when_sent = match file.skipped {
                 // Nothing remembers what earlier runs have skipped.
                 0 if skips_invalid => {
                     "all of it is in the channel, unless an earlier run has skipped invalid lines".into()
@@ -148,8 +148,8 @@ impl Lag {
                     "{path}: at least {} are not in the channel yet. Some are from files that are gone, and are lost if this command stops",
                     bytes(read)
                 )),
-                Ok(0) if file.has_lost => status.warn(format_args!("{path}: {is_sent}, apart from what was reported as lost")),
-                Ok(0) => status.warn(format_args!("{path}: {is_sent}")),
+                Ok(0) if file.has_lost => status.warn(format_args!("{path}: {when_sent}, apart from what was reported as lost")),
+                Ok(0) => status.warn(format_args!("{path}: {when_sent}")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
                     "{path}: up to {} are not in the channel, which has not been reached yet",
                     bytes(left)

@@ -11,6 +11,7 @@ use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered, SentLog};
 use crate::terminal::status::Status;
+use crate::terminal::units::files_are;
 
 /// The logs of `--resume`.
 ///
@@ -30,16 +31,12 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         logs.iter().find_map(|log| Some((log.path.display().to_string(), follower(log)?)))
     {
         let followed: Vec<Log> = logs.extract_if(.., |log| follower(log).is_some()).collect();
-        let mut text = format!("{log} is left to process {pid}, which follows it and its rotations");
-        if followed.len() > 1 {
-            text = format!(
-                "{text} ({} followed too)",
-                match followed.len() - 1 {
-                    1 => "1 more file is".into(),
-                    more => format!("{more} more files are"),
-                }
-            );
-        }
+        let more = match followed.len() {
+            0 | 1 => String::new(),
+            2 => " (1 more file is followed too)".into(),
+            count => format!(" ({} more files are followed too)", count - 1),
+        };
+        let text = format!("{log} is left to process {pid}, which follows it and its rotations{more}");
         let has_others =
             !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
         ensure!(
@@ -47,7 +44,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             "{text}. Nothing was sent. To send a file with other options, move it to a directory that is not followed"
         );
         let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
-        match (Log { path: PathBuf::new(), rotated: others.cloned().collect() }).rotated_in_words() {
+        match files_are(&others.cloned().collect::<Vec<_>>()) {
             Some(files) => {
                 status.tell(format_args!("{text}. {files} not followed: sending what is new there"))
             }

@@ -213,7 +213,7 @@ impl Tail {
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
                  files can be missed without a message: {}",
                 self.path.display(),
- how_to_keep(&self.path, &self.options)
+                how_to_keep(&self.path, &self.options)
             ));
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::rotation::{self, excludes_numbers, is_rotated, log_of, may_be_another};
-use crate::terminal::units::counted;
+use crate::terminal::units::files_are;
 
 /// A log, with those of its rotated files that were given too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,12 +43,9 @@ impl Log {
         Log { rotated, ..self }
     }
 
-    /// The start of a sentence about its rotated files: `app.log.1 and 2 more files are`.
+    /// The start of a sentence about its rotated files.
     pub(crate) fn rotated_in_words(&self) -> Option<String> {
-        Some(match self.rotated.split_first()? {
-            (file, []) => format!("{} is", file.display()),
-            (file, rest) => format!("{} and {} are", file.display(), counted(rest.len() as u64, "more file")),
-        })
+        files_are(&self.rotated)
     }
 
     /// Words for a shell that give the log and files which are named like its first rotated one.

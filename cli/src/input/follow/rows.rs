@@ -17,7 +17,7 @@ const COUNT: usize = 4;
 /// A longer export has no checksum: all of it is read for each one.
 const MAX_CHECKED: u64 = 64 << 20;
 
-/// What is remembered of the rows of an export. Nothing for a log, or if they are not known.
+/// Hashes and a checksum of the rows of an export. A log has none, nor has an export whose rows are not known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rows {
     /// Hashes of the first and last ones.
