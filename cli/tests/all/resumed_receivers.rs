@@ -145,3 +145,41 @@ fn a_run_that_is_killed_at_its_first_record_has_saved_where_it_began() {
         assert_eq!(rest.lines(), ["2", "3", "4"]);
     }
 }
+
+/// NC-PAT-017, NC-CUR-013
+#[test]
+fn records_of_a_new_channel_that_were_deleted_between_two_runs_are_a_gap() {
+    for place in ["--position at", "--cursor c"] {
+        for (target, existing) in [("y/*", Some("y/old")), ("y/*", Some("y/a")), ("y/*", None), ("y/a", None)]
+        {
+            let dir = TestDir::new();
+            let recv = format!("recv {target} --from earliest --no-follow {place}");
+            if let Some(existing) = existing {
+                send(&dir, existing, "old\n");
+            }
+            dir.run(&recv).code(i32::from(existing.is_none()));
+            if existing == Some("y/a") {
+                dir.run("rm y/a --yes").success();
+            }
+            send(&dir, "y/a", "0\n1\n2\n");
+            dir.run("truncate y/a --before 2 --yes").success();
+            assert_eq!(dir.run(&recv).code(3).lines(), ["2"], "{recv}, {existing:?}");
+            assert!(dir.run(&recv).success().stdout.is_empty(), "{recv}, {existing:?}");
+        }
+    }
+}
+
+#[test]
+fn records_that_were_deleted_before_the_first_run_are_no_gap() {
+    for place in ["--position at", "--cursor c"] {
+        let dir = TestDir::new();
+        for channel in ["y/a", "y/b", "y/c"] {
+            send(&dir, channel, "0\n1\n2\n");
+            dir.run(&format!("truncate {channel} --before 2 --yes")).success();
+        }
+        for _ in 0..3 {
+            let recv = format!("recv y/* --from earliest --no-follow --count 1 {place}");
+            assert_eq!(dir.run(&recv).success().lines(), ["2"], "{recv}");
+        }
+    }
+}

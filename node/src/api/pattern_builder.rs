@@ -37,7 +37,9 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
 
     /// Continues at the [`positions`](PatternReceiver::positions) of an earlier receiver, instead of
     /// [`from`](Self::from). Channels that are not among them, or were deleted and created again, are read
-    /// from their first record.
+    /// from their first record, with an [`ErrorKind::Gap`] if they have deleted some.
+    ///
+    /// Empty `positions` count as a first run, which reports no such gap unless `from` is [`Start::ZERO`].
     pub fn resume(self, positions: ChannelPositions) -> PatternBuilder<Rt> {
         self.set(|options| options.resume = Some(positions))
     }
@@ -87,7 +89,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     ///
     /// If no matching channel has such a cursor, they are created at [`from`](Self::from). Otherwise a channel
     /// without one was created since the cursors were first used, and is read from its first record, as one
-    /// is that is created later.
+    /// that is created later is.
     ///
     /// If another receiver takes the cursor of one channel, this receiver ends with
     /// [`ErrorKind::CursorTaken`] at its next commit there. When a channel was deleted and created again, its

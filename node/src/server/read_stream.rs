@@ -292,9 +292,9 @@ impl ReadStream {
         if !std::mem::replace(&mut self.has_sent_waiting, true) {
             shared.connection.waiting(self.id);
         }
-        if matches!(self.start, Start::Latest | Start::Last(_) | Start::Ago(_)) {
+        if matches!(self.start, Start::Earliest | Start::Latest | Start::Last(_) | Start::Ago(_)) {
             // All records of a channel that is created later are new.
-            self.start = Start::Earliest;
+            self.start = Start::ZERO;
         }
         self.state = State::Absent;
         self.ready.set();

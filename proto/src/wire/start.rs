@@ -29,6 +29,10 @@ pub enum Start {
 }
 
 impl Start {
+    /// Offset 0, which the first record of every channel has. Unlike with [`Start::Earliest`], records that were deleted
+    /// are reported as a gap.
+    pub const ZERO: Start = Start::Offset(Offset::ZERO);
+
     /// The number of the kind of start, which is the first encoded byte. A flag byte and two zeros follow
     /// before [`Start::put_rest`].
     pub(super) fn code(&self) -> u8 {

@@ -357,7 +357,7 @@ async fn open_channel(
     saved: Option<Position>,
 ) -> Result<Receiver, Error> {
     let start = match saved {
-        Some(BEFORE_FIRST) => Start::Earliest,
+        Some(BEFORE_FIRST) => Start::ZERO,
         Some(position) => Start::Resume(position),
         None => start,
     };
@@ -390,7 +390,7 @@ async fn open_pattern(
         builder = builder.partitions(args.partitions.iter().copied());
     }
     if let Some(positions) = saved {
-        builder = builder.resume(positions);
+        builder = builder.from(Start::ZERO).resume(positions);
     }
     if let Some(until) = args.until {
         builder = builder.until(until.at(time::now()));

@@ -138,19 +138,26 @@ impl PatternCore {
                 Some(position) if position.log == log => Start::Resume(position),
                 Some(_) => {
                     self.events.push(Event::Recreated { channel: name.clone() });
+                    Start::ZERO
+                }
+                // Programs pass no positions in their first run, which has missed nothing.
+                None if positions.is_empty() && !self.is_listed && self.options.start != Start::ZERO => {
                     Start::Earliest
                 }
-                None => Start::Earliest,
+                None => Start::ZERO,
             },
             None if self.is_listed => self.later_start(),
             None => self.options.start,
         }
     }
 
-    /// Where reading begins in a channel that was created after the first list.
+    /// Where reading begins in a channel that was created after the first list. If all its records are wanted, those that
+    /// it has deleted already are a gap.
     pub(super) fn later_start(&self) -> Start {
         match (self.options.start, &self.options.resume) {
-            (Start::Latest | Start::Last(_) | Start::Resume(_), _) | (_, Some(_)) => Start::Earliest,
+            (Start::Earliest | Start::Latest | Start::Last(_) | Start::Resume(_), _) | (_, Some(_)) => {
+                Start::ZERO
+            }
             (start, None) => start,
         }
     }

@@ -3,7 +3,7 @@
 use netchan_proto::conn::{ConnectionError, Event as Frame};
 use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{ErrorFrame, StreamId};
-use netchan_proto::{ErrorCode, Instant, LogId};
+use netchan_proto::{ErrorCode, Instant, LogId, Start};
 
 use super::cursors::ends_all;
 use super::state::ActiveChannel;
@@ -111,7 +111,9 @@ impl PatternCore {
         if has_cursor {
             return; // its position is in this log
         }
-        if previous != log && std::mem::replace(&mut active.start, later_start) != later_start {
+        // A stream that begins with the oldest record has all that there is.
+        if previous != log && ![Start::Earliest, later_start].contains(&active.start) {
+            active.start = later_start;
             active.subscription.seek(later_start, &mut self.reconnect);
         }
     }

@@ -278,7 +278,7 @@ fn a_channel_that_lost_its_slot_keeps_its_start() {
     turns(40, &mut wire, &mut client, &mut node);
     let starts = node.starts_of("new-one1");
     assert!(starts.len() > 3, "{starts:?}");
-    assert_eq!(starts[..4], [Start::Earliest; 4], "all of it is new, however often it could not be opened");
+    assert_eq!(starts[..4], [Start::ZERO; 4], "all of it is new, however often it could not be opened");
     assert!(starts[4..].iter().all(|start| matches!(start, Start::Resume(_))), "{starts:?}");
 
     // Channels that can never be opened leave their slots to others.
@@ -402,8 +402,8 @@ fn a_channel_recreated_before_it_is_opened_is_read_once() {
 #[test]
 fn a_channel_recreated_before_it_is_opened_is_read_from_its_first_record() {
     for (start, expected) in [
-        (Start::Latest, &[Start::Latest, Start::Earliest][..]),
-        (Start::Last(3), &[Start::Last(3), Start::Earliest]),
+        (Start::Latest, &[Start::Latest, Start::ZERO][..]),
+        (Start::Last(3), &[Start::Last(3), Start::ZERO]),
         (Start::Offset(Offset(7)), &[Start::Offset(Offset(7))]),
         (Start::Earliest, &[Start::Earliest]),
     ] {

@@ -119,7 +119,7 @@ impl ChannelSubscription {
     /// Moves the cursor to the channel's first record.
     fn send_set(&mut self, reconnect: &mut Reconnect) {
         let Some(cursor) = &self.cursor else { return };
-        let set = CursorSet { key: self.cursor_key(&cursor.name), start: Start::Earliest, make: false };
+        let set = CursorSet { key: self.cursor_key(&cursor.name), start: Start::ZERO, make: false };
         tracing::debug!(channel = %set.key.channel, cursor = %set.key.cursor, "CURSOR_SET");
         let connection = reconnect.connection();
         let request = connection.and_then(|connection| connection.request(Request::CursorSet(set)).ok());
@@ -200,7 +200,7 @@ impl ChannelSubscription {
             return Err(StreamFailure::Final(Error::new(ErrorKind::Protocol, text).about(self.name())));
         }
         if !ignores_position && !self.is_over() {
-            self.reset_to(info.position.only().map_or(Start::Earliest, Start::Resume));
+            self.reset_to(info.position.only().map_or(Start::ZERO, Start::Resume));
         }
         self.begin(reconnect);
         if self.is_reading() { self.expect_request() } else { Ok(()) }
