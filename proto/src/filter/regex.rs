@@ -1,7 +1,7 @@
 //! Regular expressions, and texts that are searched without regard to case.
 //!
 //! Each becomes a deterministic automaton when the filter is parsed. Matching then takes one step for each byte, whatever the
-//! expression, and no memory.
+//! expression, and no memory. A text that is not UTF-8 is searched twice.
 
 use std::fmt;
 
@@ -16,7 +16,11 @@ use crate::limits::MAX_FILTER_REGEX;
 const MAX_BUILD: usize = 4 * MAX_FILTER_REGEX;
 
 /// A regular expression that is found anywhere in a text.
-pub(super) struct Regex(dense::DFA<Vec<u32>>);
+pub(super) struct Regex {
+    automaton: dense::DFA<Vec<u32>>,
+    /// A byte that is not UTF-8 also counts as U+FFFD, so that `.` matches it.
+    replaces: bool,
+}
 
 /// Why a text is not a regular expression, or not one that can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +45,8 @@ impl Regex {
         let mut builder = dense::Builder::new();
         builder.syntax(syntax).thompson(states).configure(automaton);
         // The only other errors are those of expressions that it does not support.
-        builder.build(&with_ascii_classes(expression)).map(Regex).map_err(|_| RegexError::TooLarge)
+        let automaton = builder.build(&with_ascii_classes(expression)).map_err(|_| RegexError::TooLarge)?;
+        Ok(Regex { automaton, replaces: true })
     }
 
     /// Finds `literal` without regard to case.
@@ -58,30 +63,40 @@ impl Regex {
                 expression += &format!("(?-u:\\x{byte:02x})");
             }
         }
-        Regex::new(&expression, true, size)
+        Ok(Regex { replaces: false, ..Regex::new(&expression, true, size)? })
     }
 
     /// The automaton's size in bytes.
     pub(super) fn size(&self) -> usize {
-        self.0.memory_usage()
+        self.automaton.memory_usage()
     }
 
     pub(super) fn is_in(&self, text: &[u8]) -> bool {
         // The automaton has neither a byte that it cannot read nor another start, which would be errors.
-        matches!(self.0.try_search_fwd(&Input::new(text).earliest(true)), Ok(Some(_)))
+        matches!(self.automaton.try_search_fwd(&Input::new(text).earliest(true)), Ok(Some(_)))
+            || self.needs_replacing(text) && self.finds(replaced(text.iter().copied()))
     }
 
-    pub(super) fn is_in_bytes(&self, bytes: impl Iterator<Item = u8>) -> bool {
-        let Ok(mut state) = self.0.start_state(&start::Config::new().anchored(Anchored::No)) else {
+    /// Searches `bytes`, which `raw` has with escapes.
+    pub(super) fn is_in_bytes(&self, bytes: impl Iterator<Item = u8> + Clone, raw: &[u8]) -> bool {
+        self.finds(bytes.clone()) || self.needs_replacing(raw) && self.finds(replaced(bytes))
+    }
+
+    fn needs_replacing(&self, text: &[u8]) -> bool {
+        self.replaces && std::str::from_utf8(text).is_err()
+    }
+
+    fn finds(&self, bytes: impl Iterator<Item = u8>) -> bool {
+        let Ok(mut state) = self.automaton.start_state(&start::Config::new().anchored(Anchored::No)) else {
             return false;
         };
         for byte in bytes {
-            state = self.0.next_state(state, byte);
-            if self.0.is_match_state(state) {
+            state = self.automaton.next_state(state, byte);
+            if self.automaton.is_match_state(state) {
                 return true;
             }
         }
-        self.0.is_match_state(self.0.next_eoi_state(state))
+        self.automaton.is_match_state(self.automaton.next_eoi_state(state))
     }
 }
 
@@ -89,6 +104,25 @@ impl fmt::Debug for Regex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Regex({} bytes)", self.size())
     }
+}
+
+/// `bytes` with U+FFFD for each one that is no part of a character.
+fn replaced(mut bytes: impl Iterator<Item = u8> + Clone) -> impl Iterator<Item = u8> {
+    let characters = std::iter::from_fn(move || {
+        let mut next = [bytes.next()?, 0, 0, 0];
+        if next[0].is_ascii() {
+            return Some(char::from(next[0]));
+        }
+        next[1..].iter_mut().zip(bytes.clone()).for_each(|(place, byte)| *place = byte);
+        let character = next.utf8_chunks().next().and_then(|chunk| chunk.valid().chars().next());
+        bytes.by_ref().take(character.map_or(0, |character| character.len_utf8() - 1)).for_each(drop);
+        Some(character.unwrap_or(char::REPLACEMENT_CHARACTER))
+    });
+    characters.flat_map(|character| {
+        let mut encoded = [0; 4];
+        character.encode_utf8(&mut encoded);
+        encoded.into_iter().take(character.len_utf8())
+    })
 }
 
 /// Replaces the classes `\d`, `\s` and `\w` and the word boundaries by those of ASCII: automata for those of Unicode are large,
@@ -122,7 +156,7 @@ mod tests {
     fn finds(expression: &str, text: &str) -> bool {
         let regex = Regex::new(expression, false, MAX_FILTER_REGEX).unwrap();
         let found = regex.is_in(text.as_bytes());
-        assert_eq!(regex.is_in_bytes(text.bytes()), found, "{expression} in {text}");
+        assert_eq!(regex.is_in_bytes(text.bytes(), text.as_bytes()), found, "{expression} in {text}");
         found
     }
 
@@ -142,6 +176,23 @@ mod tests {
         ] {
             assert!(finds(expression, yes), "{expression} in {yes}");
             assert!(expression.is_empty() || !finds(expression, no), "{expression} in {no}");
+        }
+    }
+
+    /// NC-FLT-035
+    #[test]
+    fn a_byte_that_is_not_utf8_is_one_character() {
+        for (expression, text, expected) in [
+            ("ERROR.*failed", &b"ERROR M\xfcller failed"[..], true),
+            (r"^M\Sller$", b"M\xfcller", true),
+            ("^é.[^a]€$", b"\xc3\xa9\xe2\x82\xe2\x82\xac", true),
+            ("^...$", b"\xc3\xa9\xff", false),
+            (r"(?-u:\xfc)", b"M\xfcller", true),
+            ("Müller", b"M\xfcller", false),
+        ] {
+            let regex = Regex::new(expression, false, MAX_FILTER_REGEX).unwrap();
+            assert_eq!(regex.is_in(text), expected, "{expression}");
+            assert_eq!(regex.is_in_bytes(text.iter().copied(), text), expected, "{expression}");
         }
     }
 

@@ -89,7 +89,7 @@ impl<'a> Text<'a> {
     pub(super) fn has(self, regex: &Regex) -> bool {
         match self {
             Text::Plain(text) => regex.is_in(text),
-            Text::Escaped(_) => regex.is_in_bytes(self.bytes()),
+            Text::Escaped(raw) => regex.is_in_bytes(self.bytes(), raw),
         }
     }
 

@@ -285,8 +285,13 @@ pub(crate) fn passes(tree: &Tree, sample: &Sample) -> bool {
                     let text = String::from_utf8_lossy(&text).to_lowercase();
                     text.contains(&literal.to_lowercase())
                 }
-                "matches" => regex(literal, false).is_match(&text),
-                "imatches" => regex(literal, true).is_match(&text),
+                "matches" | "imatches" => {
+                    let replaced = text
+                        .utf8_chunks()
+                        .map(|chunk| chunk.valid().to_owned() + &"\u{fffd}".repeat(chunk.invalid().len()));
+                    let regex = regex(literal, *operator == "imatches");
+                    regex.is_match(&text) || regex.is_match(replaced.collect::<String>().as_bytes())
+                }
                 "*=" | "contains" => {
                     bytes.is_empty() || text.windows(bytes.len()).any(|window| window == bytes)
                 }
