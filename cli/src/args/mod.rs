@@ -29,6 +29,7 @@ mod top;
 mod units;
 mod verify;
 mod work;
+mod zones;
 
 use std::path::PathBuf;
 

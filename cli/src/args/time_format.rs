@@ -5,19 +5,15 @@
 
 use jiff::civil::Date;
 use jiff::fmt::strtime::{self, BrokenDownTime};
-use jiff::tz::{Offset, TimeZone};
+use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp, ToSpan, Zoned};
 
-use super::calendar::offset_at_start;
+use super::zones::Zone;
 
 /// A time without its year is the last one that is at most this far ahead: it may have another zone.
 const YEAR_AHEAD: SignedDuration = SignedDuration::from_hours(24);
 /// The same for a time without a date.
 const DAY_AHEAD: SignedDuration = SignedDuration::from_mins(1);
-/// Zones in use are whole quarters of an hour from UTC, between these.
-const QUARTER: i32 = 15 * 60;
-const WESTERNMOST: i32 = -12 * 3600;
-const EASTERNMOST: i32 = 14 * 3600;
 /// Years that are tried: 29 February exists every four years, most often.
 const YEARS: i16 = 8;
 
@@ -46,8 +42,15 @@ enum Fraction {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     text: Vec<u8>,
-    offset: Option<Offset>,
+    zone: Zone,
     time: Timestamp,
+}
+
+impl Known {
+    /// The name of its zone, if that does not tell the offset.
+    pub(crate) fn unclear_zone(&self) -> Option<&str> {
+        if let Zone::Unclear(name) = &self.zone { Some(name) } else { None }
+    }
 }
 
 /// A part of the shape that each text in the format has.
@@ -119,8 +122,8 @@ impl TimeFormat {
     pub(crate) fn parse(&self, text: &[u8], local: &TimeZone, known: &mut Known) -> Option<Timestamp> {
         let len = known.text.len();
         if len > 0 && text.starts_with(&known.text) && self.ends_before(text.get(len)) {
-            let (offset, nanos) = self.parse_rest(&text[len..])?;
-            if offset == known.offset {
+            let (zone, nanos) = self.parse_rest(&text[len..], local)?;
+            if zone == known.zone {
                 return known.time.checked_add(SignedDuration::from_nanos(nanos)).ok();
             }
         }
@@ -128,16 +131,16 @@ impl TimeFormat {
             return None;
         }
         let (time, len) = BrokenDownTime::parse_prefix(&self.format, text).ok()?;
-        let (offset, nanos) = self.parse_rest(&text[len..])?;
-        let zone = time.offset().or(offset).map(TimeZone::fixed);
+        let (zone, nanos) = self.parse_rest(&text[len..], local)?;
+        let within = time.offset().map(TimeZone::fixed);
         // A leap second counts as the first second of the next minute. jiff takes it for the second before.
         let is_leap = time.second() == Some(59) && text[..len].windows(5).any(|end| end == b"59:60");
-        let time = resolve(time, zone.as_ref().unwrap_or(local))?
+        let time = resolve(time, &within.unwrap_or_else(|| zone.or(local)))?
             .checked_add(SignedDuration::from_secs(is_leap.into()))
             .ok()?;
         known.text.clear();
         known.text.extend_from_slice(&text[..len]);
-        (known.offset, known.time) = (offset, time);
+        (known.zone, known.time) = (zone, time);
         time.checked_add(SignedDuration::from_nanos(nanos)).ok()
     }
 
@@ -152,7 +155,7 @@ impl TimeFormat {
     }
 
     /// Parses the zone, which may follow also if the format has none, and the nanoseconds of the second.
-    fn parse_rest(&self, mut text: &[u8]) -> Option<(Option<Offset>, i64)> {
+    fn parse_rest(&self, mut text: &[u8], local: &TimeZone) -> Option<(Zone, i64)> {
         let mut nanos = 0;
         let before_digits = match (self.fraction, text.first()) {
             (Some(Fraction::Digits), _) => Some(0),
@@ -171,10 +174,9 @@ impl TimeFormat {
             }
         }
         if !self.has_zone {
-            return Some((zone_after(text), nanos));
+            return Some((Zone::after(text, local), nanos));
         }
-        let (_, offset) = zone_at_start(text.trim_ascii_start())?;
-        Some((Some(offset), nanos))
+        Some((Zone::at_start(text.trim_ascii_start(), local)?, nanos))
     }
 
     #[inline]
@@ -207,29 +209,6 @@ fn begins_with_fraction(text: &[u8]) -> bool {
         b',' => digits == 3 && rest.get(digits).is_some_and(|next| b" \t]".contains(next)),
         _ => false,
     }
-}
-
-/// Reads a zone, also one as `GMT+0100`. Returns its length, too.
-fn zone_at_start(text: &[u8]) -> Option<(usize, Offset)> {
-    let (len, offset) = offset_at_start(text)?;
-    let is_named = text.first().is_some_and(u8::is_ascii_alphabetic);
-    Some(match offset_at_start(&text[len..]) {
-        Some((more, offset)) if is_named && matches!(text[len], b'+' | b'-') => (len + more, offset),
-        _ => (len, offset),
-    })
-}
-
-/// The zone that follows a time whose format has none: `Z`, ` UTC`, `+02:00`. What is left of the time may stand between them.
-fn zone_after(text: &[u8]) -> Option<Offset> {
-    let len = text.iter().take_while(|byte| byte.is_ascii_digit() || b":.,".contains(byte)).count();
-    let rest = &text[len..];
-    let zone = rest.strip_prefix(b" ").unwrap_or(rest);
-    let (len, offset) = zone_at_start(zone)?;
-    let is_over = zone.get(len).is_none_or(|next| !next.is_ascii_alphanumeric() && *next != b':');
-    // Other numbers have a sign too.
-    let is_in_use =
-        offset.seconds() % QUARTER == 0 && (WESTERNMOST..=EASTERNMOST).contains(&offset.seconds());
-    (is_over && is_in_use).then_some(offset)
 }
 
 /// Splits off the decimal places at the end of a format: `%f`, `%3f`, `%.f`, `%N`.
@@ -343,7 +322,10 @@ mod tests {
             ("%FT%T%.f%z", "2026-03-04T05:06:07.123456Z x", "2026-03-04T05:06:07.123456Z"),
             ("%FT%T%.f %z", "2026-03-04T05:06:07+0100 x", "2026-03-04T04:06:07Z"),
             ("%s.%f", "1772600767.25", "2026-03-04T05:06:07.25Z"),
+            ("%F %T %Z", "2026-03-04 05:06:07 EST", "2026-03-04T10:06:07Z"),
             // A zone that the format does not have.
+            ("%d-%b-%Y %T", "[04-Jul-2026 05:06:07 Europe/Athens] a", "2026-07-04T02:06:07Z"),
+            ("%F %T", "2026-03-04 05:06:07.5 JST [7]", "2026-03-03T20:06:07.5Z"),
             ("%Y-%m-%dT%H:%M:%S", "2026-03-04T05:06:07Z a", "2026-03-04T05:06:07Z"),
             ("%Y-%m-%dT%H:%M:%S", "2026-03-04T05:06:07.125+02:00 a", "2026-03-04T03:06:07.125Z"),
             ("%Y-%m-%d %H:%M:%S,%f", "2026-03-04 05:06:07,125 +0200", "2026-03-04T03:06:07.125Z"),

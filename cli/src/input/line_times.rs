@@ -30,7 +30,8 @@ pub(crate) struct LineTimes {
     counts: Counts,
     /// Lines without a time since the last one that had one.
     run: u64,
-    has_had_1970: bool,
+    /// A warning was given that a time may be wrong.
+    has_doubted: bool,
     warning: Option<String>,
 }
 
@@ -73,7 +74,7 @@ impl LineTimes {
             text: Vec::new(),
             counts: Counts::default(),
             run: 0,
-            has_had_1970: false,
+            has_doubted: false,
             warning: None,
         }
     }
@@ -103,13 +104,22 @@ impl LineTimes {
             self.counts.own += 1;
             if let Place::Field { path, .. } = &self.place
                 && YEAR_1970.contains(&time.0)
-                && !std::mem::replace(&mut self.has_had_1970, true)
+                && !std::mem::replace(&mut self.has_doubted, true)
             {
                 self.warning = Some(format!(
                     "the event time is {}: if that is wrong, the clock was not set, or the field has another unit. It is seconds \
                      unless {{ms}}, {{us}} or {{ns}} follows '{}'",
                     time::rfc3339(time),
                     path.join(".")
+                ));
+            }
+            if let Place::InText { known, .. } = &self.place
+                && let Some(zone) = known.unclear_zone()
+                && !std::mem::replace(&mut self.has_doubted, true)
+            {
+                self.warning = Some(format!(
+                    "the offset of the zone {zone} is not known, so such times count as local: to name the zone, run the command with \
+                     a variable such as TZ=America/Chicago"
                 ));
             }
             (self.last, self.run) = (Some(time), 0);
