@@ -206,7 +206,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// The command reports them, and how many there were. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. stderr names the first of each file, up to ten more a minute, and how many there were. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other
@@ -237,7 +237,7 @@ pub(crate) struct Send {
     /// field, has null there, or is no JSON, gets the time of the line before; one with another value there is invalid.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
-    /// +0200), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the
+    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,

@@ -19,8 +19,8 @@ use crate::terminal::closed_stream::was_closed;
 use crate::terminal::status::Status;
 
 /// stdout, for [`inputs`].
-pub(crate) fn stdout() -> (&'static Path, &'static str) {
-    (Path::new("/dev/stdout"), "the output")
+pub(crate) fn stdout() -> (PathBuf, &'static str) {
+    ("/dev/stdout".into(), "the output")
 }
 
 /// One input.
@@ -54,7 +54,7 @@ impl Source {
 ///
 /// # Errors
 /// A directory cannot be read, or no input is left.
-pub(crate) fn inputs(paths: &[PathBuf], written: &[(&Path, &str)], status: Status) -> Result<Vec<PathBuf>> {
+pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Status) -> Result<Vec<PathBuf>> {
     let written: Vec<_> = written.iter().filter_map(|(path, what)| Some((id(path)?, what))).collect();
     let taken_by = |file: &Path| {
         let file = id(file).filter(|_| !written.is_empty())?;
@@ -75,7 +75,7 @@ pub(crate) fn inputs(paths: &[PathBuf], written: &[(&Path, &str)], status: Statu
 }
 
 /// Those of the `written` files of [`inputs`] that are regular files.
-pub(crate) fn ids(written: &[(&Path, &str)]) -> Vec<FileId> {
+pub(crate) fn ids(written: &[(PathBuf, &str)]) -> Vec<FileId> {
     written.iter().filter_map(|(path, _)| id(path)).collect()
 }
 
@@ -239,7 +239,7 @@ pub(crate) fn read(
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<()> {
     for source in sources {
-        out(Step::File { name: source.name.clone(), lines: 0, header: None })?;
+        out(Step::File { name: source.name.clone(), lines: 0, table: None })?;
         match source.input {
             Input::Open(file) if reading.split.is_multiline() => {
                 read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;

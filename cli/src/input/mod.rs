@@ -19,6 +19,7 @@ pub(crate) mod fixture;
 
 use bytes::Bytes;
 
+use self::csv::Table;
 use self::follow::{Place, ReadFile, Rows};
 use self::split::{Chunk, InputError};
 
@@ -28,8 +29,8 @@ pub(crate) const UNTERMINATED: &str = "unterminated";
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// The next records are those of another file, after so many lines. Of a table, the `header` may be among these.
-    File { name: String, lines: u64, header: Option<Vec<u8>> },
+    /// The next records are those of another file, after so many lines. Of CSV, the `table` has passed these, unless there are none.
+    File { name: String, lines: u64, table: Option<Table> },
     /// Save this durably before anything later is sent.
     Place { place: Place, when: PlaceWhen, rows: Rows },
     /// A file that is sent only once was read to its end.

@@ -152,3 +152,50 @@ fn a_corrected_export_is_said_to_repeat_rows_and_not_to_be_gone() {
     correct("ale", "milk");
     sender.wait_for_line("has lines that were read before");
 }
+
+#[test]
+fn rows_after_the_header_in_another_order_get_its_names_also_in_a_later_run() {
+    for (columns, first) in [("", r"id,item\n1,tea\n"), ("--columns id,item", r"1,tea\n")] {
+        let dir = TestDir::new();
+        let send = format!("$NC send x a.csv --csv {columns} --resume");
+        for more in [first, r"item,id\nale,2\n", "", r"milk,3\n"] {
+            shell(&dir, &format!("printf '{more}' >>a.csv; {send}")).success();
+        }
+        let mut sender = dir.spawn(&format!("send x a.csv --csv {columns} --follow --listen none -v"));
+        sender.wait_for_line("sending to x");
+        shell(&dir, "echo rum,4 >>a.csv").success();
+        let all = dir.run("recv x --from earliest --count 4 --format %j{id}=%j{item}").success();
+        assert_eq!(all.lines(), ["1=tea", "2=ale", "3=milk", "4=rum"]);
+    }
+}
+
+#[test]
+fn each_file_with_invalid_rows_is_named_and_each_row_has_its_reason_beside_it() {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("in")).unwrap();
+    for (name, rows) in [("a", 30), ("b", 1), ("c", 1)] {
+        fs::write(dir.path(&format!("in/{name}.csv")), format!("id,item\n{}1,tea\n", "2,a,b\n".repeat(rows)))
+            .unwrap();
+    }
+    let said = dir.run("send x in --csv --skip-invalid=bad --listen none").success().stderr;
+    assert!(said.contains("in/b.csv, row 2") && said.contains("in/c.csv, row 2"), "{said}");
+    assert!(
+        said.ends_with("32 invalid lines were not sent; see bad, and bad.why for the reasons\n"),
+        "{said}"
+    );
+    let why = fs::read_to_string(dir.path("bad.why")).unwrap();
+    assert_eq!(why.lines().count(), 32);
+    assert!(why.ends_with(" in/c.csv, row 2: the header has 2 fields, but this row has 3\n"), "{why}");
+}
+
+#[test]
+fn a_new_file_for_invalid_rows_in_the_followed_directory_is_not_sent() {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("in")).unwrap();
+    fs::write(dir.path("in/a.csv"), "id,item\n1,tea\n2,a,b\n3,c,d\n").unwrap();
+    let mut sender = dir.spawn("send x in --follow --csv --skip-invalid=in/bad.csv --listen none");
+    sender.wait_for_line("row 4");
+    // It would be found no later than this one, and comes before it by name.
+    fs::write(dir.path("in/z.csv"), "id,item\n4,ale\n").unwrap();
+    assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "4"]);
+}

@@ -340,3 +340,24 @@ fn a_rotated_file_under_an_unusual_name_is_not_called_modified() {
     let said = run(&dir, "mv a.log.1 a.log.1-2026122605.backup; $NC send x a.log* --resume");
     assert!(said.contains("sending only what follows") && !said.contains("was modified"), "{said}");
 }
+
+#[test]
+fn rotated_files_are_said_to_be_late_only_in_a_channel_that_has_later_lines() {
+    let dir = TestDir::new();
+    run(&dir, "echo 1 >a.log.1; touch -d yesterday a.log.1; echo 2 >a.log");
+    follow_until(&dir, "a.log", "2");
+    assert_eq!(run(&dir, "$NC send other a.log* --resume"), "");
+    assert!(run(&dir, "$NC send x a.log* --resume").contains("after the later lines"));
+}
+
+#[test]
+fn a_value_that_is_written_again_is_said_not_to_be_sent() {
+    for write in ["echo 35 >new; mv new v", "echo 35 1<>v"] {
+        let dir = TestDir::new();
+        run(&dir, "echo 35 >v; touch -d '1 minute ago' v");
+        let mut sender = follow(&dir, "v");
+        wait_for(&dir, "35");
+        run(&dir, write);
+        sender.wait_for_line("has the same lines, which are not sent again");
+    }
+}

@@ -136,6 +136,7 @@ impl Input {
         let pauses = if changes.is_some() { Pauses::default().with_scans() } else { Pauses::default() };
         let files = inputs.iter().map(|input| input.log.path.clone()).collect();
         let options = follow::Options {
+            table: super::logs::table(args)?,
             split,
             limit,
             follows,
@@ -160,6 +161,7 @@ impl Input {
         };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new, mut added, mut failed) = (Vec::new(), Vec::new(), Vec::new(), None);
+        let mut continued = Vec::new();
         for (
             mut at,
             TailInput {
@@ -197,8 +199,12 @@ impl Input {
             let own = sent.as_mut().filter(|_| link.is_none());
             let earlier = continuing.earlier(own, &known, &mut beginning, unreached.as_deref()).await?;
             let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
-            if is_new(&known) && earlier.is_none() && has_lines {
-                if Backlog::has_named(&known_as) { &mut added } else { &mut new }.push(path.clone());
+            let is_unknown = is_new(&known) && earlier.is_none();
+            match Backlog::log_of(&known_as) {
+                Some(log) if is_unknown && has_lines => added.push((path.clone(), log.to_owned())),
+                Some(log) if !is_unknown => continued.push(log.to_owned()),
+                None if is_unknown && has_lines => new.push(path.clone()),
+                _ => {}
             }
             let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
             let (tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
@@ -227,6 +233,9 @@ impl Input {
         if let Some(error) = failed.take_if(|_| tails.is_empty()) {
             return Err(error);
         }
+        // A backlog may be that of another channel.
+        added.retain(|(_, log)| !new.contains(log) || continued.contains(log));
+        let added: Vec<_> = added.into_iter().map(|(file, _)| file).collect();
         if let Some(files) = files_are(&added) {
             status.tell(format_args!(
                 "{files} sent to {} now, after the later lines that it has already",

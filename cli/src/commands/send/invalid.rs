@@ -1,48 +1,89 @@
-//! `--skip-invalid`: counts and reports the lines that are no records, and keeps them in a file.
+//! `--skip-invalid`: counts and reports the lines that are no records, keeps them in a file, and the reasons in another.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 use crate::args;
 use crate::output::file::is_cut_off;
-use crate::terminal::status::Status;
+use crate::terminal::status::{Plain, Status};
 use crate::terminal::units::counted;
 
 /// Lines that were not sent.
 #[derive(Debug)]
 pub(super) struct InvalidLines {
-    file: Option<(File, PathBuf)>,
-    is_synced: bool,
+    lines: Option<LineFile>,
+    /// A line for each of `lines`.
+    reasons: Option<LineFile>,
     count: u64,
     /// Rows that were taken as headers, and may be none.
     headers: u64,
     status: Status,
 }
 
+/// A file to which lines are appended.
+#[derive(Debug)]
+struct LineFile {
+    file: File,
+    path: PathBuf,
+    is_synced: bool,
+}
+
+impl LineFile {
+    fn open(path: &Path) -> Result<LineFile> {
+        let file = OpenOptions::new().append(true).create(true).open(path);
+        let file = file.with_context(|| format!("{} cannot be written", path.display()))?;
+        let mut file = LineFile { file, path: path.to_owned(), is_synced: true };
+        if is_cut_off(path, b"\n") {
+            // A killed run left it so.
+            file.write(b"\n")?;
+        }
+        Ok(file)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<()> {
+        self.is_synced = false;
+        self.file.write_all(bytes).with_context(|| format!("{} cannot be written", self.path.display()))
+    }
+
+    fn sync(&mut self) -> Result<()> {
+        if !self.is_synced && self.file.metadata()?.is_file() {
+            self.file.sync_data().with_context(|| format!("{} cannot be synced", self.path.display()))?;
+        }
+        self.is_synced = true;
+        Ok(())
+    }
+}
+
+/// The files of `--skip-invalid`, with what each takes.
+pub(super) fn files(args: &args::Send) -> Vec<(PathBuf, &'static str)> {
+    let Some(Some(path)) = &args.skip_invalid else { return Vec::new() };
+    let reasons = reasons_of(path).map(|reasons| (reasons, "the reasons for invalid lines"));
+    [(path.clone(), "the invalid lines")].into_iter().chain(reasons).collect()
+}
+
+/// The file with the reasons for the lines in `path`. A device or a pipe has none, nor has a link such as /dev/stderr.
+fn reasons_of(path: &Path) -> Option<PathBuf> {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".why");
+    path.symlink_metadata().is_ok_and(|file| file.is_file()).then(|| name.into())
+}
+
 impl InvalidLines {
-    /// `None` if an invalid line ends the command.
+    /// Creates the [`files`], which must exist before the input is listed if that is to leave them out. `None` if an invalid line ends the
+    /// command.
     ///
     /// # Errors
-    /// The file for them cannot be written.
+    /// The file for the lines cannot be written.
     pub(super) fn open(args: &args::Send, status: Status) -> Result<Option<InvalidLines>> {
         let Some(path) = &args.skip_invalid else { return Ok(None) };
-        let open = |path: &PathBuf| {
-            let file = OpenOptions::new().append(true).create(true).open(path);
-            let file = file.and_then(|mut file| {
-                if is_cut_off(path, b"\n") {
-                    // A killed run left it so.
-                    file.write_all(b"\n")?;
-                }
-                Ok(file)
-            });
-            file.map(|file| (file, path.clone()))
-                .with_context(|| format!("{} cannot be written", path.display()))
-        };
-        let file = path.as_ref().map(open).transpose()?;
-        Ok(Some(InvalidLines { file, is_synced: true, count: 0, headers: 0, status }))
+        let lines = path.as_deref().map(LineFile::open).transpose()?;
+        let reasons = path.as_deref().and_then(reasons_of).and_then(|path| {
+            LineFile::open(&path).inspect_err(|error| status.warn(format_args!("{error:#}"))).ok()
+        });
+        Ok(Some(InvalidLines { lines, reasons, count: 0, headers: 0, status }))
     }
 
     /// Keeps the next bytes of a line. [`add`](Self::add) ends it.
@@ -50,30 +91,36 @@ impl InvalidLines {
     /// # Errors
     /// The file cannot be written.
     pub(super) fn keep(&mut self, bytes: &[u8]) -> Result<()> {
-        if let Some((file, path)) = &mut self.file {
-            self.is_synced = false;
-            file.write_all(bytes).with_context(|| format!("{} cannot be written", path.display()))?;
-        }
-        Ok(())
+        self.lines.iter_mut().try_for_each(|lines| lines.write(bytes))
     }
 
-    /// Reports a line, and keeps it. `rest` are those of its bytes that were not [kept](Self::keep) before.
+    /// Reports a line, and keeps it. `rest` are those of its bytes that were not [kept](Self::keep) before. The line that `is_first` in its
+    /// file is reported however many others there were.
     ///
     /// # Errors
-    /// The file cannot be written.
-    pub(super) fn add(&mut self, why: &str, rest: &[u8]) -> Result<()> {
+    /// A file cannot be written.
+    pub(super) fn add(&mut self, why: &str, rest: &[u8], is_first: bool) -> Result<()> {
         self.count += 1;
-        self.status.warn_often("invalid line", format_args!("skipped {why}"));
-        self.keep(&[rest, b"\n"].concat())
+        match is_first {
+            true => self.status.warn(format_args!("skipped {why}")),
+            false => self.status.warn_often("invalid line", format_args!("skipped {why}")),
+        }
+        self.end_line(why, rest)
     }
 
-    /// Keeps a row that was taken as a header, and may be none.
+    /// Keeps a row of the file `name` that was taken as its header, and may be none.
     ///
     /// # Errors
-    /// The file cannot be written.
-    pub(super) fn add_header(&mut self, row: &[u8]) -> Result<()> {
+    /// A file cannot be written.
+    pub(super) fn add_header(&mut self, name: &str, row: &[u8]) -> Result<()> {
         self.headers += 1;
-        self.keep(&[row, b"\n"].concat())
+        self.end_line(&format!("{name}: taken as the header, though it looks like values"), row)
+    }
+
+    fn end_line(&mut self, why: &str, rest: &[u8]) -> Result<()> {
+        self.keep(&[rest, b"\n"].concat())?;
+        let Some(reasons) = &mut self.reasons else { return Ok(()) };
+        reasons.write(format!("{:.0} {}\n", jiff::Timestamp::now(), Plain(why)).as_bytes())
     }
 
     /// Makes the lines survive a power failure. To be called before a place after them is saved.
@@ -81,14 +128,7 @@ impl InvalidLines {
     /// # Errors
     /// The disk failed.
     pub(super) fn sync(&mut self) -> Result<()> {
-        if let Some((file, path)) = &self.file
-            && !self.is_synced
-            && file.metadata()?.is_file()
-        {
-            file.sync_data().with_context(|| format!("{} cannot be synced", path.display()))?;
-        }
-        self.is_synced = true;
-        Ok(())
+        self.lines.iter_mut().chain(&mut self.reasons).try_for_each(LineFile::sync)
     }
 
     /// Whether there was none.
@@ -102,17 +142,16 @@ impl InvalidLines {
             return;
         }
         let were = if self.count == 1 { "was" } else { "were" };
-        let count = counted(self.count, "invalid line");
-        match &self.file {
-            Some((_, path)) if self.headers > 0 => self.status.warn(format_args!(
-                "{count} {were} not sent; see {}, which also has {}",
-                path.display(),
-                counted(self.headers, "doubtful header")
-            )),
-            Some((_, path)) => {
-                self.status.warn(format_args!("{count} {were} not sent; see {}", path.display()));
+        let mut text = format!("{} {were} not sent", counted(self.count, "invalid line"));
+        if let Some(lines) = &self.lines {
+            text += &format!("; see {}", lines.path.display());
+            if self.headers > 0 {
+                text += &format!(", which also has {}", counted(self.headers, "doubtful header"));
             }
-            None => self.status.warn(format_args!("{count} {were} not sent")),
         }
+        if let Some(reasons) = &self.reasons {
+            text += &format!(", and {} for the reasons", reasons.path.display());
+        }
+        self.status.warn(text);
     }
 }

@@ -213,9 +213,8 @@ impl Given {
 }
 
 /// The files that this command writes, and what they take.
-pub(super) fn written(args: &args::Send) -> Vec<(&Path, &str)> {
-    let invalid = args.skip_invalid.iter().flatten().map(|path| (&**path, "the invalid lines"));
-    invalid.chain(args.acks.then(files::stdout)).collect()
+pub(super) fn written(args: &args::Send) -> Vec<(PathBuf, &'static str)> {
+    super::invalid::files(args).into_iter().chain(args.acks.then(files::stdout)).collect()
 }
 
 /// Where the place of a log is saved on this machine, if that has a data directory.

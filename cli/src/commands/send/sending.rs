@@ -27,7 +27,7 @@ use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece};
 use crate::input::{PlaceWhen, Step};
 use crate::terminal::progress::Progress;
-use crate::terminal::status::Status;
+use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
 /// The records between two updates of the progress bar and, with `--acks`, between two acknowledgements.
@@ -94,6 +94,8 @@ struct Source {
     skip: u64,
     /// Whether this run has sent or skipped something, so that its place is worth saving.
     has_moved: bool,
+    /// A line of its current file was skipped.
+    has_invalid: bool,
     /// Where the place is saved on this machine as well.
     saved: Option<SavedPlace>,
     /// The event times, if they are in the text.
@@ -106,13 +108,13 @@ impl Sending {
     /// Nothing is sent yet. Each sender has its place in `begins`.
     ///
     /// # Errors
-    /// The acknowledgements or the invalid lines have nowhere to go.
+    /// The acknowledgements have nowhere to go.
     pub(super) fn new(
         senders: Vec<ChannelSender>,
         begins: &[Begin],
         builder: &RecordBuilder,
         args: &args::Send,
-        lag: Lag,
+        (lag, invalid): (Lag, Option<InvalidLines>),
         mut progress: Progress,
         status: Status,
     ) -> Result<Sending> {
@@ -131,7 +133,7 @@ impl Sending {
             table: table(args)?,
             has_tails: args.follow || args.resume,
             sent: 0,
-            invalid: InvalidLines::open(args, status)?,
+            invalid,
             advice: None,
             fields: NamedFields::new(args, split(args).word(), status),
             acks,
@@ -167,6 +169,7 @@ impl Sending {
             sequence: begin.sequence,
             skip: begin.start.skip,
             has_moved: false,
+            has_invalid: false,
             saved: begin.saved.clone(),
             times: self.builder.line_times().map(|mut times| {
                 times.begin(&begin.before);
@@ -263,10 +266,11 @@ impl Sending {
                 }
             };
             match step {
-                Step::File { name, lines, header } => {
-                    self.sources[at].table.iter_mut().for_each(|table| table.begin(header.as_deref()));
+                Step::File { name, lines, table } => {
                     let source = &mut self.sources[at];
-                    (source.name, source.lines, source.is_new_file) = (name, lines, true);
+                    source.table = table.or_else(|| self.table.clone());
+                    (source.name, source.lines, source.is_new_file, source.has_invalid) =
+                        (name, lines, true, false);
                     if let (false, Some(times)) = (self.has_tails, &mut self.sources[at].times) {
                         times.begin(b"");
                     }
@@ -310,6 +314,7 @@ impl Sending {
 
     /// Says how many lines were not sent, or without what they should have.
     pub(super) fn report(&self) {
+        status::finish();
         if let Some(invalid) = &self.invalid {
             invalid.report();
         }
@@ -417,7 +422,7 @@ impl Sending {
                          header, give --columns",
                         source.name
                     ));
-                    self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&row))?;
+                    self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
                 }
                 match sent {
                     Ok(Some(sent)) => sent,
@@ -491,7 +496,7 @@ impl Sending {
         match &mut self.invalid {
             Some(invalid) => {
                 self.lag.add_skipped(at);
-                invalid.add(&why, rest)
+                invalid.add(&why, rest, !std::mem::replace(&mut source.has_invalid, true))
             }
             None => {
                 self.advice = self.is_split.then(|| self.how_to_send_the_others(at));

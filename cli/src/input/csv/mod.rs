@@ -132,10 +132,16 @@ impl Table {
         Ok(Table { columns: Some(Ok(Columns::parse(names.as_bytes())?)), is_given: true, ..Table::default() })
     }
 
-    /// Begins with another file, of which the `header` may have been passed.
-    pub(crate) fn begin(&mut self, header: Option<&[u8]>) {
-        if !self.is_given {
-            (self.columns, self.header) = (header.map(|header| Columns::parse(clean(header))), None);
+    /// Passes over a row that an earlier run has read. It may be a header.
+    pub(crate) fn pass(&mut self, row: &[u8]) {
+        let row = clean(row);
+        match &mut self.columns {
+            None if may_be_header(row) => self.columns = Some(Columns::parse(row)),
+            // Most rows need not be split.
+            Some(Ok(columns)) if columns.names.iter().all(|name| may_have(row, name)) => {
+                columns.take_order(&fields(row, columns.separator).unwrap_or_default());
+            }
+            _ => {}
         }
     }
 
@@ -152,7 +158,7 @@ impl Table {
         if is_empty(row, separators) {
             return Ok(None);
         }
-        let Some(columns) = &self.columns else {
+        let Some(columns) = &mut self.columns else {
             let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
             match columns.names.iter().find(|name| is_value(name)) {
                 Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
@@ -160,17 +166,13 @@ impl Table {
             }
             return Ok(None);
         };
-        let Columns { separator, names } =
-            columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
-        let fields = fields(row, *separator)?;
+        let columns = columns.as_mut().map_err(|why| format!("the file has no valid header ({why})"))?;
+        let fields = fields(row, columns.separator)?;
         // Exports that were put together. In a single column it may be a value.
-        if (names.len() > 1 || self.is_given) && fields.iter().map(|field| field.trim()).eq(names) {
+        if (columns.names.len() > 1 || self.is_given) && columns.take_order(&fields) {
             return Ok(None);
         }
-        let is_in_row = |name: &String| fields.iter().any(|field| field.trim() == name);
-        if names.len() > 1 && fields.len() == names.len() && names.iter().all(is_in_row) {
-            return Err("it is the header in another order, and the rows after it would get the wrong names: split the file here".into());
-        }
+        let names = &columns.names;
         if let Some(row) = self.header.take() {
             let alike = names.iter().zip(&fields).find(|(name, field)| has_digits_as(name, field));
             self.doubt = alike.map(|(name, _)| Doubt { row, name: name.clone() });
@@ -248,6 +250,21 @@ impl Columns {
         }
         Ok(Columns { separator, names })
     }
+
+    /// Returns whether `fields` are the names, in any order. The columns have that order from then on.
+    fn take_order(&mut self, fields: &[String]) -> bool {
+        let is_in_row = |name: &String| fields.iter().any(|field| field.trim() == name);
+        let is_header = fields.len() == self.names.len() && self.names.iter().all(is_in_row);
+        if is_header {
+            self.names = fields.iter().map(|field| field.trim().to_owned()).collect();
+        }
+        is_header
+    }
+}
+
+/// Returns false if no field of `row` is `name`, in which quotes would be doubled.
+fn may_have(row: &[u8], name: &str) -> bool {
+    name.contains('"') || memchr::memmem::find(row, name.as_bytes()).is_some()
 }
 
 /// A row without its byte-order mark and carriage return, and without the NUL bytes of a truncated file.

@@ -116,9 +116,9 @@ impl Backlog {
         Some(self.log.join(mark))
     }
 
-    /// Returns whether a path is from [`known_as`](Self::known_as): no real one is below a file.
-    pub(crate) fn has_named(known_as: &Path) -> bool {
-        known_as.parent().is_some_and(Path::is_file)
+    /// The log of a path from [`known_as`](Self::known_as). `None` for a real path, which is never below a file.
+    pub(crate) fn log_of(known_as: &Path) -> Option<&Path> {
+        known_as.parent().filter(|log| log.is_file())
     }
 }
 

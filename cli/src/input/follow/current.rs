@@ -11,7 +11,7 @@ use super::chunk_start::ChunkStart;
 use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
-use super::rows::Rows;
+use super::rows::{self, Rows};
 use super::{Options, Out, POLL_INTERVAL};
 use crate::input::content::{Content, Version};
 use crate::input::csv;
@@ -23,6 +23,8 @@ use crate::input::{PlaceWhen, Step};
 const PLACE_BYTES: u64 = 4 << 20;
 /// Bytes of a record that is too long, in one step.
 const EXCESS: usize = 1 << 20;
+/// The most lines of a file that is taken for a single value.
+const VALUE_LINES: u64 = 2;
 
 /// What is sent of the end of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +72,8 @@ pub(super) struct Current {
     pub(super) is_named: bool,
     /// A warning was given that its first lines are not split as the options say.
     pub(super) is_unmatched: bool,
+    /// A notice was given that it was written again with the same lines.
+    pub(super) has_mentioned_same: bool,
     /// It is the log itself, or was that before it was renamed, and so no copy of it.
     pub(super) is_original: bool,
     /// It is younger than the log, and so a copy of it: what it ends with goes on there.
@@ -106,6 +110,7 @@ impl Current {
             is_place_due: false,
             is_named: false,
             is_unmatched: false,
+            has_mentioned_same: false,
             is_original: false,
             is_copy: false,
             is_log_truncated: false,
@@ -224,22 +229,22 @@ impl Current {
             let is_due = is_seen && self.rest_due.is_some_and(|due| due <= Instant::now());
             end = if is_due { End::Lines } else { End::Open };
         }
-        // Only its first and last bytes were compared.
-        if self.is_log
-            && version.len == self.offset
-            && version.modified > self.modified
-            && self.offset > 2 * WINDOW as u64
-        {
+        if self.is_log && version.len == self.offset && version.modified > self.modified {
             // A write sets the time before the length.
             if options.follows && version.age() < POLL_INTERVAL {
                 return Ok(());
             }
-            options.status.tell(format_args!(
-                "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, give it \
-                 alone and add --from-start, which sends all its lines a second time",
-                self.path.display()
-            ));
-            self.modified = version.modified;
+            // Only its first and last bytes were compared.
+            if self.offset > 2 * WINDOW as u64 {
+                options.status.tell(format_args!(
+                    "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, give it \
+                     alone and add --from-start, which sends all its lines a second time",
+                    self.path.display()
+                ));
+                self.modified = version.modified;
+            } else if self.is_intact()? {
+                self.mention_same_lines(version.len, options);
+            }
         }
         let is_unchanged = is_seen || end != End::Last && self.only_rest_grew(version, options)?;
         if is_unchanged && (end == End::Open || self.rest.is_none()) {
@@ -262,10 +267,9 @@ impl Current {
         if self.line > 0 && !options.seals {
             self.pass_line_end(options)?;
         }
-        let header = header(&self.content, self.offset, options)?;
-        let rows = options.split.row_ends(header.as_deref());
-        if !std::mem::replace(&mut self.is_named, true) {
-            out(Step::File { name: self.path.display().to_string(), lines: self.line, header })?;
+        let rows = options.split.row_ends(header(&self.content, self.offset, options)?.as_deref());
+        if !self.is_named {
+            self.hand_over_name(options, out)?;
         }
         (self.rest, self.rest_due, self.last_row) = (None, None, None);
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
@@ -339,6 +343,30 @@ impl Current {
         }
         self.see(version);
         self.settle(options, options.pauses.place, out)
+    }
+
+    /// Says that the next records are of this file, and which columns they have.
+    fn hand_over_name(&mut self, options: &Options, out: Out<'_>) -> Result<()> {
+        let mut table = options.table.clone();
+        // The columns may have changed their order in any row. These are read only once another one follows.
+        self.is_named = table.is_none() || !self.content.bytes(self.offset, 1)?.is_empty();
+        if let Some(table) = table.as_mut().filter(|_| self.is_named) {
+            for chunk in rows_before(&self.content, self.offset, options)? {
+                chunk?.pieces().for_each(|piece| table.pass(piece.payload));
+            }
+        }
+        out(Step::File { name: self.path.display().to_string(), lines: self.line, table })
+    }
+
+    /// Says once that the log was written again as it was, if it is as short as a file with a sensor's current value.
+    pub(super) fn mention_same_lines(&mut self, len: u64, options: &Options) {
+        let is_value = (1..=VALUE_LINES).contains(&self.line) && !rows::is_export(&self.path, options);
+        if is_value && len == self.offset && !std::mem::replace(&mut self.has_mentioned_same, true) {
+            options.status.tell(format_args!(
+                "{} was modified, but has the same lines, which are not sent again. To send a value that repeats, append it to the file, or pipe it",
+                self.path.display()
+            ));
+        }
     }
 
     fn see(&mut self, version: Version) {
@@ -465,10 +493,22 @@ pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::R
     if !options.split.is_rows() {
         return Ok(None);
     }
-    let rows = Splitter::new(content.from(0)?.take(offset), options.split.clone(), options.limit);
-    Ok(rows.map_while(Result::ok).find_map(|found| {
-        let Found::Records(chunk) = found else { return None };
+    Ok(rows_before(content, offset, options)?.map_while(Result::ok).find_map(|chunk| {
         chunk.pieces().map(|piece| piece.payload).find(|row| csv::may_be_header(row)).map(<[u8]>::to_vec)
+    }))
+}
+
+/// The rows before `offset`, without those that are too long.
+fn rows_before(
+    content: &Content,
+    offset: u64,
+    options: &Options,
+) -> io::Result<impl Iterator<Item = Result<Chunk, InputError>>> {
+    let rows = Splitter::new(content.from(0)?.take(offset), options.split.clone(), options.limit);
+    Ok(rows.skipping(true).filter_map(|found| match found {
+        Ok(Found::Records(chunk)) => Some(Ok(chunk)),
+        Ok(Found::Excess(_)) | Err(InputError::TooLong { .. }) => None,
+        Err(error) => Some(Err(error)),
     }))
 }
 

@@ -80,6 +80,7 @@ pub(crate) use self::rows::Rows;
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
 use crate::input::content::{Content, FileId};
+use crate::input::csv::Table;
 use crate::input::split::Split;
 use crate::input::{PlaceWhen, Step};
 use crate::terminal::status::Status;
@@ -106,6 +107,8 @@ pub(crate) const RECORD_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) split: Split,
+    /// With `--csv`, before the first row of a file.
+    pub(crate) table: Option<Table>,
     /// Bytes of the longest record.
     pub(crate) limit: usize,
     /// Goes on for ever: a file may be missing, and lost lines are no error.
@@ -414,7 +417,9 @@ impl Tail {
                     (current.is_original, current.seen, current.is_named) = (is_log, None, false);
                     if truncation == Truncation::Overwritten && !self.options.seals {
                         // The next run would take the other file for a rotation, if the last place stayed there.
-                        current.modified = current.content.version()?.modified;
+                        let version = current.content.version()?;
+                        current.modified = version.modified;
+                        current.mention_same_lines(version.len, &self.options);
                         current.hand_over_place(current.next_place(), &self.options, out)?;
                     }
                     continue;
