@@ -46,7 +46,7 @@ const RECV_HELP: &str = "\
 Patterns:
   * in the name of a channel matches any text within one level, ** any number of levels.
   logs/* matches logs/web; logs/** also logs, logs/a/b.
-  Channels that are created later are received too, from the first record that they still have. Records that such a channel has deleted before recv first finds it are not reported as a gap.
+  Channels that are created later are received too, from their first record.
   Given by its name, a channel that is deleted ends recv with an error, and a position in it is not valid in a new one.
   If a channel of a pattern is deleted and created again, recv warns, but does not exit with 3: it cannot tell whether the old one had unread records.
 
@@ -66,8 +66,7 @@ Filter (--filter):
   Fields:      key, payload, size, offset, time, header.NAME, json.PATH (json.user.tags[0])
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
-  Lines:       in a record of several lines, matches '(?m)^Error' finds the start of any line
-  Bytes:       . matches only UTF-8; for lines that may have other bytes, write matches '(?-u)ERROR.*failed'
+  Lines:       in a record of several lines, (?m)^ is the start of any line, and (?s) lets . match newlines: matches '(?s)ERROR.*Timeout'
   Any case:    FIELD icontains 'error'; FIELD imatches 'err(or)?'
   Also:        FIELD exists; FIELD in (A, B)
   Conditions are joined with `and`, `or`, `not` and parentheses.
@@ -86,20 +85,21 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch, pos)'
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos)'
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
-    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT OR IGNORE INTO orders
+    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders
       SELECT coalesce(iif(json_valid(body),
           nullif(coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'), ''), NULL), r ->> 'position'),
         body, r ->> 'epoch', r ->> 'offset'
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
-        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))\"
+        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
+      WHERE true ON CONFLICT (id) DO NOTHING\"
   This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
 ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
-If your IDs have another name, change the script. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
+If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):

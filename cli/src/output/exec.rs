@@ -3,6 +3,7 @@
 //! A record counts as received when its command has succeeded. After a SIGKILL, or a failure, the next run starts with the same
 //! record: a command sees each record at least once.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::io::{self, Seek, Write};
 use std::num::NonZeroU32;
@@ -16,7 +17,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use netchan_proto::{ChannelName, Position, Record, Timestamp};
 use rustix::event::Timespec;
 use tokio::process::Command;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::args::{OnFailure, time};
 use crate::exit::Exit;
@@ -30,6 +31,9 @@ use crate::terminal::status::Status;
 
 /// The first delay before a failed command is run again, and the longest.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+
+/// A command that runs this long may hang.
+const SLOW: Duration = Duration::from_secs(30);
 
 /// Looks at the output without blocking.
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -97,7 +101,10 @@ impl Exec {
         stop: &mut Stop,
         status: Status,
     ) -> Result<Outcome> {
-        let ended = self.run(batch).await.context("the command of --exec cannot be run")?;
+        let ended = tokio::select! {
+            ended = self.run(batch) => ended.context("the command of --exec cannot be run")?,
+            never = mention_slow(status) => match never {},
+        };
         if ended.is_success() {
             return Ok(Outcome::Done);
         }
@@ -139,6 +146,18 @@ impl Exec {
             }
         }
         Ok(CommandExit(shell(&self.command, &input, variables)?.status().await?))
+    }
+}
+
+/// Says from time to time that the command is still running, at growing intervals.
+async fn mention_slow(status: Status) -> Infallible {
+    let (start, mut after) = (Instant::now(), SLOW);
+    loop {
+        sleep_until(start + after).await;
+        status.tell(format_args!(
+            "the command of --exec has run for {after:?}, and later records wait for it; `timeout 60 COMMAND` would limit it"
+        ));
+        after *= 2;
     }
 }
 

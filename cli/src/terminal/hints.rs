@@ -28,9 +28,12 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
                 .rsplit_once(':')
                 .and_then(|(host, rest)| rest.split_once('/').map(|(port, _)| format!(" {host}:{port}")));
             let here = if place.is_none() && target.contains('*') { " on this machine" } else { "" };
+            // A grant hides the channels that it does not cover.
+            let hidden = if place.is_some() && target.contains('*') { " that you may read" } else { "" };
             let place = place.unwrap_or_default();
-            let text =
-                format!("there is no channel {target}{here}; netchan ls{place} lists the existing ones");
+            let text = format!(
+                "there is no channel {target}{here}{hidden}; netchan ls{place} lists the existing ones"
+            );
             if target.rsplit('/').next() == Some("*") && !target.contains("**") {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }

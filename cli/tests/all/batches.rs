@@ -86,6 +86,8 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let orders = b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     shell(&dir, &commands.replace("netchan", "$NC")).success();
+    dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
+    shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
     assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4", "-||5"]);

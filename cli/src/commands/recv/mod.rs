@@ -166,6 +166,12 @@ fn has_position_in_partitions(args: &args::Recv) -> bool {
     saved.is_ok_and(|saved| saved.is_some_and(|saved| !saved.positions.is_empty()))
 }
 
+/// Returns whether the node has answered, but not accepted the token.
+fn is_refused(error: &anyhow::Error) -> bool {
+    let error = error.downcast_ref::<Error>();
+    error.is_some_and(|error| matches!(error.kind(), ErrorKind::Permission | ErrorKind::Auth))
+}
+
 fn is_partitioned(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<Error>();
     error.is_some_and(|error| matches!(error.kind(), ErrorKind::Partitioned { .. }))
@@ -270,7 +276,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ended => ended,
     };
     let finished = receiving.finish().await;
-    if receiving.is_unreached() {
+    if receiving.is_unreached() && !ended.as_ref().is_err_and(is_refused) {
         mention_unsaved();
     }
     if ended.is_err() {
