@@ -171,7 +171,11 @@ fn known_encoding(rest: &mut &str) -> Encoding {
 }
 
 fn time_format(rest: &mut &str) -> Result<TimeFormat, String> {
-    Ok(match braces(rest)? {
+    let format = braces(rest)?;
+    if known_encoding(&mut { *rest }) != Encoding::Plain {
+        return Err("a time takes no encoding such as {csv}: write any quotes into the format".into());
+    }
+    Ok(match format {
         None => TimeFormat::Rfc3339,
         Some("s") => TimeFormat::Unix(1),
         Some("ms") => TimeFormat::Unix(1_000),

@@ -96,8 +96,8 @@ Loading a database:
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
-      WHERE true ON CONFLICT (id) DO NOTHING\"
-  This removes a carriage return and a byte-order mark. JSON such as {\"id\":7} is stored under its ID, and later records with that \
+      WHERE body IS NOT '' ON CONFLICT (id) DO NOTHING\"
+  This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID, and later records with that \
 ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
 If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.

@@ -101,7 +101,7 @@ pub(crate) struct Send {
     /// at any time, and repeats no line; run it first to keep their order. It also adds files that this command has reported as lost, once they are back.
     ///
     /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
-    /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd is left out with a
+    /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd, or a damaged one, is left out with a
     /// warning. logrotate's `copytruncate` itself drops lines that come between its copy and the truncation; its `copy`, which does not empty the log, repeats lines if it happens while this command is down. Lines that a program
     /// still appends to the newest rotated file are sent, but not those to an older or compressed one. To follow worker-1.log beside
     /// worker.log, name it too, or give a pattern or the directory.
@@ -234,7 +234,7 @@ pub(crate) struct Send {
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
     /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
-    /// field, has null there, or is no JSON, gets the time of the line before; one with another value there is invalid.
+    /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
     /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the

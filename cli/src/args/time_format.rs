@@ -94,7 +94,7 @@ impl TimeFormat {
         }
         let sample = if format.has_zone { sample + "+0000" } else { sample };
         if format.parse(sample.as_bytes(), now.time_zone(), &mut Known::default()).is_none() {
-            return Err("the format needs a date or a time of day, as '%Y-%m-%d %H:%M:%S' has".into());
+            return Err("the format has no whole date or time of day, as '%Y-%m-%d %H:%M:%S' has: %m is the month, and %M the minute".into());
         }
         Ok(format)
     }

@@ -178,7 +178,7 @@ impl LineTimes {
             Place::InText { format, zone, known } => (format, zone, known),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
-                let text = json::at_path(line, path).ok().flatten();
+                let text = json::at_path(line, path).ok().flatten().filter(|text| !text.is_empty());
                 return text.map(|text| unit.read(&path.join("."), &text)).transpose();
             }
         };

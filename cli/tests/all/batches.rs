@@ -90,7 +90,7 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
-    assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4", "-||5"]);
+    assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);
 }
 
 #[test]

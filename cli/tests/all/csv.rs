@@ -199,3 +199,16 @@ fn a_new_file_for_invalid_rows_in_the_followed_directory_is_not_sent() {
     fs::write(dir.path("in/z.csv"), "id,item\n4,ale\n").unwrap();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "4"]);
 }
+
+#[test]
+fn rows_that_wait_after_a_stray_quote_are_sent_when_the_export_is_overwritten() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "id,item\n1,a\n2,\"b\n3,c\n4,d\n").unwrap();
+    let mut sender = dir.spawn("send x a.csv --follow --csv --complete --skip-invalid --listen none");
+    sender.wait_for_line("quote");
+    fs::write(dir.path("a.csv"), "id,item\n5,e\n").unwrap();
+    assert_eq!(
+        dir.run("recv x --from earliest --count 4 --format %j{id}").success().lines(),
+        ["1", "3", "4", "5"]
+    );
+}

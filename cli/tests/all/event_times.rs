@@ -173,3 +173,15 @@ fn a_leap_second_and_ten_decimal_places_are_read_in_lines_as_everywhere() {
     let times = dir.run("recv x --from earliest --count 1 --format %e").success().lines();
     assert_eq!(times, ["2017-01-01T00:00:00.000000000Z"]);
 }
+
+#[test]
+fn a_range_without_records_is_said_to_go_by_the_time_of_sending_if_they_have_event_times() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send with --event-time now --listen none", b"a\n").success();
+    dir.run_with_stdin("send without --listen none", b"a\n").success();
+    let between = jiff::Timestamp::now().as_millisecond() + 1;
+    for (channel, has_advice) in [("with", true), ("without", false)] {
+        let done = dir.run(&format!("recv {channel} --since {between} --until {}", between + 1)).success();
+        assert_eq!(done.stderr.contains("--by event-time"), has_advice, "{}", done.stderr);
+    }
+}

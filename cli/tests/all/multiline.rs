@@ -147,5 +147,5 @@ fn a_run_that_splits_the_log_in_another_way_says_so() {
     append(&dir, "10:01 one\n");
     dir.run("send x app.log --resume").success();
     let said = dir.run(&format!("send x app.log --resume {FIRST}")).success().stderr;
-    assert!(said.contains("in another way than in the last run"), "{said}");
+    assert!(said.contains("so far were sent with another"), "{said}");
 }

@@ -361,3 +361,25 @@ fn a_value_that_is_written_again_is_said_not_to_be_sent() {
         sender.wait_for_line("has the same lines, which are not sent again");
     }
 }
+
+#[test]
+fn a_log_is_followed_after_a_damaged_archive_of_the_file_that_was_being_sent() {
+    let dir = TestDir::new();
+    run(
+        &dir,
+        "seq 2000 >a.log; $NC send x a.log --resume; seq 2001 90000 >>a.log; mv a.log a.log.1; gzip a.log.1",
+    );
+    run(&dir, "truncate -s 20000 a.log.1.gz; echo new >a.log");
+    let refused = shell(&dir, "$NC send x a.log --resume").code(1).stderr;
+    assert!(refused.contains("is damaged after line") && refused.contains("move it"), "{refused}");
+    let mut sender = follow(&dir, "a.log");
+    sender.wait_for_line("its later lines are lost");
+    dir.run("recv x --from earliest --count 1 --filter payload^='n'").success();
+    sender.kill();
+    run(&dir, "echo newer >>a.log; $NC send x a.log --resume");
+    let all = received(&dir);
+    let numbers: Vec<_> = all.strip_suffix(" new newer").unwrap().split(' ').collect();
+    assert!(
+        numbers.len() > 2000 && numbers.iter().zip(1..).all(|(line, number)| *line == number.to_string())
+    );
+}

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::notices::ANSWER_TIME;
-use crate::args;
 use crate::args::format::{Field, Part};
+use crate::args::{self, By};
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
@@ -41,13 +41,27 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         pause = MAX_PAUSE.min(pause * 2);
     }
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
-    let effect = if saves { " Later runs do not look again at records that do not match now" } else { "" };
+    let effect = if saves { " The saved position moves past records that do not match" } else { "" };
     let mut told = BTreeSet::new();
     for (channel, record) in latest {
         let Ok(json) = serde_json::from_slice(&record.payload) else { continue };
         for hint in hints(&json, filter, &paths).into_iter().filter(|hint| told.insert(hint.clone())) {
             status.tell(format_args!("{channel}: {hint}{effect}"));
         }
+    }
+}
+
+/// After a range of times without a record: says so if the records have event times, which may have been meant.
+pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, status: Status) {
+    if args.start.since.is_none() || args.until.is_none() || args.by != By::Time || args.via.is_some() {
+        return;
+    }
+    let mut latest = Vec::new();
+    let _ = timeout(ANSWER_TIME, add_latest(node, &args.target, &mut latest)).await;
+    if latest.iter().any(|(_, record)| record.event_time().is_some()) {
+        status.tell(
+            "nothing was found by the time of sending; --by event-time goes by the times in the records",
+        );
     }
 }
 

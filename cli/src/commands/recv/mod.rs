@@ -287,6 +287,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if ended.is_ok() {
         receiving.explain_nothing();
     }
+    if receiving.is_empty() && ended.is_ok() && args.position.is_none() && args.cursor.is_none() {
+        misspelt::mention_event_times(&node, args, status).await;
+    }
     let exit = receiving.exit();
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();
     if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {

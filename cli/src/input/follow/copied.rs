@@ -142,8 +142,8 @@ impl Tail {
             // Nothing was read, so that the copy is a file like any other.
         } else if current.has_lines_in(&current.content, &self.options)? {
             self.options.status.warn(edited(&self.path));
-        } else if let Some(row) = current.last_row.take().filter(|_| current.placed.is_some()) {
-            out(Step::Chunk(row))?;
+        } else if !current.last_rows.is_empty() && current.placed.is_some() {
+            current.last_rows.drain(..).try_for_each(|rows| out(Step::Chunk(rows)))?;
             self.options.status.tell(replaced(&self.path));
         } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
             match rows::is_export(&self.path, &self.options) {

@@ -12,7 +12,7 @@ use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
 use super::rows::{self, Rows};
-use super::{Options, Out, POLL_INTERVAL};
+use super::{Options, Out, POLL_INTERVAL, packed};
 use crate::input::content::{Content, Version};
 use crate::input::csv;
 use crate::input::encoding::Kind;
@@ -62,8 +62,8 @@ pub(super) struct Current {
     pub(super) rest: Option<u64>,
     /// When that is sent if no more lines come, though its first line is all that tells where a record begins.
     pub(super) rest_due: Option<Instant>,
-    /// That record, if files are complete: it is sent if the file is overwritten before it is quiet.
-    pub(super) last_row: Option<Chunk>,
+    /// That record, if files are complete: it is sent if the file is overwritten before it is quiet. After a stray quote these are several rows.
+    pub(super) last_rows: Vec<Chunk>,
     /// That record is a row with a quote that is not closed.
     pub(super) is_in_quotes: bool,
     /// The last record ended where the file did at that time. Only a place tells the next run.
@@ -105,7 +105,7 @@ impl Current {
             placed: None,
             rest: None,
             rest_due: None,
-            last_row: None,
+            last_rows: Vec::new(),
             is_in_quotes: false,
             is_place_due: false,
             is_named: false,
@@ -271,7 +271,7 @@ impl Current {
         if !self.is_named {
             self.hand_over_name(options, out)?;
         }
-        (self.rest, self.rest_due, self.last_row) = (None, None, None);
+        (self.rest, self.rest_due, self.last_rows) = (None, None, Vec::new());
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
@@ -293,11 +293,22 @@ impl Current {
                     self.rest = Some(version.len);
                     self.rest_due = (!chunk.is_unterminated()).then(|| due(version, options));
                     self.is_in_quotes = options.split.is_rows() && rows.is_in_quotes(chunk.bytes());
-                    self.last_row = Some(chunk).filter(|_| options.is_complete);
+                    if options.is_complete {
+                        let rest = Splitter::new(chunk.bytes(), options.split.clone(), options.limit);
+                        self.last_rows = records(rest.in_table(rows)).collect::<Result<_, _>>()?;
+                    }
                     self.see_head()?;
                     break;
                 }
                 Ok(Found::Records(chunk)) => chunk,
+                Err(InputError::Read { source, .. })
+                    if self.content.is_gzip && !self.is_log && packed::is_damage(&source) =>
+                {
+                    let text = packed::damaged_rest(&self.path, self.line, &source, options.follows);
+                    ensure!(options.follows, text);
+                    out(Step::Lost(text))?;
+                    break;
+                }
                 Err(error) => {
                     let InputError::TooLong { size, at_least: false, .. } = error else {
                         return Err(error).with_context(|| self.path.display().to_string());
@@ -383,8 +394,8 @@ impl Current {
         let is_measured = options.skips
             || version.len - self.offset.min(version.len) <= options.limit as u64 * MAX_MEASURED;
         let from = self.offset.max((rest + 1).saturating_sub(delimiter.len() as u64));
-        let keeps_row = self.last_row.as_ref().is_some_and(|row| row.bytes().len() < WINDOW);
-        self.last_row = None;
+        let kept: usize = std::mem::take(&mut self.last_rows).iter().map(|rows| rows.bytes().len()).sum();
+        let keeps_row = (1..WINDOW).contains(&kept);
         if self.content.is_gzip
             || keeps_row
             || version.len < rest
@@ -498,18 +509,22 @@ pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::R
     }))
 }
 
-/// The rows before `offset`, without those that are too long.
+/// The rows before `offset`.
 fn rows_before(
     content: &Content,
     offset: u64,
     options: &Options,
 ) -> io::Result<impl Iterator<Item = Result<Chunk, InputError>>> {
-    let rows = Splitter::new(content.from(0)?.take(offset), options.split.clone(), options.limit);
-    Ok(rows.skipping(true).filter_map(|found| match found {
+    Ok(records(Splitter::new(content.from(0)?.take(offset), options.split.clone(), options.limit)))
+}
+
+/// The records that are not too long.
+fn records(splitter: Splitter<impl Read>) -> impl Iterator<Item = Result<Chunk, InputError>> {
+    splitter.skipping(true).filter_map(|found| match found {
         Ok(Found::Records(chunk)) => Some(Ok(chunk)),
         Ok(Found::Excess(_)) | Err(InputError::TooLong { .. }) => None,
         Err(error) => Some(Err(error)),
-    }))
+    })
 }
 
 /// Whether a record to which more may belong is sent now.

@@ -11,7 +11,7 @@ use anyhow::Result;
 use super::current::{Current, End};
 use super::past::Mark;
 use super::place::Relation;
-use super::{Out, Tail};
+use super::{Out, Tail, packed};
 
 /// How long a rotated file is read on after its last line, unless it is the newest one.
 pub(super) const LATE_TIME: Duration = Duration::from_secs(60);
@@ -58,7 +58,12 @@ impl Tail {
             if file.seen == Some(version) || !file.is_intact()? {
                 continue;
             }
-            if !file.content.has(delimiter, file.offset)? {
+            let has_line = match file.content.has(delimiter, file.offset) {
+                // That was reported when the file was read.
+                Err(error) if packed::is_damage(&error) => false,
+                has_line => has_line?,
+            };
+            if !has_line {
                 file.seen = Some(version);
                 continue;
             }

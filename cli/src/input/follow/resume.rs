@@ -174,7 +174,8 @@ impl Tail {
         );
         if matches!(&note, Note::Place { place, .. } if place.split != split && place.offset > 0) {
             self.options.status.warn(format_args!(
-                "{} is split into records in another way than in the last run: if that is not meant, give --null, --delimiter, --csv or --multiline as before",
+                "the lines of {} so far were sent with another --null, --delimiter, --csv or --multiline, and stay so. To send them again \
+                 with these options, add --from-start once",
                 self.path.display()
             ));
         }
@@ -414,7 +415,7 @@ impl Tail {
         format!(
             "{} has changed since it was sent: neither it nor a rotated file begins with what was sent, so this run leaves it out. To send \
              all that it has now, rename it, or give it alone and add --from-start; lines that it had before too then come twice. To skip it, \
-             leave it out, or move it out of a given directory. {SHARED_SOURCE}",
+             leave it out, or move it out of a given directory. For exports that replace each other, use --complete. {SHARED_SOURCE}",
             self.path.display()
         )
     }
