@@ -33,7 +33,7 @@ pub(super) fn find<'a>(filter: &Ast, payload: &'a [u8], path: &[Step]) -> Option
             Step::Index(index) => at.enter_item(*index)?,
         }
     }
-    at.value(path.is_empty())
+    at.value(path.last())
 }
 
 struct Cursor<'a> {
@@ -66,8 +66,8 @@ impl<'a> Cursor<'a> {
         Some(())
     }
 
-    /// Parses the value at the current position. Unless it `is_whole` payload, something must follow it: `{"a":2` may have been `{"a":25}`.
-    fn value(mut self, is_whole: bool) -> Option<Value<'a>> {
+    /// Parses the value at the current position. `last` is the step that led to it, if any.
+    fn value(mut self, last: Option<&Step>) -> Option<Value<'a>> {
         self.pass_space();
         match *self.rest.first()? {
             b'"' => {
@@ -76,12 +76,21 @@ impl<'a> Cursor<'a> {
             }
             b'{' | b'[' => Some(Value::Container),
             _ => match self.scalar() {
-                _ if self.rest.is_empty() && !is_whole => None,
+                _ if last.is_some_and(|last| !self.ends_scalar(last)) => None,
                 b"true" => Some(Value::True),
                 b"false" => Some(Value::False),
                 b"null" => Some(Value::Null),
                 text => Decimal::parse(text).map(Value::Number),
             },
+        }
+    }
+
+    /// Returns whether the scalar before the current position is whole: `{"a":2` may have been `{"a":25}`, and `{"a":2,5}` means 2.5.
+    fn ends_scalar(&self, step: &Step) -> bool {
+        match (step, self.rest.trim_ascii_start()) {
+            (Step::Name(_), [b',', next @ ..]) => matches!(next.trim_ascii_start(), [] | [b'"' | b'}', ..]),
+            (_, [] | [b',' | b']' | b'}', ..]) => !self.rest.is_empty(),
+            _ => false,
         }
     }
 
@@ -176,6 +185,18 @@ fn end_of_plain(bytes: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use crate::filter::{Filter, View};
+
+    /// NC-FLT-007
+    #[test]
+    fn a_number_that_goes_on_after_a_comma_or_a_space_is_none() {
+        let filter = Filter::parse("json.a exists").unwrap();
+        for (line, expected) in
+            [(r#"{"a":30,9}"#, false), (r#"{"a":3 5}"#, false), (r#"{"a":3 , "b":9}"#, true)]
+        {
+            let record = View { payload: line.as_bytes(), ..View::default() };
+            assert_eq!(filter.matches(&record), Ok(expected), "{line}");
+        }
+    }
 
     #[test]
     fn a_line_that_was_cut_off_has_no_fields_of_the_one_after_it() {

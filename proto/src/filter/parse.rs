@@ -292,7 +292,9 @@ impl AstBuilder<'_> {
                 Step::Name(name)
             } else if let Some(after) = rest.strip_prefix('[') {
                 let digits = after.find(|c: char| !c.is_ascii_digit()).unwrap_or(after.len());
-                let Ok(index) = after[..digits].parse() else { return expected(after, "an index from 0 on") };
+                let Ok(index) = after[..digits].parse() else {
+                    return expected(after, r#"an index from 0 on; a name follows a dot, as in json."a b""#);
+                };
                 let Some(after) = after[digits..].strip_prefix(']') else {
                     return expected(&after[digits..], "']'");
                 };
