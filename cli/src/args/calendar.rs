@@ -1,6 +1,6 @@
 //! Times as people type them: `yesterday 08:00`, `00:30`, `2026-03-04 05:06 +0100`, and numbers since 1970.
 
-use jiff::civil::{Date, Time};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ToSpan, Zoned};
 
@@ -13,6 +13,10 @@ pub(super) fn parse(text: &str, now: &Zoned) -> Option<Timestamp> {
         Some((text, zone)) => (text, zone),
         None => (text, now.time_zone().clone()),
     };
+    // As in the logs of web servers.
+    if let Ok(time) = DateTime::strptime("%d/%b/%Y:%H:%M:%S", text) {
+        return zone.to_timestamp(time).ok();
+    }
     let today = now.with_time_zone(zone.clone()).date();
     let (day, time) = match text.split_once([' ', 'T']) {
         Some((day, time)) => (day, Some(time.trim_start())),
@@ -101,6 +105,7 @@ mod tests {
             ("1:00", "2026-03-05T00:00:00Z"),
             ("yesterday 8:00:05", "2026-03-04T07:00:05Z"),
             ("2026-03-04T5:06Z", "2026-03-04T05:06:00Z"),
+            ("04/Mar/2026:05:06:07 +0200", "2026-03-04T03:06:07Z"),
             ("today UTC", "2026-03-05T00:00:00Z"),
             ("2026-03-04", "2026-03-03T23:00:00Z"),
             ("2026-03-04 05:06", "2026-03-04T04:06:00Z"),

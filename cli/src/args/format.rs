@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use netchan_proto::Timestamp;
 
+use crate::args::field_path::FieldPath;
 use crate::args::time;
 
 /// A parsed template.
@@ -124,10 +125,8 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
             Some(name) => Part::Field(Field::Header(name.to_owned()), encoding(rest)?),
             None => Part::Headers,
         },
-        'j' => match braces(rest)?.filter(|path| !path.split('.').any(str::is_empty)) {
-            Some(path) => {
-                Part::Field(Field::Json(path.split('.').map(String::from).collect()), encoding(rest)?)
-            }
+        'j' => match braces(rest)?.and_then(|path| path.parse().ok()) {
+            Some(FieldPath(path)) => Part::Field(Field::Json(path), encoding(rest)?),
             None => return Err("%j needs the name of a JSON field, as in %j{user.id}".into()),
         },
         'c' => Part::Field(Field::Channel, known_encoding(rest)),

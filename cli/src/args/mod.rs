@@ -10,6 +10,7 @@ mod copy;
 mod cursor;
 mod demo;
 mod doctor;
+pub(crate) mod field_path;
 mod filter;
 pub(crate) mod format;
 mod grant;

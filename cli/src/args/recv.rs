@@ -55,7 +55,7 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
-  %j{PATH}  field of a JSON payload, such as %j{user.id}; nothing if it is missing or NaN, or the JSON is damaged
+  %j{PATH}  field of a JSON payload, such as %j{user.id} or %j{\"pm2.5\"}; nothing if it is missing or NaN, or the JSON is damaged
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
   %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
@@ -63,7 +63,7 @@ Format (--format):
 prints local time: %t{%H:%M:%S}.
 
 Filter (--filter):
-  Fields:      key, payload, size, offset, time, header.NAME, json.PATH (json.user.tags[0])
+  Fields:      key, payload, size, offset, time, header.NAME, json.PATH (json.user.tags[0], json.\"pm2.5\")
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
   Lines:       in a record of several lines, (?m)^ is the start of any line, and (?s) lets . match newlines: matches '(?s)ERROR.*Timeout'

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Arg, ArgGroup, Args};
 use regex::bytes::Regex;
 
+use super::field_path::FieldPath;
 use super::options::{
     CONNECTION, Cluster, Cutting, Delimiter, Home, INPUT, Keeping, Listen, SETTINGS, delimiter, joins,
 };
@@ -107,8 +108,7 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB that is renamed into place or made while this command is
-    /// down; other edits may go unnoticed.
+    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
@@ -193,7 +193,7 @@ pub(crate) struct Send {
     pub(crate) json: bool,
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
-    /// The first row of each FILE is its header and is not sent, unless --columns is given. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
+    /// The first row of each FILE is its header and is not sent, unless --columns is given; a title above it (Orders,,) is invalid. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
     /// separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes. A row with another number of
     /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped. --key-field and --event-time take the name of a column.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
@@ -221,7 +221,7 @@ pub(crate) struct Send {
     ///
     /// The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON ends the
     /// command, also under --follow, unless --skip-invalid is given.
-    #[arg(long, help_heading = RECORDS, value_name = "FIELD", value_parser = path, conflicts_with = "key_delimiter")]
+    #[arg(long, help_heading = RECORDS, value_name = "FIELD", conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,
     /// Header for all records; can be repeated
     #[arg(short = 'H', long = "header", help_heading = RECORDS, value_name = "NAME=VALUE", value_parser = header)]
@@ -293,17 +293,4 @@ fn event_time(text: &str) -> Result<EventTime, String> {
         return Err("a format is written with %, as in '%Y-%m-%d %H:%M:%S'".into());
     }
     text.parse()
-}
-
-/// Path of a field in a JSON object, from the outermost name to the innermost.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FieldPath(pub(crate) Vec<String>);
-
-fn path(text: &str) -> Result<FieldPath, String> {
-    let names: Vec<String> = text.split('.').map(String::from).collect();
-    if names.iter().any(String::is_empty) {
-        Err("expected NAME or NAME.NAME".into())
-    } else {
-        Ok(FieldPath(names))
-    }
 }

@@ -127,11 +127,7 @@ impl std::str::FromStr for EventTime {
                 return Err(format!("unknown unit {{{other}: expected {{s}}, {{ms}}, {{us}} or {{ns}}"));
             }
         };
-        let path: Vec<String> = path.split('.').map(String::from).collect();
-        if path.iter().any(String::is_empty) {
-            return Err("expected a field: NAME or NAME.NAME".into());
-        }
-        Ok(EventTime::Field(path, TimeUnit(unit)))
+        Ok(EventTime::Field(path.parse::<super::field_path::FieldPath>()?.0, TimeUnit(unit)))
     }
 }
 

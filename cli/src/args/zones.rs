@@ -25,7 +25,7 @@ const AREAS: [&str; 11] = [
     "US",
 ];
 
-/// Abbreviations, with their minutes east of UTC unless several zones have them.
+/// Abbreviations, with their minutes east of UTC unless that is too unclear. The local zone comes first.
 const ABBREVIATIONS: [(&str, Option<i32>); 31] = [
     ("ACDT", Some(630)),
     ("ACST", Some(570)),

@@ -78,7 +78,7 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
             hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
         }
         if let Some((field, text)) = unreadable_number(json, filter) {
-            hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is, and matches no comparison with one."));
+            hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is: a comparison with one is false."));
         }
     } else if json.is_object() && compares_payload(filter) {
         hints.push(
@@ -184,7 +184,17 @@ fn similar(json: &Value, path: &[String]) -> Option<String> {
             !name.chars().filter(char::is_ascii_digit).eq(other.chars().filter(char::is_ascii_digit));
         distance <= usize::from(name.len() >= MIN_NAME) && !has_other_number
     };
-    fields.keys().find(is_similar).cloned()
+    let dotted = path.join(".");
+    if fields.contains_key(&dotted) {
+        return Some(format!("\"{dotted}\""));
+    }
+    let outer = || {
+        fields
+            .iter()
+            .find(|(_, inner)| inner.get(name).is_some())
+            .map(|(outer, _)| format!("{outer}.{dotted}"))
+    };
+    fields.keys().find(is_similar).cloned().or_else(outer)
 }
 
 #[cfg(test)]
@@ -193,12 +203,14 @@ mod tests {
 
     #[test]
     fn only_a_near_miss_is_named() {
-        let json = serde_json::json!({"celsius": 1, "user": {"name": 2}, "t": 3, "temp1": 4});
+        let json = serde_json::json!({"celsius": 1, "user": {"name": 2}, "t": 3, "temp1": 4, "pm2.5": 5});
         for (path, expected) in [
             ("celcius", Some("celsius")),
             ("user.nmae", Some("user.name")),
             ("json.celsius", Some("celsius")),
             ("T", Some("t")),
+            ("pm2.5", Some("\"pm2.5\"")),
+            ("name", Some("user.name")),
             ("celsius", None),
             ("error", None),
             ("v", None),
