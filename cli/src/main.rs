@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         }
         hints::token_as_file(&words).inspect(|warning| status.warn(warning));
         if let Command::Send(send) = &cli.command {
-            hints::misplaced_value(&words, &send.files).inspect(|warning| status.warn(warning));
+            hints::misplaced_value(&words, &send.files)?.inspect(|warning| status.warn(warning));
             hints::needless_token(&words, send).inspect(|notice| status.tell(notice));
         }
         run(cli.command.clone(), &settled, status)

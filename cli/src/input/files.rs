@@ -74,12 +74,8 @@ pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Sta
     Ok(files)
 }
 
-/// Those of the `written` files of [`inputs`] that are regular files.
-pub(crate) fn ids(written: &[(PathBuf, &str)]) -> Vec<FileId> {
-    written.iter().filter_map(|(path, _)| id(path)).collect()
-}
-
-fn id(path: &Path) -> Option<FileId> {
+/// The id of a regular file.
+pub(crate) fn id(path: &Path) -> Option<FileId> {
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
     path.metadata().ok().filter(Metadata::is_file).map(|metadata| FileId::of(&metadata))
 }

@@ -103,17 +103,23 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
 }
 
 /// A warning if one of the `files` to send seems to be meant as the value of `--skip-invalid`, which needs an equals sign.
-pub(crate) fn misplaced_value(words: &[OsString], files: &[PathBuf]) -> Option<String> {
-    let after = &words.windows(2).find(|pair| pair[0] == "--skip-invalid")?[1];
-    let (index, file) = files.iter().enumerate().find(|(_, file)| file.as_os_str() == after)?;
-    let is_pattern = after.as_encoded_bytes().contains(&b'*');
+///
+/// # Errors
+/// It is apart from the other files, so that it is surely meant so.
+pub(crate) fn misplaced_value(words: &[OsString], files: &[PathBuf]) -> anyhow::Result<Option<String>> {
+    let after = words.windows(2).find(|pair| pair[0] == "--skip-invalid").map(|pair| Path::new(&pair[1]));
+    let Some((index, file)) = files.iter().enumerate().find(|(_, file)| after == Some(file)) else {
+        return Ok(None);
+    };
+    let advice = format!("To keep invalid lines in it, write --skip-invalid={}", file.display());
+    anyhow::ensure!(
+        index == 0,
+        "{} follows --skip-invalid. {advice}; to send it, name it with the other files",
+        file.display()
+    );
+    let is_pattern = file.as_os_str().as_encoded_bytes().contains(&b'*');
     let has_input = is_pattern || file.metadata().is_ok_and(|it| !it.is_file() || it.len() > 0);
-    (index > 0 || !has_input).then(|| {
-        format!(
-            "{0} is taken as a file to send. To keep invalid lines in it, write --skip-invalid={0}",
-            file.display()
-        )
-    })
+    Ok((!has_input).then(|| format!("{} is taken as a file to send. {advice}", file.display())))
 }
 
 /// A warning if the value of `--token` in the command line `words` is the name of a file.

@@ -280,7 +280,7 @@ fn a_file_after_skip_invalid_is_not_taken_as_input_in_silence() {
     let dir = TestDir::new();
     fs::write(dir.path("in"), "1\n").unwrap();
     fs::write(dir.path("bad"), "").unwrap();
-    assert_says(&dir.run("send x in --skip-invalid bad").success().stderr, &["--skip-invalid=bad"]);
+    assert_says(&dir.run("send x in --skip-invalid bad").code(1).stderr, &["--skip-invalid=bad"]);
     assert_says(&dir.run("send x --skip-invalid new in").code(1).stderr, &["--skip-invalid=new"]);
     assert_eq!(dir.run("send x --skip-invalid in").success().stderr, "");
 }

@@ -212,3 +212,16 @@ fn rows_that_wait_after_a_stray_quote_are_sent_when_the_export_is_overwritten() 
         ["1", "3", "4", "5"]
     );
 }
+
+#[test]
+fn a_mistaken_file_for_invalid_rows_is_refused_and_left_as_it_is() {
+    let dir = TestDir::new();
+    for name in ["a.csv", "bad.csv"] {
+        fs::write(dir.path(name), "id\n1").unwrap();
+    }
+    let said = dir.run("send x a.csv --csv --skip-invalid bad.csv").code(1).stderr;
+    assert!(said.contains("write --skip-invalid=bad.csv"), "{said}");
+    dir.run("send x a.csv --csv --skip-invalid=a.csv").code(1);
+    assert_eq!(fs::read(dir.path("a.csv")).unwrap(), b"id\n1");
+    assert!(!dir.path("a.csv.why").exists());
+}

@@ -369,17 +369,32 @@ fn a_log_is_followed_after_a_damaged_archive_of_the_file_that_was_being_sent() {
         &dir,
         "seq 2000 >a.log; $NC send x a.log --resume; seq 2001 90000 >>a.log; mv a.log a.log.1; gzip a.log.1",
     );
-    run(&dir, "truncate -s 20000 a.log.1.gz; echo new >a.log");
+    run(&dir, "cp -p a.log.1.gz whole; truncate -s 20000 a.log.1.gz; echo new >a.log");
     let refused = shell(&dir, "$NC send x a.log --resume").code(1).stderr;
     assert!(refused.contains("is damaged after line") && refused.contains("move it"), "{refused}");
     let mut sender = follow(&dir, "a.log");
-    sender.wait_for_line("its later lines are lost");
+    sender.wait_for_line("any later lines are lost");
     dir.run("recv x --from earliest --count 1 --filter payload^='n'").success();
     sender.kill();
     run(&dir, "echo newer >>a.log; $NC send x a.log --resume");
-    let all = received(&dir);
-    let numbers: Vec<_> = all.strip_suffix(" new newer").unwrap().split(' ').collect();
+    run(&dir, "cp -p whole a.log.1.gz; $NC send x a.log* --resume");
+    let all = received(&dir).replace(" new newer", "");
+    let numbers: Vec<_> = all.split(' ').collect();
     assert!(
-        numbers.len() > 2000 && numbers.iter().zip(1..).all(|(line, number)| *line == number.to_string())
+        numbers.len() == 90_000 && numbers.iter().zip(1..).all(|(line, number)| *line == number.to_string())
     );
+}
+
+#[test]
+fn an_export_that_is_edited_in_place_while_it_is_followed_is_sent_again() {
+    for more in ["", "; echo 9999 >>a.csv"] {
+        let dir = TestDir::new();
+        run(&dir, "seq 1000 5999 >a.csv");
+        let mut sender = follow(&dir, "a.csv");
+        let has_checksum = || shell(&dir, "cat data/followed/*.sent").lines().concat().contains("/25000:");
+        wait_until("the checksum", || has_checksum().then_some(()));
+        run(&dir, &format!("printf AAAA | dd of=a.csv bs=1 seek=12500 conv=notrunc{more}"));
+        sender.wait_for_line("was edited or replaced");
+        dir.run("recv x --from earliest --count 1 --filter payload=='AAAA'").success();
+    }
 }

@@ -57,9 +57,7 @@ fn check_address(
     }
     let error = match TcpListener::bind(&addresses[..]) {
         Ok(_) if is_required && own.is_some() => {
-            let what = format!(
-                "nothing listens on {address}, though this machine's channels are open: no other machine reaches them there"
-            );
+            let what = format!("nothing listens on {address}, though this machine's channels are open");
             return Finding::warning("port", what, "start `netchan serve`");
         }
         Ok(_) => return Finding::ok("port", format!("{address} is free")),

@@ -23,7 +23,6 @@ use super::message::{Message, Out};
 use crate::args;
 use crate::connect::holder;
 use crate::input::content::Content;
-use crate::input::files;
 use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTERVAL, Tail, Watcher};
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
@@ -101,7 +100,7 @@ pub(super) fn followed(
         .for_each(|warning| status.warn(warning));
     let rules = Rules {
         named,
-        written: files::ids(&written(args)),
+        written: written(args).into_iter().map(|(path, _)| path).collect(),
         max_logs: MAX_TAILS,
         is_by_name: args.source.is_some(),
         needs_utf8,

@@ -60,28 +60,28 @@ impl LineFile {
 /// The files of `--skip-invalid`, with what each takes.
 pub(super) fn files(args: &args::Send) -> Vec<(PathBuf, &'static str)> {
     let Some(Some(path)) = &args.skip_invalid else { return Vec::new() };
-    let reasons = reasons_of(path).map(|reasons| (reasons, "the reasons for invalid lines"));
-    [(path.clone(), "the invalid lines")].into_iter().chain(reasons).collect()
+    vec![(path.clone(), "the invalid lines"), (reasons_of(path), "the reasons for invalid lines")]
 }
 
-/// The file with the reasons for the lines in `path`. A device or a pipe has none, nor has a link such as /dev/stderr.
-fn reasons_of(path: &Path) -> Option<PathBuf> {
+/// The file with the reasons for the lines in `path`.
+fn reasons_of(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".why");
-    path.symlink_metadata().is_ok_and(|file| file.is_file()).then(|| name.into())
+    name.into()
 }
 
 impl InvalidLines {
-    /// Creates the [`files`], which must exist before the input is listed if that is to leave them out. `None` if an invalid line ends the
-    /// command.
+    /// `None` if an invalid line ends the command.
     ///
     /// # Errors
     /// The file for the lines cannot be written.
     pub(super) fn open(args: &args::Send, status: Status) -> Result<Option<InvalidLines>> {
         let Some(path) = &args.skip_invalid else { return Ok(None) };
         let lines = path.as_deref().map(LineFile::open).transpose()?;
-        let reasons = path.as_deref().and_then(reasons_of).and_then(|path| {
-            LineFile::open(&path).inspect_err(|error| status.warn(format_args!("{error:#}"))).ok()
+        // Not beside a device or a pipe, nor a link such as /dev/stderr.
+        let regular = path.as_deref().filter(|path| path.symlink_metadata().is_ok_and(|file| file.is_file()));
+        let reasons = regular.and_then(|path| {
+            LineFile::open(&reasons_of(path)).inspect_err(|error| status.warn(format_args!("{error:#}"))).ok()
         });
         Ok(Some(InvalidLines { lines, reasons, count: 0, headers: 0, status }))
     }

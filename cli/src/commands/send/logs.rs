@@ -100,8 +100,13 @@ impl TailInput {
         if let Some(command) = command_place(args, target).filter(|_| args.follow) {
             match saved.follower().filter(|pid| *pid != std::process::id()) {
                 Some(pid) => status.warn(format_args!(
-                    "process {pid} follows {} for {target} already. No line is repeated, but one of the two may end with an error",
-                    tail.log.path.display()
+                    "process {pid} follows {} for {target} already{}",
+                    tail.log.path.display(),
+                    match args.from_start {
+                        true =>
+                            ", and will end with an error at the file's next line: restart it after this run",
+                        false => ". No line is repeated, but one of the two may end with an error",
+                    }
                 )),
                 None => saved.set_follower(&command),
             }

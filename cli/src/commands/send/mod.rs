@@ -42,7 +42,6 @@ use tokio::time::{sleep, timeout};
 use self::connections::Connections;
 use self::directories::Opener;
 use self::input::{Input, record_builder};
-use self::invalid::InvalidLines;
 use self::lag::Lag;
 use self::logs::split;
 use self::message::Steps;
@@ -85,7 +84,6 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if args.via.is_some() && target.remote.is_some() {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");
     }
-    let invalid = InvalidLines::open(&args, status)?;
     let input = Input::open(&args, &target, status)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
@@ -128,7 +126,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         status.say(format_args!("the channel already has {known} of the input: continuing from there"));
     }
 
-    let mut sending = Sending::new(senders, &begins, &builder, &args, (lag, invalid), progress, status)?;
+    let mut sending = Sending::new(senders, &begins, &builder, &args, lag, progress, status)?;
     let logs = sending.logs();
     let end = tokio::select! {
         biased;

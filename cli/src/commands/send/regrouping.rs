@@ -96,7 +96,8 @@ impl Continuing<'_> {
         };
         if let Some(file) = log.rotated.iter().filter(|_| known.is_in(&log.path)).find(is_own) {
             self.options.status.warn(format_args!(
-                "{} is not sent now: it is newer than {}, but has the name of a rotation of that. If its lines are new, rename it",
+                "{} is not sent now: it is newer than {}, but has the name of a rotation of that. If its lines are new, rename it. \
+                 Rotated files that are copied back must keep their times, as with cp -p",
                 file.display(),
                 log.path.display()
             ));

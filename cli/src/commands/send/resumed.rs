@@ -50,6 +50,16 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             }
             None => status.tell(format_args!("{text}. There is nothing else to send")),
         }
+        let modified = |file: &Path| file.metadata().and_then(|file| file.modified()).ok();
+        let is_newer =
+            |log: &Log, file: &Path| modified(&log.path).is_some_and(|log| modified(file) > Some(log));
+        let newer =
+            followed.iter().flat_map(|log| log.rotated.iter().filter(move |file| is_newer(log, file)));
+        if let Some(files) = files_are(&newer.cloned().collect::<Vec<_>>()) {
+            status.warn(format_args!(
+                "{files} newer than the log, and so not taken for lost files: those must be copied back with their times, as by cp -p"
+            ));
+        }
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
     let logs: Vec<Log> = older.chain(logs).collect();

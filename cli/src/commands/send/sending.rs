@@ -108,13 +108,13 @@ impl Sending {
     /// Nothing is sent yet. Each sender has its place in `begins`.
     ///
     /// # Errors
-    /// The acknowledgements have nowhere to go.
+    /// The acknowledgements or the invalid lines have nowhere to go.
     pub(super) fn new(
         senders: Vec<ChannelSender>,
         begins: &[Begin],
         builder: &RecordBuilder,
         args: &args::Send,
-        (lag, invalid): (Lag, Option<InvalidLines>),
+        lag: Lag,
         mut progress: Progress,
         status: Status,
     ) -> Result<Sending> {
@@ -133,7 +133,7 @@ impl Sending {
             table: table(args)?,
             has_tails: args.follow || args.resume,
             sent: 0,
-            invalid,
+            invalid: InvalidLines::open(args, status)?,
             advice: None,
             fields: NamedFields::new(args, split(args).word(), status),
             acks,
@@ -418,11 +418,16 @@ impl Sending {
                 }
                 if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
                     self.status.warn(format_args!(
-                        "{}: the first row is taken as the header and not sent, though {name} looks like a value. For files without a \
-                         header, give --columns",
+                        "{}: the first row is taken as the header and not sent, though {name} looks like a value. Remove a title \
+                         above the header; for files without a header, give --columns",
                         source.name
                     ));
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
+                }
+                if source.table.as_mut().is_some_and(Table::take_new_order) {
+                    let Source { name, lines, .. } = source;
+                    let text = "it is the header in another order, which the rows after it are taken to have";
+                    self.status.warn_often("header", format_args!("{name}, row {lines}: {text}"));
                 }
                 match sent {
                     Ok(Some(sent)) => sent,

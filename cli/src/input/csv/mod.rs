@@ -91,7 +91,13 @@ impl RowEnds {
 
 /// Returns whether `row` is the header, if no row before it is.
 pub(crate) fn may_be_header(row: &[u8]) -> bool {
-    !is_empty(clean(row), &SEPARATORS)
+    !is_empty(clean(row), &SEPARATORS) && !is_title(clean(row))
+}
+
+/// Returns whether a row has three or more fields, and all but the first are empty: a spreadsheet saves a title so.
+fn is_title(row: &[u8]) -> bool {
+    let Some(&separator) = row.last().filter(|last| SEPARATORS.contains(last)) else { return false };
+    fields(row, separator).is_ok_and(|fields| fields.len() > 2 && fields[1..].iter().all(String::is_empty))
 }
 
 /// Turns the rows of one file into JSON objects.
@@ -104,6 +110,7 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
+    has_new_order: bool,
 }
 
 /// A row that was taken as the header, and may be none.
@@ -159,6 +166,9 @@ impl Table {
             return Ok(None);
         }
         let Some(columns) = &mut self.columns else {
+            if is_title(row) {
+                return Err("it is a title above the header".into());
+            }
             let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
             match columns.names.iter().find(|name| is_value(name)) {
                 Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
@@ -169,7 +179,9 @@ impl Table {
         let columns = columns.as_mut().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = fields(row, columns.separator)?;
         // Exports that were put together. In a single column it may be a value.
+        let is_repeated = fields.iter().map(|field| field.trim()).eq(&columns.names);
         if (columns.names.len() > 1 || self.is_given) && columns.take_order(&fields) {
+            self.has_new_order = !is_repeated;
             return Ok(None);
         }
         let names = &columns.names;
@@ -190,6 +202,11 @@ impl Table {
         };
         let pairs: Vec<String> = names.iter().zip(fields).map(pair).collect();
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
+    }
+
+    /// Returns whether the last row has changed the order of the columns.
+    pub(crate) fn take_new_order(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_order)
     }
 
     /// The doubt about the header that the last row has raised.

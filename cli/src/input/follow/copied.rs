@@ -128,6 +128,7 @@ impl Tail {
                 is_original,
                 is_named,
                 is_log_truncated: true,
+                is_edited: false,
                 ..current
             });
             return Ok(());

@@ -14,7 +14,7 @@ use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_bef
 use super::rows::{self, Rows};
 use super::{Options, Out, POLL_INTERVAL, packed};
 use crate::input::content::{Content, Version};
-use crate::input::csv;
+use crate::input::csv::{self, Table};
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
 use crate::input::{PlaceWhen, Step};
@@ -70,6 +70,12 @@ pub(super) struct Current {
     pub(super) is_place_due: bool,
     /// Its name was handed over.
     pub(super) is_named: bool,
+    /// The columns of the row at `offset`, once they were needed.
+    pub(super) table: Option<Table>,
+    /// What was handed over of an export at its last place.
+    pub(super) rows: Rows,
+    /// One of these rows has changed since.
+    pub(super) is_edited: bool,
     /// A warning was given that its first lines are not split as the options say.
     pub(super) is_unmatched: bool,
     /// A notice was given that it was written again with the same lines.
@@ -80,6 +86,8 @@ pub(super) struct Current {
     pub(super) is_copy: bool,
     /// It is a copy of the log, which was seen to be truncated since.
     pub(super) is_log_truncated: bool,
+    /// It cannot be unpacked after `offset`, which was reported.
+    pub(super) is_damaged: bool,
     /// It was deleted, because this compressed file or copy has taken its place.
     pub(super) packed: Option<Content>,
     /// The other file that its places name.
@@ -109,11 +117,15 @@ impl Current {
             is_in_quotes: false,
             is_place_due: false,
             is_named: false,
+            table: None,
+            rows: Rows::default(),
+            is_edited: false,
             is_unmatched: false,
             has_mentioned_same: false,
             is_original: false,
             is_copy: false,
             is_log_truncated: false,
+            is_damaged: false,
             packed: None,
             beside: None,
         })
@@ -147,6 +159,9 @@ impl Current {
 
     /// Whether the file still has what was read of it.
     pub(super) fn is_intact(&self) -> io::Result<bool> {
+        if self.is_edited {
+            return Ok(false);
+        }
         if self.content.is_gzip || self.seen == Some(self.content.version()?) {
             return Ok(true);
         }
@@ -195,7 +210,12 @@ impl Current {
         self.placed = Some((self.offset, Instant::now()));
         self.is_place_due = len.is_some();
         let rows = Rows::new((&self.path, &self.content), (&self.head, &self.tail), self.offset, options);
-        out(Step::Place { place: Place { len, ..self.place(options) }, when, rows })
+        // The earlier checksum tells the next run of the edit, if this one ends now.
+        self.is_edited |= self.is_log && self.rows.differ_in(&self.content);
+        if !self.is_edited {
+            self.rows = rows;
+        }
+        out(Step::Place { place: Place { len, ..self.place(options) }, when, rows: self.rows.clone() })
     }
 
     /// The file may have got more of its first bytes.
@@ -225,6 +245,10 @@ impl Current {
     pub(super) fn read(&mut self, options: &Options, mut end: End, out: Out<'_>) -> Result<()> {
         let version = self.content.version()?;
         let is_seen = self.seen == Some(version);
+        if !self.last_rows.is_empty() && !self.is_intact()? {
+            // It was overwritten this moment, and only these are left of it.
+            return Ok(());
+        }
         if end == End::Waiting {
             let is_due = is_seen && self.rest_due.is_some_and(|due| due <= Instant::now());
             end = if is_due { End::Lines } else { End::Open };
@@ -234,12 +258,17 @@ impl Current {
             if options.follows && version.age() < POLL_INTERVAL {
                 return Ok(());
             }
+            if self.rows.differ_in(&self.content) {
+                self.is_edited = true;
+                return Ok(());
+            }
             // Only its first and last bytes were compared.
-            if self.offset > 2 * WINDOW as u64 {
+            if self.offset > 2 * WINDOW as u64 && !self.rows.has_checksum_of(self.offset) {
                 options.status.tell(format_args!(
-                    "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, give it \
+                    "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, {}give it \
                      alone and add --from-start, which sends all its lines a second time",
-                    self.path.display()
+                    self.path.display(),
+                    if options.follows { "stop this command, " } else { "" }
                 ));
                 self.modified = version.modified;
             } else if self.is_intact()? {
@@ -306,6 +335,8 @@ impl Current {
                 {
                     let text = packed::damaged_rest(&self.path, self.line, &source, options.follows);
                     ensure!(options.follows, text);
+                    self.hand_over_place(self.next_place(), options, out)?;
+                    (self.is_damaged, self.is_original) = (true, false);
                     out(Step::Lost(text))?;
                     break;
                 }
@@ -347,6 +378,9 @@ impl Current {
                 out(Step::ChunkStart(ChunkStart { place: self.place(options), before: self.tail.clone() }))?;
             }
             self.advance(chunk.bytes(), chunk.bytes().len() as u64, chunk.count())?;
+            if let Some(table) = &mut self.table {
+                chunk.pieces().for_each(|piece| table.pass(piece.payload));
+            }
             out(Step::Chunk(chunk))?;
         }
         if self.is_log && !self.is_intact()? {
@@ -358,15 +392,18 @@ impl Current {
 
     /// Says that the next records are of this file, and which columns they have.
     fn hand_over_name(&mut self, options: &Options, out: Out<'_>) -> Result<()> {
-        let mut table = options.table.clone();
         // The columns may have changed their order in any row. These are read only once another one follows.
-        self.is_named = table.is_none() || !self.content.bytes(self.offset, 1)?.is_empty();
-        if let Some(table) = table.as_mut().filter(|_| self.is_named) {
+        if let (None, Some(table)) = (&self.table, &options.table)
+            && !self.content.bytes(self.offset, 1)?.is_empty()
+        {
+            let mut table = table.clone();
             for chunk in rows_before(&self.content, self.offset, options)? {
                 chunk?.pieces().for_each(|piece| table.pass(piece.payload));
             }
+            self.table = Some(table);
         }
-        out(Step::File { name: self.path.display().to_string(), lines: self.line, table })
+        self.is_named = self.table.is_some() || options.table.is_none();
+        out(Step::File { name: self.path.display().to_string(), lines: self.line, table: self.table.clone() })
     }
 
     /// Says once that the log was written again as it was, if it is as short as a file with a sensor's current value.

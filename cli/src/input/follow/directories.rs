@@ -40,8 +40,8 @@ pub(crate) enum Change {
 pub(crate) struct Rules {
     /// The logs that the command line names. They are followed whatever happens.
     pub(crate) named: Vec<PathBuf>,
-    /// Files that the command writes.
-    pub(crate) written: Vec<FileId>,
+    /// Files that the command writes. They may not exist yet.
+    pub(crate) written: Vec<PathBuf>,
     pub(crate) max_logs: usize,
     /// The channel knows logs by their file names alone.
     pub(crate) is_by_name: bool,
@@ -121,6 +121,8 @@ pub(crate) struct Directories {
     unread: Vec<PathBuf>,
     /// Files that waited as copies of others. Their rotated files have the same lines.
     copies: BTreeSet<PathBuf>,
+    /// The files that the command has written, under whichever name they are now.
+    written: Vec<FileId>,
     is_first_scan: bool,
     gone_time: Duration,
     status: Status,
@@ -152,6 +154,7 @@ impl Directories {
             candidates,
             unread,
             copies: BTreeSet::new(),
+            written: Vec::new(),
             is_first_scan: true,
             gone_time: GONE_TIME,
             status,
@@ -214,6 +217,12 @@ impl Directories {
     /// The files that there are now, without those that this command writes, and without links to others of them.
     fn list(&mut self) -> Result<BTreeMap<PathBuf, Listed>> {
         let (mut files, mut unread) = (BTreeMap::new(), Vec::new());
+        // One that is created after this is gone from the list before it is there the second time.
+        for id in self.rules.written.iter().filter_map(|path| files::id(path)) {
+            if !self.written.contains(&id) {
+                self.written.push(id);
+            }
+        }
         for (of, Watched { dir, last_change, .. }) in self.all.iter().enumerate() {
             let cannot = || format!("the directory {} cannot be read", dir.path.display());
             for path in dir.list(&mut unread).with_context(cannot)? {
@@ -224,7 +233,7 @@ impl Directories {
                     && version.modified <= *last_change
                     && !self.logs.contains_key(&path)
                     && rotation::unpacked(&path).is_none_or(|plain| !self.logs.contains_key(&plain));
-                if !is_archive && !self.rules.written.contains(&id) {
+                if !is_archive && !self.written.contains(&id) {
                     let file = Identity::new(id.inode, metadata.created().ok());
                     files.entry(path).or_insert(Listed { of, file, version });
                 }

@@ -415,6 +415,7 @@ impl Tail {
                     self.history.read(&content, &self.path, is_log);
                     (current.content, current.path) = (content, path);
                     (current.is_original, current.seen, current.is_named) = (is_log, None, false);
+                    current.rows = Rows::default();
                     if truncation == Truncation::Overwritten && !self.options.seals {
                         // The next run would take the other file for a rotation, if the last place stayed there.
                         let version = current.content.version()?;
@@ -457,6 +458,8 @@ impl Tail {
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             // An empty file tells nothing.
             let beside = match current.offset {
+                // If it is restored, `--resume` adds its rest as a file of its own.
+                _ if current.is_damaged => None,
                 0 => current.beside.clone().filter(|beside| beside.relation == Relation::Older),
                 _ => Some(current.beside_other(Relation::Older)?),
             };

@@ -34,13 +34,14 @@ pub(super) fn damage(content: &Content, path: &Path) -> Option<String> {
 
 /// Returns whether an error comes from unpacking, and not from the disk, which may work again.
 pub(super) fn is_damage(error: &io::Error) -> bool {
-    error.raw_os_error().is_none()
+    use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
+    matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof) && error.raw_os_error().is_none()
 }
 
 /// Says that a rotated file is damaged after so many lines, and what to do.
 pub(super) fn damaged_rest(path: &Path, lines: u64, error: &io::Error, follows: bool) -> String {
     let cure = match follows {
-        true => "its later lines are lost to the channel. Going on with the next file",
+        true => "any later lines are lost to the channel. Going on with the next file",
         false => "restore it, or move it to another directory to go on without its later lines",
     };
     format!("{} is damaged after line {lines} ({error}): {cure}", path.display())

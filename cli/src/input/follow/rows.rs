@@ -57,10 +57,19 @@ impl Rows {
         self.all.is_some()
     }
 
+    /// Returns whether the checksum is that of so many bytes.
+    pub(super) fn has_checksum_of(&self, len: u64) -> bool {
+        self.all.is_some_and(|(checked, _)| checked == len)
+    }
+
     /// Returns whether the file at `path` has other bytes in their place.
     pub(super) fn differ_from(&self, path: &Path) -> bool {
-        let now = |len| checksum(&Content::open(path, true).ok()?, len);
-        self.all.is_some_and(|(len, sent)| now(len).is_some_and(|now| now != sent))
+        self.has_checksum() && Content::open(path, true).is_ok_and(|content| self.differ_in(&content))
+    }
+
+    /// The same for a file that is open.
+    pub(super) fn differ_in(&self, content: &Content) -> bool {
+        self.all.is_some_and(|(len, sent)| checksum(content, len).is_some_and(|now| now != sent))
     }
 
     /// Returns whether the file at `path` is an export that has none of them.
