@@ -40,6 +40,11 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         {
             marked(text, &error, &format!("{error}; for a regular expression, write `matches` or `imatches`"))
         }
+        _ if text.get(error.at..).is_some_and(|rest| rest.starts_with("not ")) => marked(
+            text,
+            &error,
+            &format!("{error}; `not` comes before the field, as in: not payload contains 'x'"),
+        ),
         _ if error.at == 0 && is_plain_text(text) => marked(
             text,
             &error,

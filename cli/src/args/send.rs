@@ -219,7 +219,7 @@ pub(crate) struct Send {
     pub(crate) key_delimiter: Option<Delimiter>,
     /// Use this field of each line, which is JSON, as its key: id, user.id
     ///
-    /// The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON ends the
+    /// The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON (NaN passes) ends the
     /// command, also under --follow, unless --skip-invalid is given.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,

@@ -1,5 +1,6 @@
 //! Files and stdin, read once from beginning to end, in the order in which they were given.
 
+use std::cell::Cell;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
@@ -17,6 +18,9 @@ use crate::input::split::{Found, Split, Splitter};
 use crate::terminal::blocking::{Blocking, Impatient};
 use crate::terminal::closed_stream::was_closed;
 use crate::terminal::status::Status;
+
+/// Bytes of a slow input in which the end of a record is expected.
+const CHECKED: usize = 4096;
 
 /// stdout, for [`inputs`].
 pub(crate) fn stdout() -> (PathBuf, &'static str) {
@@ -265,7 +269,8 @@ fn read_one(
     reading: &Reading,
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<u64> {
-    let input = Checked { input: &mut input, name, reading, is_checked: false };
+    let has_warned = Cell::new(false);
+    let input = Checked { input: &mut input, name, reading, start: Vec::new(), has_warned: &has_warned };
     let input: Box<dyn Read> =
         if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
     let mut count = 0;
@@ -275,6 +280,7 @@ fn read_one(
         match found {
             Ok(Found::Records(chunk)) => {
                 if at == 0
+                    && !has_warned.get()
                     && let Some(warning) = reading.split.unmatched(chunk.bytes(), name)
                 {
                     reading.status.warn(warning);
@@ -302,14 +308,16 @@ struct Checked<'a> {
     input: &'a mut dyn Read,
     name: &'a str,
     reading: &'a Reading,
-    is_checked: bool,
+    /// The first bytes, at most [`CHECKED`].
+    start: Vec<u8>,
+    /// A warning was given that they have no end of a record.
+    has_warned: &'a Cell<bool>,
 }
 
 impl Read for Checked<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let read = self.input.read(into)?;
-        if !self.is_checked {
-            self.is_checked = true;
+        if self.start.is_empty() {
             let is_text = self.reading.split.is_text();
             match Kind::of(&into[..read]).filter(|_| is_text) {
                 // It is converted.
@@ -322,6 +330,15 @@ impl Read for Checked<'_> {
                     ));
                 }
                 None => {}
+            }
+        }
+        // A device whose lines end otherwise never gives a first record.
+        if self.start.len() < CHECKED && !self.has_warned.get() {
+            self.start.extend(&into[..read.min(CHECKED)]);
+            let is_all = read < into.len().min(CHECKED) && !self.reading.split.is_multiline();
+            if let Some(warning) = self.reading.split.unmatched(&self.start, self.name).filter(|_| is_all) {
+                self.has_warned.set(true);
+                self.reading.status.warn(warning);
             }
         }
         Ok(read)

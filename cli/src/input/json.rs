@@ -253,6 +253,7 @@ pub(crate) fn event_time(record: &Record) -> Timestamp {
 /// # Errors
 /// `line` is not a JSON object.
 pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     at_path_of_valid(line, path)
         .or_else(|error| at_path_of_valid(&without_nan(line), path).map_err(|_| error))
 }

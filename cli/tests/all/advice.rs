@@ -542,3 +542,13 @@ fn a_misspelt_field_is_named_when_the_first_record_comes() {
     dir.run_with_stdin("send x", b"{\"celsius\":31}\n").success();
     receiver.wait_for_line("Did you mean celsius");
 }
+
+#[test]
+fn a_device_whose_lines_end_with_carriage_returns_is_named_while_it_runs() {
+    let dir = TestDir::new();
+    let (mut sender, mut stdin) = dir.spawn_piped("send x --listen none");
+    std::io::Write::write_all(&mut stdin, b"1\r2\r3\r").unwrap();
+    sender.wait_for_line("carriage returns but no newline");
+    drop(stdin);
+    assert_eq!(sender.wait().success().stderr.matches("carriage returns").count(), 1);
+}

@@ -398,3 +398,30 @@ fn an_export_that_is_edited_in_place_while_it_is_followed_is_sent_again() {
         dir.run("recv x --from earliest --count 1 --filter payload=='AAAA'").success();
     }
 }
+
+#[test]
+fn rotated_files_in_another_directory_are_refused_if_some_of_their_lines_were_sent() {
+    let dir = TestDir::new();
+    run(&dir, "mkdir old; seq 2 >a.log");
+    follow_until(&dir, "a.log", "1 2");
+    run(
+        &dir,
+        "echo 3 >>a.log; mv a.log old/a.log.2; sleep 0.05; echo 4 >old/a.log.1; sleep 0.05; echo 5 >a.log",
+    );
+    follow_until(&dir, "a.log", "1 2 5");
+    assert!(shell(&dir, "$NC send x old/* a.log --resume").code(1).stderr.contains("move the rotated files"));
+    run(&dir, "mv old/* .; $NC send x a.log* --resume");
+    assert_eq!(received(&dir), "1 2 5 3 4");
+}
+
+#[test]
+fn a_compressed_export_that_is_overwritten_in_place_is_sent_when_it_is_whole() {
+    let dir = TestDir::new();
+    run(&dir, "seq 1 2 | gzip >a.csv.gz; seq 3 5 | gzip >next");
+    let mut sender = follow(&dir, "a.csv.gz");
+    wait_for(&dir, "1 2");
+    run(&dir, "head -c 14 next >a.csv.gz");
+    sender.wait_for_line("is not a whole gzip file");
+    run(&dir, "tail -c +15 next >>a.csv.gz");
+    wait_for(&dir, "1 2 3 4 5");
+}

@@ -48,6 +48,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     // A job that asks again and again expects to find nothing.
     let asks_once = args.cursor.is_none() && args.position.is_none();
     let text = filter.text().replace("header.event-time", "");
+    if asks_once && Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
+        return Some("`contains` takes its text as it is; `matches` takes a regular expression".to_owned());
+    }
     (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
         "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares the whole value, \
          and a number that the filter has in quotes is text"

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use tokio::task::spawn_blocking;
 
 use super::continuing::Continuing;
@@ -37,9 +37,10 @@ impl Continuing<'_> {
         // Between a rotation and the next line there may be no log.
         let orphans = inputs.iter().filter(|(_, input)| input.link.is_none() && input.log.rotated.is_empty());
         for mut log in Log::missing(orphans.map(|(_, input)| &*input.log.path)) {
-            let known =
-                self.known_unless_from_start(&mut self.sender(&log.path, 0).await?, &log.path).await?;
+            let mut sender = self.sender(&log.path, 0).await?;
+            let known = self.known_unless_from_start(&mut sender, &log.path).await?;
             self.take_separate(&mut log, &known).await?;
+            self.refuse_moved(&log, &sender, &known).await?;
             let parts = inputs.extract_if(.., |(_, input)| log.rotated.contains(&input.log.path));
             if let Some(at) = parts.map(|(at, _)| at).min().filter(|_| log.has_rest(&known)) {
                 added.push((at, log));
@@ -64,6 +65,30 @@ impl Continuing<'_> {
         all.extend(inputs.into_iter().map(|(at, input)| (at, (at, input))));
         all.sort_by_key(|(order, _)| *order);
         Ok(all.into_iter().map(|(_, input)| input).collect())
+    }
+
+    /// Refuses the rotated files of a new log if one of them was sent from another directory, as with logrotate's `olddir`: that log would
+    /// send it again.
+    async fn refuse_moved(&self, log: &Log, sender: &ChannelSender, known: &Known) -> Result<()> {
+        if self.from_start || self.channel.args.source.is_some() || !known.note.is_empty() {
+            return Ok(());
+        }
+        let own = self.sent_log(sender, (&log.path, &log.path), known).await?;
+        let lists = own.map(|own| own.others()).unwrap_or_default();
+        for list in
+            lists.iter().filter(|list| list.path.exists() && list.path.file_name() == log.path.file_name())
+        {
+            if let Some(file) =
+                log.rotated.iter().find(|file| list.start_of(file, &self.options.split).is_some())
+            {
+                bail!(
+                    "{} was sent, at least in part, when it was {}: move the rotated files beside that with mv, and give them there. Nothing was sent",
+                    file.display(),
+                    list.path.display()
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn known_unless_from_start(&self, sender: &mut ChannelSender, path: &Path) -> Result<Known> {

@@ -191,10 +191,15 @@ impl Table {
         }
         if fields.len() != names.len() {
             return Err(format!(
-                "{} has {}, but this row has {}",
+                "{} has {}, but this row has {}{}",
                 if self.is_given { "--columns" } else { "the header" },
                 counted(names.len() as u64, "field"),
-                fields.len()
+                fields.len(),
+                if names.len() == 1 && !self.is_given {
+                    " (if the first row is a title, remove it)"
+                } else {
+                    ""
+                }
             ));
         }
         let pair = |(name, field): (&String, String)| {

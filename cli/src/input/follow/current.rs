@@ -23,6 +23,8 @@ use crate::input::{PlaceWhen, Step};
 const PLACE_BYTES: u64 = 4 << 20;
 /// Bytes of a record that is too long, in one step.
 const EXCESS: usize = 1 << 20;
+/// A compressed log that has changed is looked at when it has been quiet for this long.
+const PACKING_TIME: Duration = Duration::from_secs(1);
 /// The most lines of a file that is taken for a single value.
 const VALUE_LINES: u64 = 2;
 
@@ -86,6 +88,8 @@ pub(super) struct Current {
     pub(super) is_copy: bool,
     /// It is a copy of the log, which was seen to be truncated since.
     pub(super) is_log_truncated: bool,
+    /// It is compressed, and was not whole in this version.
+    pub(super) unfinished: Option<Version>,
     /// It cannot be unpacked after `offset`, which was reported.
     pub(super) is_damaged: bool,
     /// It was deleted, because this compressed file or copy has taken its place.
@@ -125,6 +129,7 @@ impl Current {
             is_original: false,
             is_copy: false,
             is_log_truncated: false,
+            unfinished: None,
             is_damaged: false,
             packed: None,
             beside: None,
@@ -162,12 +167,39 @@ impl Current {
         if self.is_edited {
             return Ok(false);
         }
-        if self.content.is_gzip || self.seen == Some(self.content.version()?) {
+        // A compressed one was compared when it was opened, which takes long.
+        if self.content.is_gzip && self.seen.is_none() || self.seen == Some(self.content.version()?) {
             return Ok(true);
         }
         // Before the first record was sent, there may be one that waits for its end.
-        let is_head = self.offset > 0 || self.content.bytes(0, self.head.len())? == self.head;
-        Ok(is_head && window_before(&self.content, self.offset)? == self.tail)
+        let is_head = self.offset > 0 && !self.content.is_gzip
+            || self.content.bytes(0, self.head.len()).is_ok_and(|head| head == self.head);
+        match window_before(&self.content, self.offset) {
+            Err(error) if packed::is_damage(&error) => Ok(false),
+            tail => Ok(is_head && tail? == self.tail),
+        }
+    }
+
+    /// Returns whether the log is compressed, and is being written anew: it cannot be read before it is whole.
+    pub(super) fn is_being_packed(&mut self, options: &Options) -> io::Result<bool> {
+        if !self.is_log || !self.content.is_gzip {
+            return Ok(false);
+        }
+        let version = self.content.version()?;
+        if self.seen.is_none_or(|seen| seen == version) {
+            return Ok(false);
+        }
+        if version.age() < PACKING_TIME || self.unfinished == Some(version) {
+            return Ok(true);
+        }
+        self.unfinished = packed::damage(&self.content, &self.path).map(|_| version);
+        if self.unfinished.is_some() {
+            options.status.tell(format_args!(
+                "{} has changed, and is not a whole gzip file: waiting",
+                self.path.display()
+            ));
+        }
+        Ok(self.unfinished.is_some())
     }
 
     pub(super) fn place(&self, options: &Options) -> Place {

@@ -380,6 +380,9 @@ impl Tail {
             }
             // Looked for before reading: what was written before the writer went on is read then.
             let next = self.next(out)?;
+            if self.current.as_mut().map_or(Ok(false), |current| current.is_being_packed(&self.options))? {
+                return Ok(Reached::End);
+            }
             if self.is_truncated()? {
                 self.recover(out)?;
                 continue;

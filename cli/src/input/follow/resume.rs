@@ -291,8 +291,8 @@ impl Tail {
             None => (&series.files.last().filter(lacks_first)?.path, &self.path),
         };
         Some(format!(
-            "a number is missing between the files {} and {}: if there was one, its lines are not sent. If you have that file, send it \
-             alone. Keep rotated files in the same directory until they are sent",
+            "a number is missing between the files {} and {}: if there was one, its lines are not sent. If you have that file, which \
+             logrotate may have renamed to *.backup, send it alone. Keep rotated files in the same directory until they are sent",
             before.display(),
             after.display()
         ))
