@@ -98,7 +98,7 @@ Loading a database:
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
       WHERE body IS NOT '' ON CONFLICT (id) DO NOTHING\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
+ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one, one with NaN or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
 If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
@@ -169,7 +169,7 @@ pub(crate) struct Recv {
     ///
     /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
-    /// --last counts the selected records in the order in which they were sent. `--by event-time` cannot be combined with --merge, --position or --cursor.
+    /// It needs --since or --until; --last then counts the selected records in the order in which they were sent. `--by event-time` cannot be combined with --merge, --position or --cursor.
     #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
     pub(crate) by: By,
     /// The earliest time that --since or --until select, by whichever clock.
@@ -251,7 +251,7 @@ pub(crate) struct Recv {
     /// Save the position in this file, and continue there
     ///
     /// A saved position overrides --from, --since and --last. Even a run that receives nothing saves where it started, so
-    /// the next run gets everything sent since. Only a first run that never reaches the node cannot; it names the --since for the next one.
+    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use netchan::ChannelPositions;
-use netchan_proto::{ChannelName, Epoch, LogId, Offset, Position};
+use netchan_proto::{ChannelName, Epoch, LogId, Offset, Position, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -121,7 +121,7 @@ impl PositionFile {
         Ok(file)
     }
 
-    /// The saved positions; `None` if there is no such file yet.
+    /// The saved positions; `None` if there are none yet.
     ///
     /// # Errors
     /// It cannot be read, is no position file, or belongs to another channel or pattern.
@@ -135,6 +135,9 @@ impl PositionFile {
             }
         };
         let value: Value = serde_json::from_slice(&text).unwrap_or_default();
+        if value["began"].is_i64() {
+            return Ok(None);
+        }
         let is_closed = value["closed"] == true;
         let saved = match &self.scope {
             Scope::Channel(channel) => match Entry::from_json(&value) {
@@ -189,6 +192,24 @@ impl PositionFile {
         if let Some(filter) = &self.filter {
             value["filter"] = filter.as_str().into();
         }
+        self.replace(&value, synced).map(|()| true)
+    }
+
+    /// Saves when a first run began, until its node names the position of that time.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub(crate) fn save_began(&self, time: Timestamp) -> Result<()> {
+        self.replace(&json!({ "began": time.0, "began_at_end": true }), true)
+    }
+
+    /// When the first run began that used the file at `path`, if none has reached the node.
+    pub(crate) fn began(path: &Path) -> Option<Timestamp> {
+        let value: Value = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
+        value["began"].as_i64().map(Timestamp)
+    }
+
+    fn replace(&self, value: &Value, synced: bool) -> Result<()> {
         let save = || {
             let mut file = File::create(&self.next)?;
             file.write_all(format!("{value}\n").as_bytes())?;
@@ -198,8 +219,7 @@ impl PositionFile {
             drop(file);
             fs::rename(&self.next, &self.path)
         };
-        save().with_context(|| format!("the position cannot be saved in {}", self.path.display()))?;
-        Ok(true)
+        save().with_context(|| format!("the position cannot be saved in {}", self.path.display()))
     }
 
     /// `None`: the position in the channel is unknown.

@@ -34,19 +34,18 @@ fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
 }
 
 #[test]
-fn a_first_run_that_never_reaches_the_node_says_how_to_miss_nothing() {
+fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
     for words in ["x --position at", "* --position at"] {
         let (dir, far) = (TestDir::new(), TestDir::new());
         let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
         dir.run_with_stdin("send x --listen none", b"before\n").success();
         let mut receiver = far.spawn(&format!("recv {address}/{words}"));
         receiver.wait_for_line("retrying");
-        receiver.signal("TERM");
-        let said = receiver.wait().stderr;
-        let since = said.split_once("add --since ").expect(&said).1.split(' ').next().unwrap();
+        receiver.kill();
+        far.run(&format!("recv {address}/{words} --no-follow")).code(1);
         dir.run_with_stdin("send x --listen none", b"meanwhile\n").success();
         let _node = dir.spawn(&format!("serve --listen {address}"));
-        let next = far.run(&format!("recv {address}/{words} --since {since} --count 1"));
+        let next = far.run(&format!("recv {address}/{words} --count 1"));
         assert_eq!(next.success().lines(), ["meanwhile"], "{words}");
     }
 }

@@ -217,11 +217,3 @@ fn a_grant_ends_with_its_file_or_its_line_in_the_configuration() {
     dir.run_with_stdin("--config c.toml send x --token token-of-owner", b"1\n").success();
     assert!(dir.run("--config c.toml serve --listen none").code(1).stderr.contains("a.token"));
 }
-
-#[test]
-fn a_node_that_refuses_the_token_is_not_said_to_be_out_of_reach() {
-    let dir = TestDir::new();
-    let (_node, at) = serve(&dir, "--token token-of-owner");
-    let said = dir.run(&format!("recv {at}/x --position at --token another-token")).code(1).stderr;
-    assert!(said.contains("token") && !said.contains("not reached"), "{said}");
-}

@@ -60,6 +60,11 @@ pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
+    if let Some(began) =
+        args.position.as_deref().filter(|_| begins_at_end(&args)).and_then(PositionFile::began)
+    {
+        args.start.since = Some(time::When::At(began.min(time::now())));
+    }
     if args.output.as_ref().is_some_and(|path| path.as_os_str() == "beginning")
         && args.start.place().is_none()
     {
@@ -166,12 +171,6 @@ fn has_position_in_partitions(args: &args::Recv) -> bool {
     saved.is_ok_and(|saved| saved.is_some_and(|saved| !saved.positions.is_empty()))
 }
 
-/// Returns whether the node has answered, but not accepted the token.
-fn is_refused(error: &anyhow::Error) -> bool {
-    let error = error.downcast_ref::<Error>();
-    error.is_some_and(|error| matches!(error.kind(), ErrorKind::Permission | ErrorKind::Auth))
-}
-
 fn is_partitioned(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<Error>();
     error.is_some_and(|error| matches!(error.kind(), ErrorKind::Partitioned { .. }))
@@ -191,9 +190,12 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let watched = args.output.is_none().then(|| stdout.try_clone()).transpose()?;
     let mut reader_gone = pin!(reader_gone(watched)?);
 
+    let begins_at_end = begins_at_end(args);
+    if begins_at_end && (is_remote || args.via.is_some()) {
+        writer.save_began(time::now())?;
+    }
     let mut node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
-    let begins_at_end = args.start.place().is_none() && default_start(args) == Start::Latest;
     let explains_start = status.is_verbose() && args.start.place().is_some() && args.via.is_none();
     let has_exact_start = notices::has_exact_start(args) && args.via.is_none();
     // The node is asked for the cursor only if a message depends on it.
@@ -221,15 +223,10 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         notices::mention_deleted(&node, args, since, status).await;
     }
     let mut timeout = connect_timeout(args, is_remote, &node)?;
-    let began = time::now();
-    let mention_unsaved = || notices::mention_unsaved(args, is_first_run.then_some(began), status);
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
         source = open => source,
-        exit = stop.wait() => {
-            mention_unsaved();
-            return Ok(exit);
-        }
+        exit = stop.wait() => return Ok(exit),
         () = &mut reader_gone => return Ok(Exit::Done),
     };
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
@@ -276,9 +273,6 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ended => ended,
     };
     let finished = receiving.finish().await;
-    if receiving.is_unreached() && !ended.as_ref().is_err_and(is_refused) {
-        mention_unsaved();
-    }
     if ended.is_err() {
         spelling.abort();
     }
@@ -402,6 +396,11 @@ async fn open(
         error = no_answer(&args.target, args.wait) => Err(error),
         error = timeout.expired(status) => Err(error),
     }
+}
+
+/// Returns whether a first run receives only new records, because no option names a start.
+fn begins_at_end(args: &args::Recv) -> bool {
+    args.start.place().is_none() && default_start(args) == Start::Latest
 }
 
 /// Where to start without an option for it: with new records, unless `--until` excludes them all.

@@ -123,14 +123,3 @@ fn mention_later(channels: &[LogInfo], args: &args::Recv, status: Status) {
         ));
     }
 }
-
-/// Says that a first run, which `began` then with new records, ends without a position: only the node could have named one.
-pub(super) fn mention_unsaved(args: &args::Recv, began: Option<netchan::Timestamp>, status: Status) {
-    if let Some(began) = began.filter(|_| args.position.is_some()) {
-        status.warn(format_args!(
-            "{}: the node was not reached, so no position is saved. To get what was sent meanwhile, add --since {} to the next run",
-            args.target,
-            began.to_rfc3339()
-        ));
-    }
-}

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use netchan::{ChannelName, ChannelPositions, Filter, Position, Record, Start};
+use netchan::{ChannelName, ChannelPositions, Filter, Position, Record, Start, Timestamp};
 use tokio::time::Instant;
 
 use super::source::Source;
@@ -128,6 +128,14 @@ impl Writer {
     /// Where to continue, if an earlier run saved it.
     pub(super) fn saved_positions(&self) -> Option<ChannelPositions> {
         self.saved.as_ref().map(|saved| saved.positions.clone())
+    }
+
+    /// Saves when a first run began, so that the next one starts there if this one never reaches the node.
+    ///
+    /// # Errors
+    /// The position file cannot be written.
+    pub(super) fn save_began(&self, time: Timestamp) -> Result<()> {
+        self.file.iter().filter(|_| self.saved.is_none()).try_for_each(|file| file.save_began(time))
     }
 
     /// The command that takes the records, if one does.

@@ -188,7 +188,7 @@ impl Receiving {
     }
 
     /// Returns whether the node has never answered, so that nothing is known of where receiving began.
-    pub(super) fn is_unreached(&self) -> bool {
+    fn is_unreached(&self) -> bool {
         !self.is_reached && self.writer.saved_positions().is_none() && self.source.positions().is_empty()
     }
 
