@@ -206,7 +206,7 @@ fn begins_with_fraction(text: &[u8]) -> bool {
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
     match point {
         b'.' => digits > 0,
-        b',' => digits == 3 && rest.get(digits).is_some_and(|next| b" \t]".contains(next)),
+        b',' => (1..=9).contains(&digits) && rest.get(digits).is_some_and(|next| b" \t]".contains(next)),
         _ => false,
     }
 }
@@ -307,6 +307,7 @@ mod tests {
         for (format, line, expected) in [
             ("%Y-%m-%d %H:%M:%S", "2026-03-04 05:06:07,123 INFO a", "2026-03-04T04:06:07.123Z"),
             ("%F %T", "2026-03-04 05:06:07.25+02:00 a", "2026-03-04T03:06:07.25Z"),
+            ("%F %T", "2026-03-04 05:06:07,12 a", "2026-03-04T04:06:07.12Z"),
             ("%F %T", "2026-03-04 05:06:07,123,a", "2026-03-04T04:06:07Z"),
             ("%Y-%m-%d %H:%M:%S,%f", "2026-03-04 05:06:07,123 INFO a", "2026-03-04T04:06:07.123Z"),
             ("%Y-%m-%d %H:%M:%S%.f", "[12] app-2026-03-04 05:06:07.5: a", "2026-03-04T04:06:07.5Z"),

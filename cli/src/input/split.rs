@@ -127,6 +127,11 @@ impl FirstLine {
     pub(crate) fn as_str(&self) -> &str {
         self.0.as_str()
     }
+
+    /// Returns whether a line that matches may cease to when it grows.
+    fn looks_ahead(&self) -> bool {
+        ["$", r"\b", r"\B", r"\z", r"\>"].iter().any(|assertion| self.as_str().contains(assertion))
+    }
 }
 
 impl From<Regex> for FirstLine {
@@ -297,7 +302,7 @@ impl<R: Read> Splitter<R> {
         Splitter { most: if skips { u64::MAX } else { self.most }, ..self }
     }
 
-    /// Leaves an unfinished last line with the lines before it, if the input `grows`: what it matches may change.
+    /// Leaves an unfinished last line with the lines before it, if the input `grows` and it may yet belong to them.
     pub(crate) fn growing(self, grows: bool) -> Splitter<R> {
         Splitter { grows, ..self }
     }
@@ -492,7 +497,8 @@ impl<R: Read> Splitter<R> {
         }
         let len = self.buffer.len();
         let is_terminated = self.line > 0 && self.line == len;
-        if !is_terminated && !self.grows && self.begins_record(0, self.line, len) {
+        let may_change = self.grows && matches!(&self.split, Split::Before(first) if first.looks_ahead());
+        if !is_terminated && !may_change && self.begins_record(0, self.line, len) {
             // The last line is a record of its own. It follows.
             return self.take_lines();
         }

@@ -96,6 +96,9 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
         None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
         None if is_like_tail => "-f is --format here, and takes a value: recv follows by default".to_owned(),
+        None if !unknown.starts_with('-') => {
+            "recv takes one CHANNEL; a pattern in quotes, such as 'logs/*', gives several".to_owned()
+        }
         None => return error,
     };
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));

@@ -225,3 +225,13 @@ fn a_mistaken_file_for_invalid_rows_is_refused_and_left_as_it_is() {
     assert_eq!(fs::read(dir.path("a.csv")).unwrap(), b"id\n1");
     assert!(!dir.path("a.csv.why").exists());
 }
+
+#[test]
+fn an_export_of_one_row_without_a_newline_is_sent_when_it_is_overwritten() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "id,2026\n1,a").unwrap();
+    let mut sender = dir.spawn("send x a.csv --follow --csv --complete --listen none");
+    sender.wait_for_line("taken as the header");
+    shell(&dir, r"sleep 0.3; printf 'id,2026\n2,b\n' 1<>a.csv").success();
+    assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
+}

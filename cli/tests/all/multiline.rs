@@ -149,3 +149,13 @@ fn a_run_that_splits_the_log_in_another_way_says_so() {
     let said = dir.run(&format!("send x app.log --resume {FIRST}")).success().stderr;
     assert!(said.contains("so far were sent with another"), "{said}");
 }
+
+#[test]
+fn a_record_is_sent_once_the_unfinished_line_after_it_surely_begins_another() {
+    for (regex, expected) in [("^[0-9]", &["1 a"][..]), ("^[0-9].*[a-z]$", &[])] {
+        let dir = TestDir::new();
+        std::fs::write(dir.path("a.log"), "1 a\n2 b").unwrap();
+        dir.run(&format!("send x a.log --resume --multiline {regex} --listen none")).success();
+        assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), expected, "{regex}");
+    }
+}

@@ -179,8 +179,10 @@ impl Table {
         let columns = columns.as_mut().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = fields(row, columns.separator)?;
         // Exports that were put together. In a single column it may be a value.
-        let is_repeated = fields.iter().map(|field| field.trim()).eq(&columns.names);
-        if (columns.names.len() > 1 || self.is_given) && columns.take_order(&fields) {
+        let is_name = |(field, name): (&String, &String)| field.trim().eq_ignore_ascii_case(name);
+        let is_repeated =
+            fields.len() == columns.names.len() && fields.iter().zip(&columns.names).all(is_name);
+        if (columns.names.len() > 1 || self.is_given) && (is_repeated || columns.take_order(&fields)) {
             self.has_new_order = !is_repeated;
             return Ok(None);
         }

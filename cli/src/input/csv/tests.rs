@@ -42,6 +42,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
         ("a,b\n1,2\nb, a\n3,4\n", r#"{"a":"1","b":"2"}|{"b":"3","a":"4"}"#),
         ("Orders;;\na;b;c\n1;;\n", r#"it is a title above the header|{"a":"1","b":"","c":""}"#),
+        ("id,item\nID,Item\n", ""),
         ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
         ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
         ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),

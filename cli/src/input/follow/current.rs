@@ -171,6 +171,13 @@ impl Current {
         if self.content.is_gzip && self.seen.is_none() || self.seen == Some(self.content.version()?) {
             return Ok(true);
         }
+        // Of an export with one row only the header was sent, which the next one has too.
+        if let Some(row) =
+            self.last_rows.first().filter(|_| self.line == 1 && self.table.is_some()).map(Chunk::bytes)
+            && !self.content.bytes(self.offset, row.len()).is_ok_and(|now| now == row)
+        {
+            return Ok(false);
+        }
         // Before the first record was sent, there may be one that waits for its end.
         let is_head = self.offset > 0 && !self.content.is_gzip
             || self.content.bytes(0, self.head.len()).is_ok_and(|head| head == self.head);
