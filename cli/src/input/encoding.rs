@@ -84,7 +84,7 @@ pub(crate) fn text(bytes: Vec<u8>) -> Result<String, String> {
 pub(crate) fn not_utf8(rest: &[u8]) -> String {
     let byte = rest.first().copied().unwrap_or_default();
     format!(
-        "the byte 0x{byte:02x} is not UTF-8; if the file has another encoding, convert it: iconv -f WINDOWS-1252 -t UTF-8"
+        "the byte 0x{byte:02x} is not UTF-8; if the whole file has another encoding, convert it: iconv -f WINDOWS-1252 -t UTF-8"
     )
 }
 

@@ -45,11 +45,11 @@ pub(crate) fn push(
                         found.as_deref()
                     }
                     Field::Json(path) => {
-                        found = json::at_path(&record.payload, path).unwrap_or_else(|_| {
+                        found = json::at_path(&record.payload, path).unwrap_or_else(|why| {
                             static WARNING: Once = Once::new();
                             WARNING.call_once(|| {
                                 status::warn(format_args!(
-                                    "{channel}: the record at offset {} is no JSON object: %j prints nothing for such records",
+                                    "{channel}: the record at offset {} is no JSON object ({why}): %j prints nothing for such records, and only this one is named",
                                     record.offset
                                 ));
                             });

@@ -425,3 +425,24 @@ fn a_compressed_export_that_is_overwritten_in_place_is_sent_when_it_is_whole() {
     run(&dir, "tail -c +15 next >>a.csv.gz");
     wait_for(&dir, "1 2 3 4 5");
 }
+
+#[test]
+fn rotated_files_that_are_added_later_are_named_by_their_log() {
+    let dir = TestDir::new();
+    run(&dir, "echo 1 >a.log.1; touch -d yesterday a.log.1; echo 2 >a.log");
+    follow_until(&dir, "a.log --file-header file", "2");
+    run(&dir, "$NC send x a.log* --resume --file-header file");
+    let named = dir.run("recv x --from earliest --no-follow --filter header.file$='/a.log'").success();
+    assert_eq!(named.lines(), ["2", "1"]);
+}
+
+#[test]
+fn an_export_that_is_replaced_by_longer_ones_in_quick_succession_is_sent_once() {
+    let dir = TestDir::new();
+    run(&dir, "seq 2 >a.csv");
+    let sender = follow(&dir, "a.csv");
+    wait_for(&dir, "1 2");
+    run(&dir, "for n in 3 4 5; do seq $n >new; mv new a.csv; sleep 0.3; done");
+    wait_for(&dir, "1 2 3 4 5");
+    assert!(!sender.kill().stderr.contains("lost"));
+}

@@ -24,6 +24,8 @@ use crate::terminal::units::counted;
 pub(super) struct Begin {
     /// The file, if it is sent over several runs.
     pub(super) log: Option<PathBuf>,
+    /// The log of which that is a rotated file, if it is sent on its own.
+    pub(super) rotated_from: Option<PathBuf>,
     /// The sequence of its next record.
     pub(super) sequence: u64,
     pub(super) start: Start,

@@ -227,7 +227,8 @@ impl Input {
                     path.display()
                 ));
             }
-            begins[at] = Begin { log: link.or(Some(path)), saved, ..begin };
+            let rotated_from = Backlog::log_of(&known_as).map(ToOwned::to_owned);
+            begins[at] = Begin { log: link.or(Some(path)), rotated_from, saved, ..begin };
             tails.push((at, tail));
         }
         if let Some(error) = failed.take_if(|_| tails.is_empty()) {

@@ -158,7 +158,7 @@ impl Sending {
         begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
         let source = Source {
             sender,
-            builder: match (&self.file_header, &begin.log) {
+            builder: match (&self.file_header, begin.rotated_from.as_ref().or(begin.log.as_ref())) {
                 (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
                 _ => self.builder.clone(),
             },
@@ -424,9 +424,9 @@ impl Sending {
                     ));
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
                 }
-                if source.table.as_mut().is_some_and(Table::take_new_order) {
+                if source.table.as_mut().is_some_and(Table::take_new_header) {
                     let Source { name, lines, .. } = source;
-                    let text = "it is the header in another order, which the rows after it are taken to have";
+                    let text = "it is taken as another header, whose names the rows after it get";
                     self.status.warn_often("header", format_args!("{name}, row {lines}: {text}"));
                 }
                 match sent {

@@ -110,7 +110,7 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
-    has_new_order: bool,
+    has_new_header: bool,
 }
 
 /// A row that was taken as the header, and may be none.
@@ -125,6 +125,8 @@ pub(crate) struct Doubt {
 struct Columns {
     separator: u8,
     names: Vec<String>,
+    /// The header has a space after each separator, so that spaces around the values are no part of them.
+    is_padded: bool,
 }
 
 impl Table {
@@ -142,11 +144,14 @@ impl Table {
     /// Passes over a row that an earlier run has read. It may be a header.
     pub(crate) fn pass(&mut self, row: &[u8]) {
         let row = clean(row);
-        match &mut self.columns {
+        match &self.columns {
             None if may_be_header(row) => self.columns = Some(Columns::parse(row)),
             // Most rows need not be split.
-            Some(Ok(columns)) if columns.names.iter().all(|name| may_have(row, name)) => {
-                columns.take_order(&fields(row, columns.separator).unwrap_or_default());
+            Some(Ok(columns))
+                if columns.names.iter().filter(|name| may_have(row, name)).nth(1).is_some()
+                    && columns.split(row).is_ok_and(|fields| columns.end_at(&fields, self.is_given)) =>
+            {
+                self.columns = Some(Columns::parse(row));
             }
             _ => {}
         }
@@ -165,7 +170,7 @@ impl Table {
         if is_empty(row, separators) {
             return Ok(None);
         }
-        let Some(columns) = &mut self.columns else {
+        let Some(columns) = &self.columns else {
             if is_title(row) {
                 return Err("it is a title above the header".into());
             }
@@ -176,14 +181,14 @@ impl Table {
             }
             return Ok(None);
         };
-        let columns = columns.as_mut().map_err(|why| format!("the file has no valid header ({why})"))?;
-        let fields = fields(row, columns.separator)?;
+        let columns = columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
+        let fields = columns.split(row)?;
         // Exports that were put together. In a single column it may be a value.
-        let is_name = |(field, name): (&String, &String)| field.trim().eq_ignore_ascii_case(name);
-        let is_repeated =
-            fields.len() == columns.names.len() && fields.iter().zip(&columns.names).all(is_name);
-        if (columns.names.len() > 1 || self.is_given) && (is_repeated || columns.take_order(&fields)) {
-            self.has_new_order = !is_repeated;
+        if (columns.names.len() > 1 || self.is_given) && columns.are(&fields) {
+            return Ok(None);
+        }
+        if columns.end_at(&fields, self.is_given) {
+            (self.columns, self.has_new_header) = (Some(Columns::parse(row)), true);
             return Ok(None);
         }
         let names = &columns.names;
@@ -211,9 +216,9 @@ impl Table {
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
     }
 
-    /// Returns whether the last row has changed the order of the columns.
-    pub(crate) fn take_new_order(&mut self) -> bool {
-        std::mem::take(&mut self.has_new_order)
+    /// Returns whether the last row was the header of other columns.
+    pub(crate) fn take_new_header(&mut self) -> bool {
+        std::mem::take(&mut self.has_new_header)
     }
 
     /// The doubt about the header that the last row has raised.
@@ -268,22 +273,50 @@ impl Columns {
         let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
         let mut names: Vec<String> = Vec::new();
-        for (name, number) in given?.iter().map(|name| name.trim()).zip(1..) {
+        let given = given?;
+        let is_padded = given.len() > 1 && given[1..].iter().all(|name| name.starts_with(' '));
+        for (name, number) in
+            given.iter().map(|name| if is_padded { unpadded(name) } else { name.trim() }).zip(1..)
+        {
+            // A byte-order mark that was converted as if it were text.
+            let name = name.trim_start_matches("ï»¿");
             let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
             names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
         }
-        Ok(Columns { separator, names })
+        Ok(Columns { separator, names, is_padded })
     }
 
-    /// Returns whether `fields` are the names, in any order. The columns have that order from then on.
-    fn take_order(&mut self, fields: &[String]) -> bool {
-        let is_in_row = |name: &String| fields.iter().any(|field| field.trim() == name);
-        let is_header = fields.len() == self.names.len() && self.names.iter().all(is_in_row);
-        if is_header {
-            self.names = fields.iter().map(|field| field.trim().to_owned()).collect();
-        }
-        is_header
+    fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
+        let fields = fields(row, self.separator)?;
+        Ok(if self.is_padded {
+            fields.iter().map(|field| unpadded(field).to_owned()).collect()
+        } else {
+            fields
+        })
     }
+
+    /// Returns whether `fields` are the names, in any case.
+    fn are(&self, fields: &[String]) -> bool {
+        let is_name = |(field, name): (&String, &String)| field.trim().eq_ignore_ascii_case(name);
+        fields.len() == self.names.len() && fields.iter().zip(&self.names).all(is_name)
+    }
+
+    /// Returns whether a row is the header of other columns: it has two of the names, and at least half of them. Names that are `given` on
+    /// the command line may only come in another order.
+    fn end_at(&self, fields: &[String], are_given: bool) -> bool {
+        let found = self.names.iter().filter(|name| fields.iter().any(|field| field.trim() == *name)).count();
+        let is_enough = match are_given {
+            true => found == self.names.len() && found == fields.len(),
+            false => 2 * found >= self.names.len(),
+        };
+        found > 1 && is_enough && !self.are(fields)
+    }
+}
+
+/// A field without the spaces around it, and without quotes within these.
+fn unpadded(field: &str) -> &str {
+    let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    inner.filter(|_| field.starts_with(' ')).unwrap_or(field.trim())
 }
 
 /// Returns false if no field of `row` is `name`, in which quotes would be doubled.

@@ -86,10 +86,15 @@ impl Tail {
     /// have the same lines as new ones.
     fn is_replaced_by(&self, current: &Current, log: &Content) -> io::Result<bool> {
         let is_plain = current.packed.is_none() && !current.content.is_gzip && !log.is_gzip;
+        // Other versions may have come and gone in between.
+        let is_longer_export = || {
+            let is_replaced = rows::is_export(&self.path, &self.options) && current.content.is_deleted();
+            io::Result::Ok(is_replaced && log.len()? > current.content.len()?)
+        };
         Ok(is_plain
             && current.path == self.path
             && current.offset > 0
-            && current.content.was_deleted_after(log)
+            && (current.content.was_deleted_after(log) || is_longer_export()?)
             && current.place(&self.options).is_in(log)?
             && rotation::rotated(&self.path, &self.options.files)?.is_empty())
     }

@@ -431,7 +431,7 @@ impl Current {
 
     /// Says that the next records are of this file, and which columns they have.
     fn hand_over_name(&mut self, options: &Options, out: Out<'_>) -> Result<()> {
-        // The columns may have changed their order in any row. These are read only once another one follows.
+        // The columns may have changed in any row. These are read only once another one follows.
         if let (None, Some(table)) = (&self.table, &options.table)
             && !self.content.bytes(self.offset, 1)?.is_empty()
         {
