@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -59,11 +59,12 @@ impl Source {
 /// # Errors
 /// A directory cannot be read, or no input is left.
 pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Status) -> Result<Vec<PathBuf>> {
-    let written: Vec<_> = written.iter().filter_map(|(path, what)| Some((id(path)?, what))).collect();
-    let taken_by = |file: &Path| {
-        let file = id(file).filter(|_| !written.is_empty())?;
-        written.iter().find(|(id, _)| *id == file).map(|(_, what)| what)
+    let is_same = |file: &Path, other: &Path| match id(other) {
+        Some(other) => id(file) == Some(other),
+        // It may be created later.
+        None => !other.exists() && absolute(file).ok() == absolute(other).ok(),
     };
+    let taken_by = |file: &Path| written.iter().find(|(other, _)| is_same(file, other)).map(|(_, what)| what);
     let mut files = expand(paths, status)?;
     let stdin = [PathBuf::from("-")];
     let given = if files.is_empty() { &stdin[..] } else { &files };

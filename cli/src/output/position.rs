@@ -157,14 +157,14 @@ impl PositionFile {
             },
             Scope::Pattern(pattern) => match value["pattern"].as_str() {
                 Some(other) if other != pattern => bail!(
-                    "{path} holds positions for the pattern {other}, not for {pattern}: use one file for each"
+                    "{path} holds positions for the pattern {other}, not for {pattern}: use one file for each, and --since to begin where the other ended"
                 ),
                 _ => match (
                     pattern_from_json(&value).or_else(|| before_partitions(&value, pattern)),
                     Entry::from_json(&value),
                 ) {
                     (None, Some(Entry { channel, .. })) => bail!(
-                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use one file for each"
+                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use one file for each, and --since to begin where the other ended"
                     ),
                     (saved, _) => saved,
                 },

@@ -1,10 +1,12 @@
 //! Writes a record by the template of `recv --format`.
 
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::Once;
+use std::sync::{Mutex, PoisonError};
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
+use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::{ChannelName, Record, Timestamp};
 
 use crate::args::format::{Encoding, Field, Format, Part, TimeFormat, TimeOf};
@@ -12,6 +14,20 @@ use crate::args::time::{self, Clock};
 use crate::input::json;
 use crate::terminal::escape::Escape;
 use crate::terminal::status;
+
+/// Names the first record of each channel that is no JSON object.
+fn warn_of_invalid(channel: &ChannelName, record: &Record, why: &str) {
+    static NAMED: Mutex<BTreeSet<ChannelName>> = Mutex::new(BTreeSet::new());
+    let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
+    if named.len() < MAX_MATCHES && !named.contains(channel) {
+        named.insert(channel.clone());
+        status::warn(format_args!(
+            "{channel}: the record at offset {} is no JSON object ({}): %j prints nothing for such records, and only the first is named",
+            record.offset,
+            if record.payload.is_empty() { "it is empty" } else { why }
+        ));
+    }
+}
 
 /// Appends `record`, written by the template, to `out`.
 pub(crate) fn push(
@@ -46,13 +62,7 @@ pub(crate) fn push(
                     }
                     Field::Json(path) => {
                         found = json::at_path(&record.payload, path).unwrap_or_else(|why| {
-                            static WARNING: Once = Once::new();
-                            WARNING.call_once(|| {
-                                status::warn(format_args!(
-                                    "{channel}: the record at offset {} is no JSON object ({why}): %j prints nothing for such records, and only this one is named",
-                                    record.offset
-                                ));
-                            });
+                            warn_of_invalid(channel, record, &why);
                             None
                         });
                         found.as_deref()

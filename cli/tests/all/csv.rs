@@ -127,7 +127,8 @@ fn given_columns_hold_for_a_log_that_loses_its_header_when_it_is_rotated() {
     let expected =
         [r#"{"id":"1","price":"2,5"}"#, r#"{"id":"2","price":"3"}"#, r#"{"id":"3","price":"4\n5"}"#];
     assert_eq!(received(&dir, ""), expected);
-    dir.run_with_stdin("send y --csv --columns id;text --listen none", b"1;a,b,c\n2;\"x\n3;y\"\n").success();
+    dir.run_with_stdin("send y --csv --columns id;text --listen none", b"ID;Text\n1;a,b,c\n2;\"x\n3;y\"\n")
+        .success();
     assert_eq!(dir.run("recv y --from earliest --no-follow --format %j{id}").success().lines(), ["1", "2"]);
     let refused = dir.run_with_stdin("send x --csv --columns id,price --listen none", b"4;5\n").code(1);
     assert!(refused.stderr.contains("--columns has 2 fields, but this row has 1"), "{}", refused.stderr);
@@ -224,6 +225,9 @@ fn a_mistaken_file_for_invalid_rows_is_refused_and_left_as_it_is() {
     dir.run("send x a.csv --csv --skip-invalid=a.csv").code(1);
     assert_eq!(fs::read(dir.path("a.csv")).unwrap(), b"id\n1");
     assert!(!dir.path("a.csv.why").exists());
+    assert!(
+        dir.run("send x later --follow --skip-invalid=later").code(1).stderr.contains("cannot be the input")
+    );
 }
 
 #[test]

@@ -432,7 +432,7 @@ fn moving_the_cursor_frees_a_receiver_that_retries_a_record_and_top_shows_its_la
         dir.run_with_stdin("send jobs/x", b"a\nbad\nb\nc\n").success();
         let words = format!("recv {target} --from earliest --cursor db --on-failure retry --exec");
         let mut receiver = dir.spawn_with(&words, "grep -v bad");
-        receiver.wait_for_line("retrying in 1.0s");
+        receiver.wait_for_line("retrying in 1s");
         let top = dir.run("top --once --json --interval 100ms").success().stdout;
         let top: serde_json::Value = serde_json::from_slice(&top).unwrap();
         assert_eq!((&top["channels"][0]["lag"], &top["channels"][0]["cursor_lag"]), (&0.into(), &3.into()));
@@ -449,7 +449,7 @@ fn other_channels_are_committed_while_a_record_is_retried() {
     dir.run_with_stdin("send jobs/b --listen none", b"bad\n").success();
     let words = "recv jobs/* --from earliest --merge --cursor db --commit-every 1h --on-failure retry --exec";
     let mut receiver = dir.spawn_with(words, "grep -v bad");
-    receiver.wait_for_line("retrying in 1.0s");
+    receiver.wait_for_line("retrying in 1s");
     let shown = dir.run("cursor show jobs/a db --json").success().lines().concat();
     assert!(shown.contains(r#""behind":0"#), "{shown}");
 }
@@ -465,7 +465,7 @@ fn a_record_is_retried_while_the_node_of_its_cursor_is_down() {
     let mut receiver = dir.spawn_with(&words, "test -e works && cat");
     receiver.wait_for_line("retrying in");
     node.kill();
-    receiver.wait_for_line("retrying in 1.0s");
+    receiver.wait_for_line("retrying in 1s");
     std::fs::write(dir.path("works"), "").unwrap();
     assert_eq!(receiver.wait_for_stdout(1), b"a");
 }

@@ -233,7 +233,8 @@ fn ctrl_c_waits_for_the_command_and_reports_where_to_continue() {
     dir.run_with_stdin("send x", b"one\ntwo\n").success();
     let receiver = dir.spawn_with(
         "recv x --from earliest -v --position at --exec",
-        "cat; until test -e go; do sleep 0.01; done",
+        // Nothing shows when the signal has been handled.
+        "cat; until test -e go; do sleep 0.01; done; sleep 0.5",
     );
     receiver.wait_for_stdout(3);
     receiver.signal("INT");

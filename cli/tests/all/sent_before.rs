@@ -416,14 +416,16 @@ fn rotated_files_in_another_directory_are_refused_if_some_of_their_lines_were_se
 
 #[test]
 fn a_compressed_export_that_is_overwritten_in_place_is_sent_when_it_is_whole() {
-    let dir = TestDir::new();
-    run(&dir, "seq 1 2 | gzip >a.csv.gz; seq 3 5 | gzip >next");
-    let mut sender = follow(&dir, "a.csv.gz");
-    wait_for(&dir, "1 2");
-    run(&dir, "head -c 14 next >a.csv.gz");
-    sender.wait_for_line("is not a whole gzip file");
-    run(&dir, "tail -c +15 next >>a.csv.gz");
-    wait_for(&dir, "1 2 3 4 5");
+    for finish in ["tail -c +15 next >>a.csv.gz; touch -d tomorrow a.csv.gz", "mv next a.csv.gz"] {
+        let dir = TestDir::new();
+        run(&dir, "seq 1 2 | gzip >a.csv.gz; seq 3 5 | gzip >next");
+        let mut sender = follow(&dir, "a.csv.gz");
+        wait_for(&dir, "1 2");
+        run(&dir, "head -c 14 next >a.csv.gz");
+        sender.wait_for_line("is not a whole gzip file");
+        run(&dir, finish);
+        wait_for(&dir, "1 2 3 4 5");
+    }
 }
 
 #[test]
@@ -445,4 +447,16 @@ fn an_export_that_is_replaced_by_longer_ones_in_quick_succession_is_sent_once() 
     run(&dir, "for n in 3 4 5; do seq $n >new; mv new a.csv; sleep 0.3; done");
     wait_for(&dir, "1 2 3 4 5");
     assert!(!sender.kill().stderr.contains("lost"));
+}
+
+#[test]
+fn an_export_that_is_moved_away_while_the_node_is_down_is_sent() {
+    let (dir, far) = (TestDir::new(), TestDir::new());
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    run(&far, "mkdir in archive; seq 2 >in/a.csv");
+    let mut sender = far.spawn(&format!("send {address}/x --follow in"));
+    sender.wait_for_line("retrying");
+    run(&far, "mv in/a.csv archive");
+    let _node = serve(&dir, &address);
+    wait_for(&dir, "1 2");
 }

@@ -51,11 +51,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if asks_once && Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
         return Some("`contains` takes its text as it is; `matches` takes a regular expression".to_owned());
     }
-    if asks_once && text.contains("matches") && text.contains(['^', '$']) && !text.contains("(?m") {
-        return Some(
-            "in a record of several lines, ^ and $ are the ends of the record unless (?m) comes first"
-                .to_owned(),
-        );
+    let has_line_ends = text.contains(['^', '$']) || text.contains(".*") || text.contains(".+");
+    if asks_once && text.contains("matches") && has_line_ends && !text.contains("(?") {
+        return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());
     }
     (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
         "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares the whole value, \

@@ -10,6 +10,7 @@ use anyhow::Result;
 use netchan::Sender;
 use tokio::task::spawn_blocking;
 
+use super::command_line::repeated_options;
 use super::logs::{MAX_TAILS, saved_place};
 use super::sender::{Channel, ChannelSender};
 use crate::input::files;
@@ -202,8 +203,9 @@ impl Continuing<'_> {
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
                 "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {} \
-                 --resume` with the same options",
-                log.pattern()
+                 --resume{}`",
+                log.pattern(),
+                repeated_options(std::env::args_os())
             ));
         }
         Ok(())

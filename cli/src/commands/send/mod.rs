@@ -8,6 +8,7 @@
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs. The [`stand_in`] serves while `serve` is down.
 
 mod acks;
+mod command_line;
 mod connections;
 mod continuing;
 mod directories;

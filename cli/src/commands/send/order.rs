@@ -13,6 +13,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use netchan::Target;
 
+use super::command_line::quoted;
 use crate::args;
 
 /// The most files in a message.
@@ -78,13 +79,6 @@ fn command(args: &args::Send, channel: Option<&Path>) -> String {
         words.push("...".to_owned());
     }
     words.join(" ")
-}
-
-/// A word as a shell takes it.
-fn quoted(word: &OsStr) -> String {
-    let word = word.to_string_lossy();
-    let is_plain = |c: char| c.is_alphanumeric() || "@%+=:,./-_[]".contains(c);
-    if word.chars().all(is_plain) { word.into_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// Whether a FILE that does not exist is written as a channel of another node.

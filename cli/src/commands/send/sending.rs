@@ -422,6 +422,7 @@ impl Sending {
                          above the header; for files without a header, give --columns",
                         source.name
                     ));
+                    source.has_moved = true;
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
                 }
                 if source.table.as_mut().is_some_and(Table::take_new_header) {

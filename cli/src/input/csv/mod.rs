@@ -184,7 +184,7 @@ impl Table {
         let columns = columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = columns.split(row)?;
         // Exports that were put together. In a single column it may be a value.
-        if (columns.names.len() > 1 || self.is_given) && columns.are(&fields) {
+        if (columns.names.len() > 1 || self.is_given) && columns.are(&fields, self.is_given) {
             return Ok(None);
         }
         if columns.end_at(&fields, self.is_given) {
@@ -219,6 +219,11 @@ impl Table {
     /// Returns whether the last row was the header of other columns.
     pub(crate) fn take_new_header(&mut self) -> bool {
         std::mem::take(&mut self.has_new_header)
+    }
+
+    /// Returns whether the first row of a file is its header.
+    pub(crate) fn has_header_row(&self) -> bool {
+        !self.is_given
     }
 
     /// The doubt about the header that the last row has raised.
@@ -295,28 +300,35 @@ impl Columns {
         })
     }
 
-    /// Returns whether `fields` are the names, in any case.
-    fn are(&self, fields: &[String]) -> bool {
-        let is_name = |(field, name): (&String, &String)| field.trim().eq_ignore_ascii_case(name);
-        fields.len() == self.names.len() && fields.iter().zip(&self.names).all(is_name)
+    /// Returns whether `fields` are the names. Those that are `given` on the command line may have another case.
+    fn are(&self, fields: &[String], are_given: bool) -> bool {
+        let is_name = |((field, name), number): ((&String, &String), usize)| {
+            let field = field.trim();
+            field == name
+                || are_given && field.eq_ignore_ascii_case(name)
+                || name.strip_prefix(field).is_some_and(|added| added == format!("_{number}"))
+        };
+        fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
     }
 
-    /// Returns whether a row is the header of other columns: it has two of the names, and at least half of them. Names that are `given` on
-    /// the command line may only come in another order.
+    /// Returns whether a row is the header of other columns. It has the names in another order; or it begins with the first name, has at
+    /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
     fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let found = self.names.iter().filter(|name| fields.iter().any(|field| field.trim() == *name)).count();
-        let is_enough = match are_given {
-            true => found == self.names.len() && found == fields.len(),
-            false => 2 * found >= self.names.len(),
+        let is_reordered = found == self.names.len() && found == fields.len();
+        let is_changed = || {
+            fields.first().map(|field| field.trim()) == self.names.first().map(String::as_str)
+                && 2 * found >= self.names.len()
+                && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
         };
-        found > 1 && is_enough && !self.are(fields)
+        found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
     }
 }
 
 /// A field without the spaces around it, and without quotes within these.
 fn unpadded(field: &str) -> &str {
     let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    inner.filter(|_| field.starts_with(' ')).unwrap_or(field.trim())
+    inner.filter(|inner| field.starts_with(' ') && !inner.contains('"')).unwrap_or(field.trim())
 }
 
 /// Returns false if no field of `row` is `name`, in which quotes would be doubled.

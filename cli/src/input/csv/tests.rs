@@ -42,7 +42,8 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
         ("a,b\n1,2\nb, a\n3,4\n", r#"{"a":"1","b":"2"}|{"b":"3","a":"4"}"#),
         ("Orders;;\na;b;c\n1;;\n", r#"it is a title above the header|{"a":"1","b":"","c":""}"#),
-        ("id,item\nID,Item\n", ""),
+        ("key,value\nKey,Value\n", r#"{"key":"Key","value":"Value"}"#),
+        ("id,yes,no\nx,yes,no\n", r#"{"id":"x","yes":"yes","no":"no"}"#),
         (
             "a,b,c\n1,2,3\na,b,d,e\n1,2,3,4\n",
             r#"{"a":"1","b":"2","c":"3"}|{"a":"1","b":"2","d":"3","e":"4"}"#,
@@ -50,6 +51,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a,b,c\na,a,1\n", r#"{"a":"a","b":"a","c":"1"}"#),
         ("a, \"b\"\n1 , \"x\"\n", r#"{"a":"1","b":"x"}"#),
         ("ï»¿a,b\n1, 2\n", r#"{"a":"1","b":" 2"}"#),
+        ("a,b,\na,b,\n1,2,\n", r#"{"a":"1","b":"2","_3":""}"#),
         ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
         ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
         ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),

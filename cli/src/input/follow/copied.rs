@@ -13,7 +13,7 @@ use super::messages::{edited, emptied, gone, how_to_keep, replaced};
 use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
-use super::{Options, Out, Tail, backup, rotation, rows};
+use super::{Options, Out, Tail, backup, packed, rotation, rows};
 use crate::input::Step;
 use crate::input::content::{Content, Version};
 
@@ -86,15 +86,10 @@ impl Tail {
     /// have the same lines as new ones.
     fn is_replaced_by(&self, current: &Current, log: &Content) -> io::Result<bool> {
         let is_plain = current.packed.is_none() && !current.content.is_gzip && !log.is_gzip;
-        // Other versions may have come and gone in between.
-        let is_longer_export = || {
-            let is_replaced = rows::is_export(&self.path, &self.options) && current.content.is_deleted();
-            io::Result::Ok(is_replaced && log.len()? > current.content.len()?)
-        };
         Ok(is_plain
             && current.path == self.path
             && current.offset > 0
-            && (current.content.was_deleted_after(log) || is_longer_export()?)
+            && (current.is_replaced || current.content.was_deleted_after(log))
             && current.place(&self.options).is_in(log)?
             && rotation::rotated(&self.path, &self.options.files)?.is_empty())
     }
@@ -146,7 +141,7 @@ impl Tail {
         }
         if place.is_blank() {
             // Nothing was read, so that the copy is a file like any other.
-        } else if current.has_lines_in(&current.content, &self.options)? {
+        } else if packed::unless_damaged(current.has_lines_in(&current.content, &self.options))? {
             self.options.status.warn(edited(&self.path));
         } else if !current.last_rows.is_empty() && current.placed.is_some() {
             current.last_rows.drain(..).try_for_each(|rows| out(Step::Chunk(rows)))?;

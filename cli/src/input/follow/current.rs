@@ -23,7 +23,7 @@ use crate::input::{PlaceWhen, Step};
 const PLACE_BYTES: u64 = 4 << 20;
 /// Bytes of a record that is too long, in one step.
 const EXCESS: usize = 1 << 20;
-/// A compressed log that has changed is looked at when it has been quiet for this long.
+/// A compressed log that has changed is reported when it has not been whole for this long.
 const PACKING_TIME: Duration = Duration::from_secs(1);
 /// The most lines of a file that is taken for a single value.
 const VALUE_LINES: u64 = 2;
@@ -88,8 +88,10 @@ pub(super) struct Current {
     pub(super) is_copy: bool,
     /// It is a copy of the log, which was seen to be truncated since.
     pub(super) is_log_truncated: bool,
-    /// It is compressed, and was not whole in this version.
-    pub(super) unfinished: Option<Version>,
+    /// It is compressed, and was not whole in this version. Since when, until that is reported.
+    pub(super) unfinished: Option<(Version, Option<Instant>)>,
+    /// Another file was renamed over it, which may have been replaced in turn.
+    pub(super) is_replaced: bool,
     /// It cannot be unpacked after `offset`, which was reported.
     pub(super) is_damaged: bool,
     /// It was deleted, because this compressed file or copy has taken its place.
@@ -130,6 +132,7 @@ impl Current {
             is_copy: false,
             is_log_truncated: false,
             unfinished: None,
+            is_replaced: false,
             is_damaged: false,
             packed: None,
             beside: None,
@@ -172,8 +175,11 @@ impl Current {
             return Ok(true);
         }
         // Of an export with one row only the header was sent, which the next one has too.
-        if let Some(row) =
-            self.last_rows.first().filter(|_| self.line == 1 && self.table.is_some()).map(Chunk::bytes)
+        if let Some(row) = self
+            .last_rows
+            .first()
+            .filter(|_| self.line == 1 && self.table.as_ref().is_some_and(Table::has_header_row))
+            .map(Chunk::bytes)
             && !self.content.bytes(self.offset, row.len()).is_ok_and(|now| now == row)
         {
             return Ok(false);
@@ -187,24 +193,26 @@ impl Current {
         }
     }
 
-    /// Returns whether the log is compressed, and is being written anew: it cannot be read before it is whole.
-    pub(super) fn is_being_packed(&mut self, options: &Options) -> io::Result<bool> {
+    /// Returns whether the log is compressed, and is being written anew: it cannot be read before it is whole. Says so if that lasts.
+    pub(super) fn waits_for_packing(&mut self, options: &Options) -> io::Result<bool> {
         if !self.is_log || !self.content.is_gzip {
             return Ok(false);
         }
         let version = self.content.version()?;
-        if self.seen.is_none_or(|seen| seen == version) {
-            return Ok(false);
-        }
-        if version.age() < PACKING_TIME || self.unfinished == Some(version) {
-            return Ok(true);
-        }
-        self.unfinished = packed::damage(&self.content, &self.path).map(|_| version);
-        if self.unfinished.is_some() {
-            options.status.tell(format_args!(
-                "{} has changed, and is not a whole gzip file: waiting",
-                self.path.display()
-            ));
+        match &mut self.unfinished {
+            _ if self.seen.is_none_or(|seen| seen == version) => self.unfinished = None,
+            Some((checked, since)) if *checked == version => {
+                if since.take_if(|since| since.elapsed() >= PACKING_TIME).is_some() {
+                    let path = self.path.display();
+                    options
+                        .status
+                        .tell(format_args!("{path} has changed, and is not a whole gzip file: waiting"));
+                }
+            }
+            _ => {
+                self.unfinished =
+                    packed::damage(&self.content, &self.path).map(|_| (version, Some(Instant::now())))
+            }
         }
         Ok(self.unfinished.is_some())
     }

@@ -121,8 +121,8 @@ pub(crate) struct Directories {
     unread: Vec<PathBuf>,
     /// Files that waited as copies of others. Their rotated files have the same lines.
     copies: BTreeSet<PathBuf>,
-    /// The files that the command has written, under whichever name they are now.
-    written: Vec<FileId>,
+    /// The first file at each path that the command writes to. It stays open, whichever name it gets.
+    written: Vec<Option<FileId>>,
     is_first_scan: bool,
     gone_time: Duration,
     status: Status,
@@ -147,6 +147,7 @@ impl Directories {
         let (left_out, waiting, candidates, unread) = Default::default();
         Directories {
             all,
+            written: vec![None; rules.written.len()],
             rules,
             logs,
             left_out,
@@ -154,7 +155,6 @@ impl Directories {
             candidates,
             unread,
             copies: BTreeSet::new(),
-            written: Vec::new(),
             is_first_scan: true,
             gone_time: GONE_TIME,
             status,
@@ -217,11 +217,9 @@ impl Directories {
     /// The files that there are now, without those that this command writes, and without links to others of them.
     fn list(&mut self) -> Result<BTreeMap<PathBuf, Listed>> {
         let (mut files, mut unread) = (BTreeMap::new(), Vec::new());
-        // One that is created after this is gone from the list before it is there the second time.
-        for id in self.rules.written.iter().filter_map(|path| files::id(path)) {
-            if !self.written.contains(&id) {
-                self.written.push(id);
-            }
+        // If one is created between this and the listing, the next scan leaves it out, before it is followed.
+        for (path, id) in self.rules.written.iter().zip(&mut self.written) {
+            *id = id.or_else(|| files::id(path));
         }
         for (of, Watched { dir, last_change, .. }) in self.all.iter().enumerate() {
             let cannot = || format!("the directory {} cannot be read", dir.path.display());
@@ -233,7 +231,7 @@ impl Directories {
                     && version.modified <= *last_change
                     && !self.logs.contains_key(&path)
                     && rotation::unpacked(&path).is_none_or(|plain| !self.logs.contains_key(&plain));
-                if !is_archive && !self.written.contains(&id) {
+                if !is_archive && !self.written.contains(&Some(id)) {
                     let file = Identity::new(id.inode, metadata.created().ok());
                     files.entry(path).or_insert(Listed { of, file, version });
                 }

@@ -58,12 +58,8 @@ impl Tail {
             if file.seen == Some(version) || !file.is_intact()? {
                 continue;
             }
-            let has_line = match file.content.has(delimiter, file.offset) {
-                // That was reported when the file was read.
-                Err(error) if packed::is_damage(&error) => false,
-                has_line => has_line?,
-            };
-            if !has_line {
+            // Damage was reported when the file was read.
+            if !packed::unless_damaged(file.content.has(delimiter, file.offset))? {
                 file.seen = Some(version);
                 continue;
             }

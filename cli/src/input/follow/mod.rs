@@ -380,7 +380,7 @@ impl Tail {
             }
             // Looked for before reading: what was written before the writer went on is read then.
             let next = self.next(out)?;
-            if self.current.as_mut().map_or(Ok(false), |current| current.is_being_packed(&self.options))? {
+            if self.current.as_mut().map_or(Ok(false), |current| current.waits_for_packing(&self.options))? {
                 return Ok(Reached::End);
             }
             if self.is_truncated()? {
@@ -418,7 +418,7 @@ impl Tail {
                     self.history.read(&content, &self.path, is_log);
                     (current.content, current.path) = (content, path);
                     (current.is_original, current.seen, current.is_named) = (is_log, None, false);
-                    current.rows = Rows::default();
+                    (current.rows, current.is_replaced) = (Rows::default(), false);
                     if truncation == Truncation::Overwritten && !self.options.seals {
                         // The next run would take the other file for a rotation, if the last place stayed there.
                         let version = current.content.version()?;

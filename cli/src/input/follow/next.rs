@@ -64,14 +64,15 @@ impl Tail {
         if self.is_left.load(Ordering::Relaxed) {
             return Ok(false);
         }
-        let deleted = self.first_file.take().filter(Content::is_deleted);
+        // It may have been deleted or moved away while the channel was out of reach.
+        let first_file = self.first_file.take();
         let rotated = match self.rotated_after {
             Some(time) => self.first_rotated(time, None, out)?,
             None => None,
         };
         let found = match rotated {
             Some(found) => Some(found),
-            None => self.open_log()?.or_else(|| Some((deleted?, self.path.clone()))),
+            None => self.open_log()?.or_else(|| Some((first_file?, self.path.clone()))),
         };
         let Some((content, path)) = found else {
             return Ok(false);
@@ -219,7 +220,12 @@ impl Tail {
                 self.upcoming = now;
             }
             Some(_) => {}
-            None => self.upcoming = now,
+            None => {
+                if let (Some(current), Some(now)) = (&mut self.current, &now) {
+                    current.is_replaced = current.content.was_deleted_after(now);
+                }
+                self.upcoming = now;
+            }
         }
         if log.is_none_or(|log| log.len() == 0) {
             return Ok(Next::None);

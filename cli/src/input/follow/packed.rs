@@ -38,6 +38,11 @@ pub(super) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), InvalidData | InvalidInput | UnexpectedEof) && error.raw_os_error().is_none()
 }
 
+/// The result of a search, for which a file ends where it is damaged.
+pub(super) fn unless_damaged(found: io::Result<bool>) -> io::Result<bool> {
+    found.or_else(|error| if is_damage(&error) { Ok(false) } else { Err(error) })
+}
+
 /// Says that a rotated file is damaged after so many lines, and what to do.
 pub(super) fn damaged_rest(path: &Path, lines: u64, error: &io::Error, follows: bool) -> String {
     let cure = match follows {

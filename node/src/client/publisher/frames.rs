@@ -90,7 +90,7 @@ impl PublisherCore {
         // Checked before the note, which a restore sets back too. No other program lowers the sequence.
         if self.can_resume && reported < first_kept && !is_forgotten {
             let text = format!(
-                "{name}: the node has lost at least {} records of this sender that it had acknowledged, because it lost power or a backup was \
+                "{name}: the node has lost at least {} of the records of this sender that it had acknowledged, because it lost power or a backup was \
                  restored: start the sender again, which sends them again as far as its input still has them",
                 first_kept - reported
             );

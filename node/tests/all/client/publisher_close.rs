@@ -61,7 +61,7 @@ fn a_resuming_sender_ends_when_the_node_has_lost_written_records_and_the_next_on
     peer.lose_power();
     wire.run(&mut core, &mut peer);
     let error = now(sender.send("8")).unwrap().unwrap_err().to_string();
-    assert!(error.contains("lost at least 6 records"), "{error}");
+    assert!(error.contains("lost at least 6 of the records"), "{error}");
 
     let (mut core, _handle, sender) = resuming();
     wire.dials = 10;

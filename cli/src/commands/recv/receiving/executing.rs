@@ -42,7 +42,7 @@ impl Receiving {
                     failures = failures.saturating_add(1);
                     let advice = if failures == 1 { self.how_to_skip() } else { String::new() };
                     self.status
-                        .warn_often("run again", format_args!("{failure}; retrying in {delay:.1?}{advice}"));
+                        .warn_often("run again", format_args!("{failure}; retrying in {delay:?}{advice}"));
                     match self.pause(delay).await? {
                         true => continue,
                         false => return Ok(false),
