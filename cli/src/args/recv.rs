@@ -63,7 +63,7 @@ Format (--format):
 prints local time: %t{%H:%M:%S}.
 
 Filter (--filter):
-  Fields:      key, payload, size, offset, time, header.NAME, json.PATH (json.user.tags[0], json.\"pm2.5\")
+  Fields:      key, payload, size, offset, time (of sending), header.NAME, json.PATH (json.user.tags[0], json.\"pm2.5\")
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
   Lines:       in a record of several lines, (?m)^ is the start of any line, and (?s) lets . match newlines: matches '(?s)ERROR.*Timeout'

@@ -239,3 +239,18 @@ fn an_export_of_one_row_without_a_newline_is_sent_when_it_is_overwritten() {
     shell(&dir, r"sleep 0.3; printf 'id,2026\n2,b\n' 1<>a.csv").success();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
 }
+
+#[test]
+fn each_followed_export_without_the_column_of_the_key_is_named() {
+    let dir = TestDir::new();
+    shell(
+        &dir,
+        r"mkdir in; printf 'Orders,\nid,item\n' >in/a.csv; printf 'a3f9c2e1,tea\nb7d0e4aa,ale\n' >in/b.csv",
+    )
+    .success();
+    let mut sender = dir.spawn("send x in --follow --csv --key-field id --listen none");
+    for expected in ["a.csv, row 2: no field id", "a3f9c2e1 looks like a value", "b.csv, row 2: no field id"]
+    {
+        sender.wait_for_line(expected);
+    }
+}

@@ -1,5 +1,7 @@
 //! Warns when the input does not have the keys that the command line says it has.
 
+use std::collections::BTreeSet;
+
 use netchan_proto::AsRecord;
 
 use crate::args;
@@ -8,6 +10,8 @@ use crate::terminal::units::counted;
 
 /// After so many records without any, a warning does not wait for the end of the input, which may never come.
 const EARLY: u64 = 1000;
+/// Files that are named in one run.
+const MAX_NAMED: usize = 10_000;
 
 /// What the command line says that each record of the input has.
 #[derive(Debug)]
@@ -16,6 +20,8 @@ pub(super) struct NamedFields {
     key: Option<String>,
     records: u64,
     missing: u64,
+    /// The followed files in which a record without it was reported.
+    named: BTreeSet<String>,
     /// The input has no end at which to report.
     follows: bool,
     /// What the input calls a record.
@@ -34,7 +40,15 @@ impl NamedFields {
             (None, Some(path)) => Some(format!("field {}", path.0.join("."))),
             (None, None) => None,
         };
-        NamedFields { key, records: 0, missing: 0, follows: args.follow, word, status }
+        NamedFields {
+            key,
+            records: 0,
+            missing: 0,
+            named: BTreeSet::new(),
+            follows: args.follow,
+            word,
+            status,
+        }
     }
 
     /// Counts a record that is sent, of this file and line.
@@ -43,7 +57,8 @@ impl NamedFields {
         self.records += 1;
         let is_missing = record.as_record().key.is_none();
         self.missing += u64::from(is_missing);
-        if self.follows && is_missing && self.missing == 1 {
+        if self.follows && is_missing && self.named.len() < MAX_NAMED && !self.named.contains(file) {
+            self.named.insert(file.to_owned());
             self.status.warn(format_args!(
                 "{file}, {} {line}: no {name}: such records are sent without a key",
                 self.word

@@ -10,6 +10,8 @@ const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Characters after the letters of an ID: `Q1` and `PM10` are names.
 const MIN_ID: usize = 3;
+/// Characters of an ID in hexadecimal digits.
+const MIN_HEX: usize = 8;
 /// Bytes of a row with newlines. In a longer one, the opening quote counts as a stray one.
 const MAX_QUOTED: usize = 1 << 20;
 
@@ -146,9 +148,8 @@ impl Table {
         let row = clean(row);
         match &self.columns {
             None if may_be_header(row) => self.columns = Some(Columns::parse(row)),
-            // Most rows need not be split.
             Some(Ok(columns))
-                if columns.names.iter().filter(|name| may_have(row, name)).nth(1).is_some()
+                if columns.may_end_at(row)
                     && columns.split(row).is_ok_and(|fields| columns.end_at(&fields, self.is_given)) =>
             {
                 self.columns = Some(Columns::parse(row));
@@ -251,14 +252,17 @@ fn has_digits_as(name: &str, field: &str) -> bool {
     runs(name).contains(&'0') && runs(name) == runs(field)
 }
 
-/// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001`.
+/// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001` or a UUID.
 fn is_value(name: &str) -> bool {
     let is_figure = |text: &str| {
         text.contains(|c: char| c.is_ascii_digit())
             && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
     };
     let number = name.trim_start_matches(|c: char| c.is_ascii_uppercase());
-    is_figure(name) || number.len() >= MIN_ID && is_figure(number)
+    let is_hex = name.len() >= MIN_HEX
+        && name.contains(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    is_hex || is_figure(name) || number.len() >= MIN_ID && is_figure(number)
 }
 
 impl Columns {
@@ -311,13 +315,23 @@ impl Columns {
         fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
     }
 
-    /// Returns whether a row is the header of other columns. It has the names in another order; or it begins with the first name, has at
+    /// Returns false if `row` does not have two of the names, so that it need not be split. Quotes in a name would be doubled.
+    fn may_end_at(&self, row: &[u8]) -> bool {
+        let has = |name: &&String| {
+            name.contains('"')
+                || row.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name.as_bytes()))
+        };
+        self.names.iter().filter(has).nth(1).is_some()
+    }
+
+    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it begins with the first name, has at
     /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
     fn end_at(&self, fields: &[String], are_given: bool) -> bool {
-        let found = self.names.iter().filter(|name| fields.iter().any(|field| field.trim() == *name)).count();
+        let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
+        let found = self.names.iter().filter(|name| fields.iter().any(|field| is(field, name))).count();
         let is_reordered = found == self.names.len() && found == fields.len();
         let is_changed = || {
-            fields.first().map(|field| field.trim()) == self.names.first().map(String::as_str)
+            fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name))
                 && 2 * found >= self.names.len()
                 && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
         };
@@ -329,11 +343,6 @@ impl Columns {
 fn unpadded(field: &str) -> &str {
     let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     inner.filter(|inner| field.starts_with(' ') && !inner.contains('"')).unwrap_or(field.trim())
-}
-
-/// Returns false if no field of `row` is `name`, in which quotes would be doubled.
-fn may_have(row: &[u8], name: &str) -> bool {
-    name.contains('"') || memchr::memmem::find(row, name.as_bytes()).is_some()
 }
 
 /// A row without its byte-order mark and carriage return, and without the NUL bytes of a truncated file.

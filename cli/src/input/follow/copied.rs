@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::current::Current;
+use super::current::{Current, VALUE_LINES};
 use super::messages::{edited, emptied, gone, how_to_keep, replaced};
 use super::past::Mark;
 use super::place::Place;
@@ -149,6 +149,10 @@ impl Tail {
         } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
+                // A sensor writes each value over the last.
+                false
+                    if current.line <= VALUE_LINES
+                        && std::mem::replace(&mut self.has_mentioned_value, true) => {}
                 false => self.options.status.warn(emptied(&self.path, current.line)),
             }
         } else {

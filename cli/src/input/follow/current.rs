@@ -26,7 +26,7 @@ const EXCESS: usize = 1 << 20;
 /// A compressed log that has changed is reported when it has not been whole for this long.
 const PACKING_TIME: Duration = Duration::from_secs(1);
 /// The most lines of a file that is taken for a single value.
-const VALUE_LINES: u64 = 2;
+pub(super) const VALUE_LINES: u64 = 2;
 
 /// What is sent of the end of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -262,6 +262,8 @@ pub(crate) struct Tail {
     was_empty: Option<Identity>,
     /// The user was told that a line waits for its end.
     has_mentioned_rest: bool,
+    /// A warning was given that a file of one value was overwritten.
+    has_mentioned_value: bool,
     /// The backup that was named last.
     backup: Cell<Option<FileId>>,
 }
@@ -350,6 +352,7 @@ impl Tail {
             unreadable: None,
             was_empty: None,
             has_mentioned_rest: false,
+            has_mentioned_value: false,
             backup: Cell::new(None),
         }
     }
