@@ -175,7 +175,8 @@ fn time_format(rest: &mut &str) -> Result<TimeFormat, String> {
         return Err("a time takes no encoding such as {csv}: write any quotes into the format".into());
     }
     Ok(match format {
-        None => TimeFormat::Rfc3339,
+        // It needs no quotes.
+        None | Some("csv") => TimeFormat::Rfc3339,
         Some("s") => TimeFormat::Unix(1),
         Some("ms") => TimeFormat::Unix(1_000),
         Some("us") => TimeFormat::Unix(1_000_000),

@@ -98,7 +98,7 @@ Loading a database:
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
       WHERE body IS NOT '' ON CONFLICT (id) DO NOTHING\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits). Any other line, such as a broken one, one with NaN or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
+ID are ignored (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one, one with NaN or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
 If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

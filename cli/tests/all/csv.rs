@@ -254,3 +254,15 @@ fn each_followed_export_without_the_column_of_the_key_is_named() {
         sender.wait_for_line(expected);
     }
 }
+
+#[test]
+fn an_export_without_rows_is_not_called_a_copy() {
+    let dir = TestDir::new();
+    shell(&dir, r"mkdir in; printf 'id,item\n1,a\n' >in/a.csv").success();
+    let sender = dir.spawn("send x in --follow --csv --listen none");
+    dir.run("recv x --from earliest --count 1").success();
+    shell(&dir, r"printf 'id,item\n' >in/b.csv; printf 'id,item\n2,b\n' >in/c.csv").success();
+    dir.run("recv x --from earliest --count 2").success();
+    let said = sender.kill().stderr;
+    assert!(said.contains("b.csv") && !said.contains("keep copies"), "{said}");
+}

@@ -41,7 +41,11 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         pause = MAX_PAUSE.min(pause * 2);
     }
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
-    let effect = if saves { " The saved position moves past records that do not match" } else { "" };
+    let effect = match (filter.trim_start().starts_with("not "), saves) {
+        (true, _) => " Such a comparison is false, so with `not` the record matches",
+        (false, true) => " The saved position moves past records that do not match",
+        (false, false) => "",
+    };
     let mut told = BTreeSet::new();
     for (channel, record) in latest {
         let Ok(json) = serde_json::from_slice(&record.payload) else { continue };
@@ -78,7 +82,9 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
             hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
         }
         if let Some((field, text)) = unreadable_number(json, filter) {
-            hints.push(format!("{field} is {text:?} in the latest record, which is no number as 33.5 is: a comparison with one is false."));
+            hints.push(format!(
+                "{field} is {text:?} in the latest record, which is not a number such as 33.5."
+            ));
         }
     } else if json.is_object() && compares_payload(filter) {
         hints.push(

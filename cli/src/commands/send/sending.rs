@@ -419,8 +419,9 @@ impl Sending {
                 if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
                     self.status.warn(format_args!(
                         "{}: the first row is taken as the header and not sent, though {name} looks like a value. Remove a title \
-                         above the header; for files without a header, give --columns",
-                        source.name
+                         above the header; for files without a header, give --columns{}",
+                        source.name,
+                        if self.has_tails { ", and --from-start once to send this one again" } else { "" }
                     ));
                     source.has_moved = true;
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::current::{Current, VALUE_LINES};
+use super::current::Current;
+use super::edits::VALUE_LINES;
 use super::messages::{edited, emptied, gone, how_to_keep, replaced};
 use super::past::Mark;
 use super::place::Place;

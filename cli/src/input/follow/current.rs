@@ -11,8 +11,8 @@ use super::chunk_start::ChunkStart;
 use super::identity::Identity;
 use super::past::Mark;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_before};
-use super::rows::{self, Rows};
-use super::{Options, Out, POLL_INTERVAL, packed};
+use super::rows::Rows;
+use super::{Options, Out, packed};
 use crate::input::content::{Content, Version};
 use crate::input::csv::{self, Table};
 use crate::input::encoding::Kind;
@@ -23,10 +23,6 @@ use crate::input::{PlaceWhen, Step};
 const PLACE_BYTES: u64 = 4 << 20;
 /// Bytes of a record that is too long, in one step.
 const EXCESS: usize = 1 << 20;
-/// A compressed log that has changed is reported when it has not been whole for this long.
-const PACKING_TIME: Duration = Duration::from_secs(1);
-/// The most lines of a file that is taken for a single value.
-pub(super) const VALUE_LINES: u64 = 2;
 
 /// What is sent of the end of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,58 +161,6 @@ impl Current {
         Ok(seen.age() >= time && seen == self.content.version()?)
     }
 
-    /// Whether the file still has what was read of it.
-    pub(super) fn is_intact(&self) -> io::Result<bool> {
-        if self.is_edited {
-            return Ok(false);
-        }
-        // A compressed one was compared when it was opened, which takes long.
-        if self.content.is_gzip && self.seen.is_none() || self.seen == Some(self.content.version()?) {
-            return Ok(true);
-        }
-        // Of an export with one row only the header was sent, which the next one has too.
-        if let Some(row) = self
-            .last_rows
-            .first()
-            .filter(|_| self.line == 1 && self.table.as_ref().is_some_and(Table::has_header_row))
-            .map(Chunk::bytes)
-            && !self.content.bytes(self.offset, row.len()).is_ok_and(|now| now == row)
-        {
-            return Ok(false);
-        }
-        // Before the first record was sent, there may be one that waits for its end.
-        let is_head = self.offset > 0 && !self.content.is_gzip
-            || self.content.bytes(0, self.head.len()).is_ok_and(|head| head == self.head);
-        match window_before(&self.content, self.offset) {
-            Err(error) if packed::is_damage(&error) => Ok(false),
-            tail => Ok(is_head && tail? == self.tail),
-        }
-    }
-
-    /// Returns whether the log is compressed, and is being written anew: it cannot be read before it is whole. Says so if that lasts.
-    pub(super) fn waits_for_packing(&mut self, options: &Options) -> io::Result<bool> {
-        if !self.is_log || !self.content.is_gzip {
-            return Ok(false);
-        }
-        let version = self.content.version()?;
-        match &mut self.unfinished {
-            _ if self.seen.is_none_or(|seen| seen == version) => self.unfinished = None,
-            Some((checked, since)) if *checked == version => {
-                if since.take_if(|since| since.elapsed() >= PACKING_TIME).is_some() {
-                    let path = self.path.display();
-                    options
-                        .status
-                        .tell(format_args!("{path} has changed, and is not a whole gzip file: waiting"));
-                }
-            }
-            _ => {
-                self.unfinished =
-                    packed::damage(&self.content, &self.path).map(|_| (version, Some(Instant::now())))
-            }
-        }
-        Ok(self.unfinished.is_some())
-    }
-
     pub(super) fn place(&self, options: &Options) -> Place {
         Place {
             file: Identity::of(&self.content),
@@ -300,27 +244,8 @@ impl Current {
             let is_due = is_seen && self.rest_due.is_some_and(|due| due <= Instant::now());
             end = if is_due { End::Lines } else { End::Open };
         }
-        if self.is_log && version.len == self.offset && version.modified > self.modified {
-            // A write sets the time before the length.
-            if options.follows && version.age() < POLL_INTERVAL {
-                return Ok(());
-            }
-            if self.rows.differ_in(&self.content) {
-                self.is_edited = true;
-                return Ok(());
-            }
-            // Only its first and last bytes were compared.
-            if self.offset > 2 * WINDOW as u64 && !self.rows.has_checksum_of(self.offset) {
-                options.status.tell(format_args!(
-                    "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, {}give it \
-                     alone and add --from-start, which sends all its lines a second time",
-                    self.path.display(),
-                    if options.follows { "stop this command, " } else { "" }
-                ));
-                self.modified = version.modified;
-            } else if self.is_intact()? {
-                self.mention_same_lines(version.len, options);
-            }
+        if !self.check_rewrite(version, options)? {
+            return Ok(());
         }
         let is_unchanged = is_seen || end != End::Last && self.only_rest_grew(version, options)?;
         if is_unchanged && (end == End::Open || self.rest.is_none()) {
@@ -451,17 +376,6 @@ impl Current {
         }
         self.is_named = self.table.is_some() || options.table.is_none();
         out(Step::File { name: self.path.display().to_string(), lines: self.line, table: self.table.clone() })
-    }
-
-    /// Says once that the log was written again as it was, if it is as short as a file with a sensor's current value.
-    pub(super) fn mention_same_lines(&mut self, len: u64, options: &Options) {
-        let is_value = (1..=VALUE_LINES).contains(&self.line) && !rows::is_export(&self.path, options);
-        if is_value && len == self.offset && !std::mem::replace(&mut self.has_mentioned_same, true) {
-            options.status.tell(format_args!(
-                "{} was modified, but has the same lines, which are not sent again. To send a value that repeats, append it to the file, or pipe it",
-                self.path.display()
-            ));
-        }
     }
 
     fn see(&mut self, version: Version) {

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::identity::Identity;
+use super::place::WINDOW;
 use super::registry::{self, Entry};
 use super::rotation::{self, Name};
-use super::{Directory, Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles};
+use super::{Directory, Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles, rows};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::encoding::Kind;
 use crate::input::files;
@@ -601,7 +602,14 @@ impl Directories {
         };
         let mut others = self.logs.keys().chain(self.left_out.keys()).filter(may_be_it);
         let new = &new.path;
-        if let Some(log) = others.find(|other| *other != new && roles::is_copy_of(new, other)) {
+        // An export without rows has the header of all others.
+        let has_rows = || {
+            let start = Content::open(new, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
+            !rows::has_table_name(new) || start.trim_ascii_end().contains(&b'\n')
+        };
+        if let Some(log) =
+            others.find(|other| *other != new && roles::is_copy_of(new, other)).filter(|_| has_rows())
+        {
             self.status.warn(format_args!(
                 "{} has only lines that {} has too, and they may be sent from both: keep copies in another directory",
                 new.display(),

@@ -32,7 +32,7 @@ pub(super) fn cannot_list(path: &Path) -> String {
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
         "{0}: lines may be lost: the file of which {1} sent{2} is gone, or was edited, and later files may be gone too. The files that are \
-         left are sent from their first lines. {FILL_GAP} {0}. To avoid this, {3}",
+         left are sent from their first lines, so an edited one repeats lines. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
         if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
         modified

@@ -83,8 +83,12 @@ impl Rows {
 
 /// Returns whether the first line of a file of this name is a header, which the next export has too.
 pub(super) fn is_table(path: &Path, options: &Options) -> bool {
+    options.split.is_rows() || has_table_name(path)
+}
+
+pub(super) fn has_table_name(path: &Path) -> bool {
     let name = rotation::without_packing(rotation::name(path)).to_ascii_lowercase();
-    options.split.is_rows() || name.ends_with(b".csv") || name.ends_with(b".tsv")
+    name.ends_with(b".csv") || name.ends_with(b".tsv")
 }
 
 /// Returns whether it is usual that such a file is written anew.
