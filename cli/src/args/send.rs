@@ -193,7 +193,7 @@ pub(crate) struct Send {
     pub(crate) json: bool,
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
-    /// The first row of each FILE is its header and is not sent, unless --columns is given; a title above it (Orders,,) is invalid. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts. Fields are
+    /// The first row of each FILE is its header and is not sent, unless --columns is given; a title above it (Orders,,) is invalid. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts, trimmed if the header has a space after each separator. Fields are
     /// separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes. A row with another number of
     /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped; one with most of its names applies from there on, with a warning. --key-field and --event-time take the name of a column.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]

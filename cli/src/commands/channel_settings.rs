@@ -83,7 +83,7 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
             || info.records() > 0 && info.first_time < time::When::Ago(limit).at(time::now()))
     {
         status.tell(format_args!(
-            "{target} had records older than {}: they are deleted within seconds",
+            "{target} had records older than {}: they are deleted within seconds, except what --least-records and --least-size keep",
             age(limit)
         ));
     }

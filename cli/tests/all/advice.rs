@@ -552,3 +552,19 @@ fn a_device_whose_lines_end_with_carriage_returns_is_named_while_it_runs() {
     drop(stdin);
     assert_eq!(sender.wait().success().stderr.matches("carriage returns").count(), 1);
 }
+
+#[test]
+fn a_search_that_finds_nothing_names_the_likely_mistake_in_its_expression() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"ERROR 7\n").success();
+    for (filter, advice) in [
+        ("payload contains 'ERROR|WARN'", "`matches` takes a regular expression"),
+        (r"payload matches '\\d'", "are not doubled"),
+        ("payload matches 'ERROR.*Timeout'", "(?s)"),
+    ] {
+        assert_says(
+            &dir.spawn_with("recv x --from earliest --no-follow --filter", filter).wait().success().stderr,
+            &[advice],
+        );
+    }
+}

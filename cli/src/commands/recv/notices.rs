@@ -51,6 +51,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if asks_once && Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
         return Some("`contains` takes its text as it is; `matches` takes a regular expression".to_owned());
     }
+    if asks_once && text.contains("matches") && text.contains(r"\\") {
+        return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
+    }
     let has_line_ends = text.contains(['^', '$']) || text.contains(".*") || text.contains(".+");
     if asks_once && text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());
@@ -121,7 +124,7 @@ fn mention_later(channels: &[LogInfo], args: &args::Recv, status: Status) {
         && until.at(time::now()) < first
     {
         status.tell(format_args!(
-            "{}: the first record was stored at {}, after --until; --by event-time goes by the times of the events",
+            "{}: the first record was stored at {}, after --until; --by event-time goes by the times of the events, if `send --event-time` has stored them",
             args.target,
             time::rfc3339(first)
         ));

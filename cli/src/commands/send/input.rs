@@ -161,7 +161,7 @@ impl Input {
         };
         let (mut tails, mut begins) = (Vec::new(), vec![Begin::default(); senders.len()]);
         let (mut lost, mut new, mut added, mut failed) = (Vec::new(), Vec::new(), Vec::new(), None);
-        let mut continued = Vec::new();
+        let (mut unknown, mut continued) = (Vec::new(), Vec::new());
         for (
             mut at,
             TailInput {
@@ -203,7 +203,10 @@ impl Input {
             match Backlog::log_of(&known_as) {
                 Some(log) if is_unknown && has_lines => added.push((path.clone(), log.to_owned())),
                 Some(log) if !is_unknown => continued.push(log.to_owned()),
-                None if is_unknown && has_lines => new.push(path.clone()),
+                None if is_unknown => {
+                    unknown.push(path.clone());
+                    new.extend(has_lines.then(|| path.clone()));
+                }
                 _ => {}
             }
             let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
@@ -235,7 +238,7 @@ impl Input {
             return Err(error);
         }
         // A backlog may be that of another channel.
-        added.retain(|(_, log)| !new.contains(log) || continued.contains(log));
+        added.retain(|(_, log)| !unknown.contains(log) || continued.contains(log));
         let added: Vec<_> = added.into_iter().map(|(file, _)| file).collect();
         if let Some(files) = files_are(&added) {
             status.tell(format_args!(

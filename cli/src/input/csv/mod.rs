@@ -324,14 +324,15 @@ impl Columns {
         self.names.iter().filter(has).nth(1).is_some()
     }
 
-    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it begins with the first name, has at
+    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it has all or begins with the first, has at
     /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
     fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
         let found = self.names.iter().filter(|name| fields.iter().any(|field| is(field, name))).count();
         let is_reordered = found == self.names.len() && found == fields.len();
         let is_changed = || {
-            fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name))
+            (found == self.names.len()
+                || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))
                 && 2 * found >= self.names.len()
                 && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
         };

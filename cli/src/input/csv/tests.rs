@@ -52,6 +52,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a, \"b\"\n1 , \"x\"\n", r#"{"a":"1","b":"x"}"#),
         ("ï»¿a,b\n1, 2\n", r#"{"a":"1","b":" 2"}"#),
         ("a,b,\na,b,\n1,2,\n", r#"{"a":"1","b":"2","_3":""}"#),
+        ("a,b\nb,a,c\n1,2,3\n", r#"{"b":"1","a":"2","c":"3"}"#),
         ("a,,a\n1,2,3\n", r#"{"a":"1","_2":"2","a_3":"3"}"#),
         ("a,b\n1\n1,2\n", r#"the header has 2 fields, but this row has 1|{"a":"1","b":"2"}"#),
         ("a,b\n1,\"x\n2,\"y\"\n", r#"field 2 has no closing quote|{"a":"2","b":"y"}"#),
