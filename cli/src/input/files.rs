@@ -59,12 +59,17 @@ impl Source {
 /// # Errors
 /// A directory cannot be read, or no input is left.
 pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Status) -> Result<Vec<PathBuf>> {
-    let is_same = |file: &Path, other: &Path| match id(other) {
-        Some(other) => id(file) == Some(other),
-        // It may be created later.
-        None => !other.exists() && absolute(file).ok() == absolute(other).ok(),
+    // One that does not exist yet is known by its path.
+    let known_as = |path: &Path| id(path).ok_or_else(|| absolute(path).ok().filter(|_| !path.exists()));
+    let written: Vec<_> = written
+        .iter()
+        .map(|(path, what)| (known_as(path), what))
+        .filter(|(known, _)| *known != Err(None))
+        .collect();
+    let taken_by = |file: &Path| {
+        let file = (!written.is_empty()).then(|| known_as(file))?;
+        written.iter().find(|(known, _)| *known == file).map(|(_, what)| what)
     };
-    let taken_by = |file: &Path| written.iter().find(|(other, _)| is_same(file, other)).map(|(_, what)| what);
     let mut files = expand(paths, status)?;
     let stdin = [PathBuf::from("-")];
     let given = if files.is_empty() { &stdin[..] } else { &files };

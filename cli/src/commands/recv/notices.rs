@@ -46,19 +46,21 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
         ));
     }
     // A job that asks again and again expects to find nothing.
-    let asks_once = args.cursor.is_none() && args.position.is_none();
+    if args.cursor.is_some() || args.position.is_some() {
+        return None;
+    }
     let text = filter.text().replace("header.event-time", "");
-    if asks_once && Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
+    if Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
         return Some("`contains` takes its text as it is; `matches` takes a regular expression".to_owned());
     }
-    if asks_once && text.contains("matches") && text.contains(r"\\") {
+    if text.contains("matches") && text.contains(r"\\") {
         return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
     }
     let has_line_ends = text.contains(['^', '$']) || text.contains(".*") || text.contains(".+");
-    if asks_once && text.contains("matches") && has_line_ends && !text.contains("(?") {
+    if text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());
     }
-    (asks_once && (text.contains("json.") || text.contains("header."))).then(|| {
+    (text.contains("json.") || text.contains("header.")).then(|| {
         "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares the whole value, \
          and a number that the filter has in quotes is text"
             .to_owned()

@@ -200,7 +200,8 @@ impl Input {
             let earlier = continuing.earlier(own, &known, &mut beginning, unreached.as_deref()).await?;
             let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
             let is_unknown = is_new(&known) && earlier.is_none();
-            match Backlog::log_of(&known_as) {
+            let rotated_from = Backlog::log_of(&known_as).map(ToOwned::to_owned);
+            match &rotated_from {
                 Some(log) if is_unknown && has_lines => added.push((path.clone(), log.to_owned())),
                 Some(log) if !is_unknown => continued.push(log.to_owned()),
                 None if is_unknown => {
@@ -230,7 +231,6 @@ impl Input {
                     path.display()
                 ));
             }
-            let rotated_from = Backlog::log_of(&known_as).map(ToOwned::to_owned);
             begins[at] = Begin { log: link.or(Some(path)), rotated_from, saved, ..begin };
             tails.push((at, tail));
         }

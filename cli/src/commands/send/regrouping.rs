@@ -9,7 +9,7 @@ use super::continuing::Continuing;
 use super::logs::{TailInput, check_count, saved_place};
 use super::sender::ChannelSender;
 use crate::input::follow::{
-    Known, Log, Role, SentLog, is_copy_of, is_no_rotation, name_after_gzip, name_before_gzip,
+    Known, Log, Role, SentLog, is_copy_of, is_no_rotation, modified, name_after_gzip, name_before_gzip,
 };
 
 impl Continuing<'_> {
@@ -110,7 +110,6 @@ impl Continuing<'_> {
                 log.rotated.push(file);
             }
         }
-        let modified = |file: &Path| file.metadata().and_then(|file| file.modified()).ok();
         // `gzip` makes a newer file of an older rotation.
         let is_own = |file: &&PathBuf| {
             name_before_gzip(file).is_none()

@@ -9,7 +9,7 @@ use netchan::Target;
 use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place, split};
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Log, Registered, SentLog};
+use crate::input::follow::{self, Backlog, Log, Registered, SentLog, modified};
 use crate::terminal::status::Status;
 use crate::terminal::units::files_are;
 
@@ -50,7 +50,6 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             }
             None => status.tell(format_args!("{text}. There is nothing else to send")),
         }
-        let modified = |file: &Path| file.metadata().and_then(|file| file.modified()).ok();
         let is_newer =
             |log: &Log, file: &Path| modified(&log.path).is_some_and(|log| modified(file) > Some(log));
         let newer =

@@ -315,20 +315,24 @@ impl Columns {
         fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
     }
 
-    /// Returns false if `row` does not have two of the names, so that it need not be split. Quotes in a name would be doubled.
+    /// Returns false if `row` lacks the first name, so that it need not be split. Quotes in a name would be doubled.
     fn may_end_at(&self, row: &[u8]) -> bool {
-        let has = |name: &&String| {
+        self.names.first().is_some_and(|name| {
             name.contains('"')
                 || row.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name.as_bytes()))
-        };
-        self.names.iter().filter(has).nth(1).is_some()
+        })
     }
 
     /// Returns whether a row is the header of other columns. It has the names in another order or case; or it has all or begins with the first, has at
     /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
     fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
-        let found = self.names.iter().filter(|name| fields.iter().any(|field| is(field, name))).count();
+        let has = |name: &String| fields.iter().any(|field| is(field, name));
+        // Every such header has the first name, and few rows do.
+        if !self.names.first().is_some_and(has) {
+            return false;
+        }
+        let found = self.names.iter().filter(|name| has(name)).count();
         let is_reordered = found == self.names.len() && found == fields.len();
         let is_changed = || {
             (found == self.names.len()

@@ -70,7 +70,7 @@ pub(super) struct Current {
     pub(super) is_named: bool,
     /// The columns of the row at `offset`, once they were needed.
     pub(super) table: Option<Table>,
-    /// What was handed over of an export at its last place.
+    /// The hashes and the checksum of an export's rows, as of its last place.
     pub(super) rows: Rows,
     /// One of these rows has changed since.
     pub(super) is_edited: bool,

@@ -16,7 +16,7 @@ const PACKING_TIME: Duration = Duration::from_secs(1);
 pub(super) const VALUE_LINES: u64 = 2;
 
 impl Current {
-    /// Whether the file still has what was read of it.
+    /// Returns whether the file still has the bytes that were read.
     pub(super) fn is_intact(&self) -> io::Result<bool> {
         if self.is_edited {
             return Ok(false);

@@ -233,7 +233,7 @@ pub(super) fn has_counter_at_end(path: &Path, log: &Path) -> bool {
 }
 
 /// When a file was last modified, in nanoseconds since 1970.
-pub(super) fn modified(path: &Path) -> Option<i64> {
+pub(crate) fn modified(path: &Path) -> Option<i64> {
     Some(Version::of(&path.metadata().ok()?).modified)
 }
 
