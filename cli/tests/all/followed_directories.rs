@@ -371,3 +371,45 @@ fn files_that_wait_at_the_start_are_sent_in_the_order_of_their_names() {
     let received = dir.run(&format!("recv x --from earliest --count {}", expected.lines().count())).success();
     crate::program::assert_same(&received.stdout, expected.as_bytes(), "the channel");
 }
+
+#[test]
+fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let (serve, send) =
+        (format!("serve --listen {address} --data-dir node"), format!("send {address}/x --follow logs"));
+    let places = || {
+        let files = fs::read_dir(dir.path("data/followed")).unwrap().flatten();
+        let texts = files.filter(|file| file.path().extension().is_none()).map(|file| fs::read(file.path()));
+        texts.flatten().map(|text| String::from_utf8_lossy(&text).into_owned()).collect::<Vec<_>>()
+    };
+    append(&dir, "sent.log", "1\n");
+    append(&dir, "grown.log", "2\n");
+    let (node, sender) = (dir.spawn(&serve), dir.spawn(&send));
+    wait_for(&dir, &format!("{address}/x"), "1 2");
+    node.kill();
+    append(&dir, "grown.log", "3\n4\n");
+    append(&dir, "new.log", "5\n");
+    wait_until("the run has seen all lines", || {
+        let places = places();
+        let has = |text| places.iter().any(|place| place.contains(text));
+        (has("place1 3 ") && has("new.log")).then_some(())
+    });
+    sender.kill();
+    for name in ["sent.log", "grown.log", "new.log"] {
+        fs::remove_file(dir.path("logs").join(name)).unwrap();
+    }
+    // A run that does not reach the node forgets nothing.
+    dir.spawn(&send).wait_for_line("retrying");
+    let (_node, sender) = (dir.spawn(&serve), dir.spawn(&send));
+    wait_until("the files are forgotten", || {
+        places().iter().all(|place| !place.starts_with("place")).then_some(())
+    });
+    let told = sender.kill().stderr;
+    assert!(
+        told.contains("grown.log was removed before it was sent: the channel lacks at least 2 of"),
+        "{told}"
+    );
+    assert!(told.contains("new.log was removed before it was sent: the channel lacks its lines."), "{told}");
+    assert!(!told.contains("sent.log"), "{told}");
+}

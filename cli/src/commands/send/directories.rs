@@ -32,6 +32,7 @@ use crate::terminal::status::Status;
 pub(super) enum Found {
     New(Box<TailInput>),
     Gone(PathBuf),
+    Missing { log: PathBuf, known_as: PathBuf },
 }
 
 /// The paths of all logs that are followed, or will be.
@@ -127,10 +128,13 @@ pub(super) fn followed(
         let known_as = registered_as(&log.path, args, target).unwrap_or_else(|| log.path.clone());
         tails.push(scanner.look(Log::alone(log.path), known_as, &others)?.skipping(skipped));
     }
-    tails.extend(found.into_iter().filter_map(|found| match found {
-        Found::New(input) => Some(*input),
-        Found::Gone(_) => None,
-    }));
+    let mut missing = Vec::new();
+    for found in found {
+        match found {
+            Found::New(input) => tails.push(*input),
+            other => missing.push(other),
+        }
+    }
     if tails.is_empty() {
         let given: Vec<_> = args.files.iter().map(|file| file.to_string_lossy()).collect();
         status.tell(format_args!(
@@ -143,7 +147,7 @@ pub(super) fn followed(
         return Ok((tails, None));
     }
     let paths = scanner.paths.subscribe();
-    let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(&out))?;
+    let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(missing, &out))?;
     Ok((tails, Some(Changes { found, paths })))
 }
 
@@ -171,13 +175,15 @@ struct Scanner {
 }
 
 impl Scanner {
-    fn run(mut self, out: &mpsc::Sender<Result<Found>>) {
+    /// `found` is what the first scan has left to do.
+    fn run(mut self, mut found: Vec<Found>, out: &mpsc::Sender<Result<Found>>) {
         while !out.is_closed() {
+            found.into_iter().for_each(|found| drop(out.blocking_send(Ok(found))));
             std::thread::sleep(SCAN_INTERVAL);
-            match self.scan() {
-                Ok(found) => found.into_iter().for_each(|found| drop(out.blocking_send(Ok(found)))),
+            found = match self.scan() {
+                Ok(found) => found,
                 Err(error) => return drop(out.blocking_send(Err(error))),
-            }
+            };
         }
     }
 
@@ -193,6 +199,7 @@ impl Scanner {
                     self.is_left.remove(&log).inspect(|flag| flag.store(is_left, Ordering::Relaxed));
                     Found::Gone(log)
                 }
+                Change::Missing { log, known_as } => Found::Missing { log, known_as },
                 Change::New { log, known_as, skipped } => {
                     let mut input = self.look(log, known_as, &logs)?.skipping(skipped);
                     input.beginning.file = Content::open(&input.log.path, true).ok();
@@ -230,6 +237,7 @@ impl Opener<'_> {
         while let Some(found) = opener.changes.found.recv().await {
             match found? {
                 Found::New(input) => opener.open(*input).await?,
+                Found::Missing { log, known_as } => opener.report_unsent(&log, &known_as).await?,
                 Found::Gone(log) => {
                     let Some(at) = opener.numbers.remove(&log) else { continue };
                     let (done, closed) = oneshot::channel();
@@ -240,6 +248,20 @@ impl Opener<'_> {
             }
         }
         Err(anyhow!("the directories are not watched any more"))
+    }
+
+    /// Warns if the channel lacks lines that an earlier run has seen in a log that is gone, and forgets the log.
+    async fn report_unsent(&self, log: &Path, known_as: &Path) -> Result<()> {
+        let Continuing { channel, options, .. } = &self.continuing;
+        let Some(saved) = saved_place(known_as, channel.args, channel.target) else { return Ok(()) };
+        let mut sender = self.continuing.sender(known_as, 0).await?;
+        let known = self.continuing.known(&mut sender, known_as).await?;
+        // It may have come back while the channel was out of reach.
+        if let Some(last) = saved.load().filter(|_| !log.exists()) {
+            last.unsent(log, &known).inspect(|warning| options.status.warn(warning));
+            saved.remove();
+        }
+        Ok(())
     }
 
     async fn open(&mut self, input: TailInput) -> Result<()> {

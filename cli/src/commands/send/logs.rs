@@ -79,7 +79,7 @@ impl TailInput {
             return Ok(tail);
         };
         if let Some(last) = saved.load().filter(|_| !args.from_start) {
-            tail.unreached = last.is_first.then_some(last.note);
+            tail.unreached = (last.sequence == 0).then_some(last.note);
             tail.place = Some(last.place);
         } else {
             let begun = tail

@@ -33,6 +33,8 @@ pub(crate) enum Change {
     New { log: Log, known_as: PathBuf, skipped: Vec<PathBuf> },
     /// A log and its rotated files are gone.
     Gone(PathBuf),
+    /// A log of an earlier run is gone, and may not have been sent. It is remembered until its saved place is removed.
+    Missing { log: PathBuf, known_as: PathBuf },
     /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
     Left(PathBuf),
 }
@@ -307,7 +309,7 @@ impl Directories {
 
     /// Notes the files that the logs are now, and forgets the logs that have been gone for a while.
     fn close_gone(&mut self, files: &BTreeMap<PathBuf, Listed>) -> Vec<Change> {
-        let (listed, mut closed): (BTreeSet<u64>, _) =
+        let (listed, mut changes): (BTreeSet<u64>, _) =
             (files.values().map(|listed| listed.file.0).collect(), Vec::new());
         self.logs.retain(|path, log| {
             let Entry { files: earlier, dir, .. } = &mut log.entry;
@@ -323,16 +325,24 @@ impl Directories {
                 || !rotation::rotated(path, &[]).is_ok_and(|rotated| rotated.is_empty());
             let since = *log.missing_since.get_or_insert_with(Instant::now);
             log.missing_since.take_if(|_| is_there);
+            if is_there {
+                return true;
+            }
+            if log.is_open && since.elapsed() >= self.gone_time {
+                log.is_open = false;
+                changes.push(Change::Gone(path.clone()));
+            }
+            // The place is removed when the channel has all lines, or their loss was reported. A compressed file takes it over.
+            let known_as = &log.entry.known_as;
+            let has_place = !files.contains_key(&rotation::name_after_gzip(path))
+                && (self.rules.place_of)(known_as).is_some_and(|saved| saved.load().is_some());
+            if has_place && self.is_first_scan {
+                changes.push(Change::Missing { log: path.clone(), known_as: known_as.clone() });
+            }
             // A directory without any file may be a volume that is not mounted yet.
-            let is_due = match log.is_open {
-                true => since.elapsed() >= self.gone_time,
-                false => files.values().any(|listed| listed.of == log.of),
-            };
-            let is_gone = !is_there && is_due;
-            closed.extend((is_gone && log.is_open).then(|| Change::Gone(path.clone())));
-            !is_gone
+            log.is_open || has_place || files.values().all(|listed| listed.of != log.of)
         });
-        closed
+        changes
     }
 
     /// Returns whether a new file has the lines of a log, though it is not named like its rotations.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
+use super::Known;
 use super::place::{Note, Place};
 use crate::hex::hex;
 
@@ -28,15 +29,33 @@ pub(crate) struct SavedPlace {
 pub(crate) struct Saved {
     pub(crate) note: String,
     pub(crate) place: Place,
-    /// No record was sent before.
-    pub(crate) is_first: bool,
+    /// Records before the place.
+    pub(crate) sequence: u64,
 }
 
 impl Saved {
     /// `None` if the text is not that of a place.
     fn parse(note: &str) -> Option<Saved> {
         let Ok(Note::Place { sequence, place }) = note.parse() else { return None };
-        Some(Saved { note: note.to_owned(), place, is_first: sequence == 0 })
+        Some(Saved { note: note.to_owned(), place, sequence })
+    }
+
+    /// The warning for a log that is gone, if the channel lacks lines that it had at this place.
+    pub(crate) fn unsent(&self, log: &Path, known: &Known) -> Option<String> {
+        let which = match Saved::parse(&known.note) {
+            // Records without a note were sent under another name, or to a channel that was deleted since.
+            None if self.sequence > 0 => return None,
+            None if self.place.is_blank() => "its lines, if it had any".to_owned(),
+            None => "its lines".to_owned(),
+            Some(noted) if self.sequence > noted.sequence.max(known.sequence) => {
+                format!("at least {} of its lines", self.sequence - noted.sequence.max(known.sequence))
+            }
+            Some(_) => return None,
+        };
+        Some(format!(
+            "{} was removed before it was sent: the channel lacks {which}. If you have a copy, put it back under this name",
+            log.display()
+        ))
     }
 }
 
@@ -80,7 +99,7 @@ impl SavedPlace {
     pub(crate) fn begin(&self, place: Place) -> io::Result<Saved> {
         let note = place.note(0);
         self.write(format!("{note}\n").as_bytes(), true)?;
-        Ok(Saved { note, place, is_first: true })
+        Ok(Saved { note, place, sequence: 0 })
     }
 
     /// Saves a later place, which the channel has as well.
@@ -177,7 +196,7 @@ mod tests {
         assert_eq!(saved("a").load(), Some(first));
         assert_eq!(saved("b:1/a").load(), None);
         saved("a").save(&place.note(3)).unwrap();
-        assert!(!saved("a").load().unwrap().is_first);
+        assert_eq!(saved("a").load().unwrap().sequence, 3);
         saved("a").save("place9 1").unwrap();
         assert_eq!(saved("a").load(), None, "of another version");
     }
