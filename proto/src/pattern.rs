@@ -307,7 +307,7 @@ impl fmt::Display for PatternProblem {
             PatternProblem::Character { found } => {
                 write!(
                     f,
-                    "a pattern cannot contain {found:?}{} (nor white space, control characters, : #)",
+                    "a pattern cannot contain {found:?}{}: white space, control characters, : and # are not allowed",
                     if *found == '@' { " except before a partition number at the end" } else { "" }
                 )
             }

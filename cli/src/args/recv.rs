@@ -55,7 +55,7 @@ Format (--format):
   %k  key                           %o  offset
   %c  channel                       %%  percent sign
   %h  all headers, NAME=VALUE,...   %h{NAME}  value of one header
-  %j{PATH}  field of a JSON payload, such as %j{user.id} or %j{\"pm2.5\"}; nothing if it is missing or NaN, or the JSON is damaged
+  %j{PATH}  field of a JSON payload, such as %j{user.id} or %j{\"pm2.5\"}; nothing if it is missing, NaN or Infinity, or the JSON is damaged
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
   %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
@@ -144,7 +144,8 @@ Examples:
   netchan recv jobs --from earliest --cursor worker --commit-every 5s
   netchan recv jobs --cursor mail --from earliest --exec 'wc -c' --commit-every 0s
   netchan recv app --from earliest --raw                                # keeps the colours
-  netchan recv 'logs/*' --last 1 --each --no-follow -f '%c %s'          # the latest of each
+  netchan recv 'logs/*' --last 2 --each --no-follow -f '%c %s'          # the last two of each
+  netchan recv 'logs/*' --current --no-follow --filter 'time < 1h' -f '%c %t'   # silent for an hour
   netchan recv build7:4747/app --last 5 --no-follow --wait 10s
   netchan recv app --last 5 --join build7:4747
   netchan recv app --last 5 --via 'ssh build7 netchan serve --stdio'";
@@ -159,6 +160,12 @@ pub(crate) struct Recv {
     pub(crate) target: String,
     #[command(flatten)]
     pub(crate) start: Start,
+    /// Start with the newest record of each channel, if --filter matches it
+    ///
+    /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
+    /// `--filter 'time < 10m'` those that have sent nothing for 10 minutes. --last 1 would go back to the last record that matches.
+    #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
+    pub(crate) current: bool,
     /// Stop before the first record of this time or later
     ///
     /// TIME is as for --since: 10m is 10 minutes ago. A future TIME ends the command when the node's clock reaches it. If TIME is in the past,

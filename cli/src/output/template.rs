@@ -61,7 +61,9 @@ pub(crate) fn push(
                         found.as_deref()
                     }
                     Field::Json(path) => {
-                        found = json::at_path(&record.payload, path).unwrap_or_else(|why| {
+                        // One text in another encoding is no reason to leave out the other fields.
+                        let text = String::from_utf8_lossy(&record.payload);
+                        found = json::at_path(text.as_bytes(), path).unwrap_or_else(|why| {
                             warn_of_invalid(channel, record, &why);
                             None
                         });
@@ -135,6 +137,12 @@ mod tests {
         let channel = ChannelName::new("logs/web").unwrap();
         push(&format, &mut out, &channel, &received(&[sent])[0], Escape::Off, &mut Clock::default());
         String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn a_byte_that_is_not_utf8_hides_no_field() {
+        let sent = NewRecord::new(b"{\"celsius\":99,\"unit\":\"\xb0C\"}".to_vec());
+        assert_eq!(written("%j{celsius} %j{unit}", sent), "99 \u{fffd}C");
     }
 
     #[test]

@@ -96,6 +96,11 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
         None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
         None if is_like_tail => "-f is --format here, and takes a value: recv follows by default".to_owned(),
+        None if words.windows(3).any(|words| words[0] == "--filter" && words[2] == **unknown)
+            && !unknown.starts_with('-') =>
+        {
+            "put the whole filter in quotes: --filter 'json.celsius > 30'".to_owned()
+        }
         None if !unknown.starts_with('-') => {
             "recv takes one CHANNEL; a pattern in quotes, such as 'logs/*', gives several".to_owned()
         }

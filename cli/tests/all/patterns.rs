@@ -297,6 +297,22 @@ fn the_last_records_of_each_channel_come_before_the_new_ones() {
 }
 
 #[test]
+fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says() {
+    let dir = TestDir::new();
+    send(&dir, "cooled", &["35", "20"]);
+    let time = jiff::Timestamp::now();
+    send(&dir, "hot", &["36", "20", "37"]);
+    let current = |words: &str| received(&dir, "*", &format!("--no-follow --current {words}"));
+    assert_eq!(current(""), ["cooled 1 20", "hot 2 37"]);
+    assert_eq!(current("--filter payload>30"), ["hot 2 37"]);
+    assert_eq!(current(&format!("--filter time<{time}")), ["cooled 1 20"]);
+    assert_eq!(current("--filter time<10m"), [""; 0]);
+    let none = dir.run("recv cooled --current --no-follow --filter json.celsius>30").success().stderr;
+    assert!(!none.contains("no record matched"), "{none}");
+    dir.run("recv hot --current --since 1h").code(2);
+}
+
+#[test]
 fn the_last_records_of_each_channel_are_counted_among_the_selected_ones() {
     let dir = TestDir::new();
     send(&dir, "a", &["1", "2"]);

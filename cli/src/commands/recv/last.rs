@@ -48,7 +48,7 @@ pub(super) async fn find(
     timeout: &mut ConnectTimeout,
     status: Status,
 ) -> Result<Option<(ChannelPositions, ChannelPositions)>> {
-    let Some(count) = args.start.last else { return Ok(None) };
+    let Some(count) = args.start.last.filter(|_| !args.current) else { return Ok(None) };
     let is_ranked = args.filter.is_some() || args.until.is_some() || args.start.lower_bound().is_some();
     if count == 0 || !(is_ranked || (Pattern::is_meant(&args.target) && !args.each)) {
         return Ok(None);

@@ -51,7 +51,8 @@ const SHUTDOWN: Duration = Duration::from_secs(1);
 /// While a cursor is this new, somebody may be trying filters with it. Later a job that finds nothing is to be silent.
 const TRIAL_TIME: Duration = Duration::from_secs(600);
 
-pub(crate) async fn run(args: args::Recv, status: Status) -> Result<Exit> {
+pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
+    args.start.last = args.start.last.or(args.current.then_some(1));
     let args = args::Recv { wanted_from: notices::wanted_from(&args), ..args };
     let mut args = match event_time::resolve(args, status) {
         Ok(args) => args,

@@ -46,7 +46,7 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
         ));
     }
     // A job that asks again and again expects to find nothing.
-    if args.cursor.is_some() || args.position.is_some() {
+    if args.cursor.is_some() || args.position.is_some() || args.current {
         return None;
     }
     let text = filter.text().replace("header.event-time", "");
