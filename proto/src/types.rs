@@ -375,7 +375,9 @@ pub enum InvalidName {
         len: usize,
     },
     /// The text contains a character that is not allowed.
-    #[error("a channel name cannot contain {found:?}: white space, control characters and @ : * # are not allowed")]
+    #[error(
+        "a channel name cannot contain {found:?}: white space, control characters and @ : * # are not allowed"
+    )]
     Character {
         /// The first such character.
         found: char,

@@ -84,21 +84,22 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
 the command runs again for each record after the position that --cursor or --position last saved.
 
 Loading a database:
-  Give each row a UNIQUE column, and ignore conflicts, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos)'
+  Give each row a UNIQUE column, since a record can come again after a crash:
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos, changed)'
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
-    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders
+    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
       SELECT coalesce(iif(json_valid(body),
           nullif(coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'), ''), NULL), r ->> 'position'),
         body, r ->> 'epoch', r ->> 'offset'
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
-      WHERE body IS NOT '' ON CONFLICT (id) DO NOTHING\"
-  This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID, and later records with that \
-ID are ignored (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one, one with NaN or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
+      WHERE body IS NOT ''
+      ON CONFLICT (id) DO UPDATE SET changed = excluded.body WHERE body != excluded.body\"
+  This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
+another body, as from a corrected export, the first stays and `changed` gets the later one; to replace the first, write SET body instead (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one, one with NaN or one without an ID, is stored under its position, to be sorted out in SQL, and in base64 if it is not UTF-8. \
 If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
@@ -145,7 +146,7 @@ Examples:
   netchan recv jobs --cursor mail --from earliest --exec 'wc -c' --commit-every 0s
   netchan recv app --from earliest --raw                                # keeps the colours
   netchan recv 'logs/*' --last 2 --each --no-follow -f '%c %s'          # the last two of each
-  netchan recv 'logs/*' --current --no-follow --filter 'time < 1h' -f '%c %t'   # silent for an hour
+  netchan recv 'logs/*' --current --no-follow --filter 'time < 1h ago' -f %c # silent for an hour
   netchan recv build7:4747/app --last 5 --no-follow --wait 10s
   netchan recv app --last 5 --join build7:4747
   netchan recv app --last 5 --via 'ssh build7 netchan serve --stdio'";
@@ -163,7 +164,7 @@ pub(crate) struct Recv {
     /// Start with the newest record of each channel, if --filter matches it
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
-    /// `--filter 'time < 10m'` those that have sent nothing for 10 minutes. --last 1 would go back to the last record that matches.
+    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
     pub(crate) current: bool,
     /// Stop before the first record of this time or later

@@ -108,7 +108,8 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed.
+    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
+    /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
     /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
@@ -193,9 +194,14 @@ pub(crate) struct Send {
     pub(crate) json: bool,
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
-    /// The first row of each FILE is its header and is not sent, unless --columns is given; a title above it (Orders,,) is invalid. The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}: values stay texts, trimmed if the header has a space after each separator. Fields are
-    /// separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes. A row with another number of
-    /// fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are skipped; one with most of its names applies from there on, with a warning. --key-field and --event-time take the name of a column.
+    /// The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}. Values stay texts, trimmed if the header has a space after each
+    /// separator. Fields are separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes.
+    ///
+    /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case: rows above it, such as a
+    /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
+    ///
+    /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
+    /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
     /// With --csv: the names of the columns, for FILEs without a header
@@ -219,7 +225,7 @@ pub(crate) struct Send {
     pub(crate) key_delimiter: Option<Delimiter>,
     /// Use this field of each line, which is JSON, as its key: id, user.id
     ///
-    /// The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON (NaN passes) ends the
+    /// With --csv it is a column. The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON (NaN passes) ends the
     /// command, also under --follow, unless --skip-invalid is given.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,

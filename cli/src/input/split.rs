@@ -67,8 +67,8 @@ impl Split {
     /// Where the rows of a table end, after its `header` if that was passed.
     pub(crate) fn row_ends(&self, header: Option<&[u8]>) -> RowEnds {
         match self {
-            Split::Rows(given) if *given != RowEnds::default() => *given,
-            _ => RowEnds::after(header),
+            Split::Rows(first) => first.clone().after(header),
+            _ => RowEnds::default(),
         }
     }
 

@@ -535,6 +535,17 @@ fn a_record_for_a_sealed_channel_is_not_in_doubt() {
 }
 
 #[test]
+fn a_misspelt_header_and_a_missing_event_time_are_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send timed --event-time now", b"a\n").success();
+    dir.run_with_stdin("send plain", b"a\n").success();
+    let said = |words: &str| dir.run(&format!("recv {words} --no-follow")).success().stderr;
+    assert_says(&said("timed --last 1 --filter header.event_time>2020-01-01"), &["Did you mean event-time?"]);
+    assert_says(&said("plain --since 1h --by event-time"), &["has no event time"]);
+    assert_eq!(said("timed --since 1h --by event-time"), "");
+}
+
+#[test]
 fn a_misspelt_field_is_named_when_the_first_record_comes() {
     let dir = TestDir::new();
     let mut receiver = dir.spawn("recv x --filter json.celcius>30");

@@ -108,7 +108,7 @@ fn a_first_row_that_is_built_like_the_second_is_not_dropped_in_silence() {
     let said =
         |rows: &str| dir.run_with_stdin("send x --csv --listen none", rows.as_bytes()).success().stderr;
     for rows in ["1001,tea\n", "A9,tea\nB10,coffee\n", "tea,ab12cd\ncoffee,ef34gh\n"] {
-        assert!(said(rows).contains("give --columns"), "{rows}");
+        assert!(said(rows).contains("Add a header"), "{rows}");
     }
     dir.run_with_stdin("send x --csv --skip-invalid=bad --listen none", b"m1,a\nm2,b\n").success();
     assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "m1,a\n");
@@ -241,18 +241,35 @@ fn an_export_of_one_row_without_a_newline_is_sent_when_it_is_overwritten() {
 }
 
 #[test]
-fn each_followed_export_without_the_column_of_the_key_is_named() {
+fn the_header_is_the_first_row_with_the_column_of_the_key() {
     let dir = TestDir::new();
-    shell(
-        &dir,
-        r"mkdir in; printf 'Orders,\nid,item\n' >in/a.csv; printf 'a3f9c2e1,tea\nb7d0e4aa,ale\n' >in/b.csv",
-    )
-    .success();
-    let mut sender = dir.spawn("send x in --follow --csv --key-field id --listen none");
-    for expected in ["a.csv, row 2: no field id", "a3f9c2e1 looks like a value", "b.csv, row 2: no field id"]
-    {
-        sender.wait_for_line(expected);
-    }
+    let files = r#"mkdir in; printf 'Exported,today\nOrders\nID;item\n1;"a\nb"\n' >in/a.csv; printf '2,tea\n3,ale\n' >in/b.csv"#;
+    shell(&dir, files).success();
+    let send = "send x in --follow --csv --key-field id --skip-invalid=bad --listen none";
+    let mut sender = dir.spawn(send);
+    sender.wait_for_line("b.csv, row 2: neither it nor a row above it is a header with the column id");
+    sender.signal("TERM");
+    sender.wait();
+    assert_eq!(shell(&dir, "cat bad").lines(), ["Exported,today", "Orders", "2,tea", "3,ale"]);
+    shell(&dir, r#"printf '4;"c\nd"\n' >>in/a.csv; sed -i '1i id,item' in/b.csv"#).success();
+    let _sender = dir.spawn(send);
+    let mut rows = dir.run("recv x --from earliest --count 4 --format %k%s").success().lines();
+    rows.sort();
+    let expected = [r#"1{"id":"1","item":"a\nb"}"#, r#"2{"id":"2","item":"tea"}"#];
+    assert_eq!(rows[..2], expected);
+    assert_eq!(rows[3], r#"4{"id":"4","item":"c\nd"}"#);
+    let refused = dir.run("send y in/b.csv --csv --columns a,b --key-field id --listen none").code(1);
+    assert!(refused.stderr.contains("--columns: it lacks"), "{}", refused.stderr);
+    assert!(dir.run("send y in/b.csv --key-field id --listen none").code(1).stderr.contains("add --csv"));
+}
+
+#[test]
+fn rows_between_two_stray_quotes_are_named() {
+    let dir = TestDir::new();
+    let said =
+        |rows: &str| dir.run_with_stdin("send x --csv --listen none", rows.as_bytes()).success().stderr;
+    assert!(said("id,item\na,\"open\nb,b\nc,12\"\n").contains("row 2: it is sent as one row"));
+    assert_eq!(said("id,item\na,\"two\nlines\"\n"), "");
 }
 
 #[test]

@@ -1,10 +1,11 @@
-//! Finds JSON fields in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
+//! Finds JSON fields and headers in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use netchan::{Node, Pattern, Record, Start};
+use netchan_proto::batch::known_headers::EVENT_TIME;
 use regex::Regex;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -26,7 +27,8 @@ const MIN_NAME: usize = 3;
 /// Names the fields that recent records lack, if they have one of nearly the same name. Waits for a first record until the `end`.
 pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
     let (paths, filter) = (paths(&args), args.filter.as_ref().map_or("", |filter| filter.text()));
-    if paths.is_empty() && !compares_payload(filter) || args.via.is_some() || status.is_quiet() {
+    let has_fields = !paths.is_empty() || compares_payload(filter) || filter.contains("header.");
+    if !has_fields || args.via.is_some() || status.is_quiet() {
         return;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -48,8 +50,11 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     };
     let mut told = BTreeSet::new();
     for (channel, record) in latest {
-        let Ok(json) = serde_json::from_slice(&record.payload) else { continue };
-        for hint in hints(&json, filter, &paths).into_iter().filter(|hint| told.insert(hint.clone())) {
+        let json = serde_json::from_slice(&record.payload);
+        let in_json = json.map(|json| hints(&json, filter, &paths)).unwrap_or_default();
+        for hint in
+            in_json.into_iter().chain(header_hint(&record, filter)).filter(|hint| told.insert(hint.clone()))
+        {
             status.tell(format_args!("{channel}: {hint}{effect}"));
         }
     }
@@ -100,6 +105,22 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
         ))
     }));
     hints
+}
+
+/// Names a header of the filter that the record lacks, if it has a similar one, or if that is the event time.
+fn header_hint(record: &Record, filter: &str) -> Option<String> {
+    let headers = Value::from_iter(record.headers().map(|(name, _)| (name, Value::Null)));
+    let named = Regex::new(r"(?:^|[\s(])header\.([\w-]+)").ok()?;
+    let mut missing = named
+        .captures_iter(filter)
+        .map(|found| found[1].to_owned())
+        .filter(|name| headers.get(name).is_none());
+    missing.find_map(|name| match similar(&headers, std::slice::from_ref(&name)) {
+        Some(meant) => Some(format!("the latest record has no header {name}. Did you mean {meant}?")),
+        None => (name == EVENT_TIME).then(|| {
+            "the latest record has no event time, only its time of sending: see `send --event-time`.".into()
+        }),
+    })
 }
 
 fn compares_payload(filter: &str) -> bool {

@@ -347,6 +347,8 @@ fn needs_utf8(args: &args::Send, builder: &RecordBuilder) -> bool {
 pub(super) fn record_builder(args: &args::Send) -> RecordBuilder {
     let format = match (&args.key_delimiter, &args.key_field) {
         (Some(delimiter), _) => LineFormat::Keyed(delimiter.0.clone()),
+        // The name of a column may have dots.
+        (None, Some(path)) if args.csv => LineFormat::KeyField(vec![path.0.join(".")]),
         (None, Some(path)) => LineFormat::KeyField(path.0.clone()),
         (None, None) if args.json => LineFormat::Json,
         (None, None) => LineFormat::Payload,

@@ -10,7 +10,7 @@ use regex::bytes::Regex;
 
 use super::sender::producer;
 use crate::args;
-use crate::input::csv::{RowEnds, Table};
+use crate::input::csv::{KeyColumn, Table};
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
@@ -284,7 +284,7 @@ pub(super) fn resolved(dir: &Path) -> io::Result<PathBuf> {
 pub(super) fn split(args: &args::Send) -> Split {
     match &args.multiline {
         Some(first) => Split::Before(Regex::clone(first).into()),
-        None if args.csv => Split::Rows(RowEnds::after(args.columns.as_deref().map(str::as_bytes))),
+        None if args.csv => Split::Rows(table(args).ok().flatten().unwrap_or_default().row_ends()),
         None if args.whole => Split::Whole,
         None => Split::At(args.cutting.bytes()),
     }
@@ -295,6 +295,7 @@ pub(super) fn split(args: &args::Send) -> Split {
 /// # Errors
 /// `--columns` is no header.
 pub(super) fn table(args: &args::Send) -> Result<Option<Table>> {
-    let given = args.columns.as_deref().map(Table::with_columns).transpose();
-    Ok(given.map_err(|why| anyhow!("--columns: {why}"))?.or_else(|| args.csv.then(Table::default)))
+    let key = args.key_field.as_ref().filter(|_| args.key.is_none()).map(|path| path.0.join(".").into());
+    let table = args.csv.then(|| Table::new(args.columns.as_deref(), KeyColumn(key)));
+    table.transpose().map_err(|why| anyhow!("--columns: {why}"))
 }

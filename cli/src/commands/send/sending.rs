@@ -1,6 +1,7 @@
 //! Sends the records of the input, at a limited rate if one was given.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -21,7 +22,7 @@ use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
 use crate::input::csv::{Doubt, Table};
-use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
+use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece};
@@ -418,18 +419,16 @@ impl Sending {
                 }
                 if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
                     self.status.warn(format_args!(
-                        "{}: the first row is taken as the header and not sent, though {name} looks like a value. Remove a title \
-                         above the header; for files without a header, give --columns{}",
+                        "{}: the first row is taken as the header and not sent, though {name} looks like a value. Add a header to the \
+                         file, or remove a title above it. With --key-field, the header is the first row that has that column",
                         source.name,
-                        if self.has_tails { ", and --from-start once to send this one again" } else { "" }
                     ));
                     source.has_moved = true;
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
                 }
-                if source.table.as_mut().is_some_and(Table::take_new_header) {
+                if let Some(text) = source.table.as_mut().and_then(Table::take_warning) {
                     let Source { name, lines, .. } = source;
-                    let text = "it is taken as another header, whose names the rows after it get";
-                    self.status.warn_often("header", format_args!("{name}, row {lines}: {text}"));
+                    self.status.warn_often("row", format_args!("{name}, row {lines}: {text}"));
                 }
                 match sent {
                     Ok(Some(sent)) => sent,
@@ -515,7 +514,9 @@ impl Sending {
     /// What to do after an invalid line, the last one that was read.
     fn how_to_send_the_others(&self, at: usize) -> String {
         let Source { name, lines, .. } = &self.sources[at];
-        if self.sent == 0 {
+        if self.sent == 0 && self.table.is_none() && has_table_name(Path::new(name)) {
+            "If it is CSV, add --csv".into()
+        } else if self.sent == 0 {
             "If only some lines are like this, --skip-invalid leaves them out".into()
         } else if self.has_tails {
             "To go on from there, correct the line, or run the same command again with --skip-invalid".into()

@@ -1,17 +1,17 @@
-//! CSV as RFC 4180 has it, with commas, semicolons, tabs or bars: where rows end, and a row as a JSON object.
+//! CSV as RFC 4180 has it, with commas, semicolons, tabs or bars: where rows end, and a row as a JSON object with the names of the [`header`].
 //!
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
+mod header;
+
+pub(crate) use self::header::KeyColumn;
+use self::header::{Columns, has_digits_as, is_value};
 use super::encoding::{not_utf8, trim};
 use crate::terminal::units::counted;
 
 /// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
 const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// Characters after the letters of an ID: `Q1` and `PM10` are names.
-const MIN_ID: usize = 3;
-/// Characters of an ID in hexadecimal digits.
-const MIN_HEX: usize = 8;
 /// Bytes of a row with newlines. In a longer one, the opening quote counts as a stray one.
 const MAX_QUOTED: usize = 1 << 20;
 
@@ -37,41 +37,46 @@ impl Quoting {
 }
 
 /// Finds the ends of the rows of one file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RowEnds {
     /// `None` before the header.
     separator: Option<u8>,
+    key: KeyColumn,
 }
 
 impl RowEnds {
-    /// For the rows after `header`, if that was passed.
-    pub(crate) fn after(header: Option<&[u8]>) -> RowEnds {
-        RowEnds {
-            separator: header
-                .map(|header| Columns::parse(clean(header)).map_or(b',', |columns| columns.separator)),
-        }
+    /// For the rows after `header`, if that was passed, and no other was before.
+    pub(crate) fn after(mut self, header: Option<&[u8]>) -> RowEnds {
+        let of = |header| Columns::parse(clean(header)).map_or(b',', |columns| columns.separator);
+        self.separator = self.separator.or_else(|| header.map(of));
+        self
+    }
+
+    /// Returns whether `row` is the header, if no row before it is.
+    pub(crate) fn is_header(&self, row: &[u8]) -> bool {
+        self.key.is_header(row)
     }
 
     /// The newline after the first row of `bytes`. A row with a stray quote ends with its first line, so that it takes no others along.
     /// `is_all` if no more bytes follow.
     pub(super) fn find(&mut self, bytes: &[u8], is_all: bool) -> Option<usize> {
         let end = self.end(bytes, is_all)?;
-        if self.separator.is_none() && may_be_header(&bytes[..end]) {
-            *self = RowEnds::after(Some(&bytes[..end]));
+        if self.separator.is_none() && self.is_header(&bytes[..end]) {
+            *self = self.clone().after(Some(&bytes[..end]));
         }
         Some(end)
     }
 
     /// Returns whether an unfinished row ends within quotes.
-    pub(crate) fn is_in_quotes(self, row: &[u8]) -> bool {
+    pub(crate) fn is_in_quotes(&self, row: &[u8]) -> bool {
         row.iter().fold(Quoting::Start, |quoting, byte| self.next(quoting, *byte)) == Quoting::Quoted
     }
 
-    fn next(self, quoting: Quoting, byte: u8) -> Quoting {
+    fn next(&self, quoting: Quoting, byte: u8) -> Quoting {
         quoting.after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte))
     }
 
-    fn end(self, bytes: &[u8], is_all: bool) -> Option<usize> {
+    fn end(&self, bytes: &[u8], is_all: bool) -> Option<usize> {
         let (mut quoting, mut line_end) = (Quoting::Start, None);
         let start = if bytes.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
         for (at, &byte) in bytes.iter().enumerate().skip(start) {
@@ -91,17 +96,6 @@ impl RowEnds {
     }
 }
 
-/// Returns whether `row` is the header, if no row before it is.
-pub(crate) fn may_be_header(row: &[u8]) -> bool {
-    !is_empty(clean(row), &SEPARATORS) && !is_title(clean(row))
-}
-
-/// Returns whether a row has three or more fields, and all but the first are empty: a spreadsheet saves a title so.
-fn is_title(row: &[u8]) -> bool {
-    let Some(&separator) = row.last().filter(|last| SEPARATORS.contains(last)) else { return false };
-    fields(row, separator).is_ok_and(|fields| fields.len() > 2 && fields[1..].iter().all(String::is_empty))
-}
-
 /// Turns the rows of one file into JSON objects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
@@ -109,10 +103,12 @@ pub(crate) struct Table {
     columns: Option<Result<Columns, String>>,
     /// They are those of all files, which need no header.
     is_given: bool,
+    key: KeyColumn,
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
-    has_new_header: bool,
+    /// What to say about the last row.
+    warning: Option<&'static str>,
 }
 
 /// A row that was taken as the header, and may be none.
@@ -123,38 +119,50 @@ pub(crate) struct Doubt {
     pub(crate) name: String,
 }
 
-#[derive(Clone, Debug)]
-struct Columns {
-    separator: u8,
-    names: Vec<String>,
-    /// The header has a space after each separator, so that spaces around the values are no part of them.
-    is_padded: bool,
-}
-
 impl Table {
-    /// For files without a header. `names` are written as one.
+    /// `names` are those of files without a header, and written as one.
     ///
     /// # Errors
     /// Says what is wrong with them.
-    pub(crate) fn with_columns(names: &str) -> Result<Table, String> {
+    pub(crate) fn new(names: Option<&str>, key: KeyColumn) -> Result<Table, String> {
+        let Some(names) = names else { return Ok(Table { key, ..Table::default() }) };
         if is_empty(names.as_bytes(), &SEPARATORS) {
             return Err("it has no names".into());
         }
-        Ok(Table { columns: Some(Ok(Columns::parse(names.as_bytes())?)), is_given: true, ..Table::default() })
+        let columns = Columns::parse(names.as_bytes())?;
+        if !key.is_in(&columns) {
+            return Err("it lacks the name that --key-field has".into());
+        }
+        Ok(Table { columns: Some(Ok(columns)), is_given: true, key, ..Table::default() })
+    }
+
+    /// Where the rows of a file end that is read from its first one.
+    pub(crate) fn row_ends(&self) -> RowEnds {
+        let columns = self.columns.iter().flatten().next();
+        RowEnds { separator: columns.map(|columns| columns.separator), key: self.key.clone() }
+    }
+
+    /// Takes a row as the header of those after it. Without the key it is none, and they are invalid.
+    fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
+        self.columns = None;
+        self.key.check_header(row)?;
+        self.columns = Some(Columns::parse(row));
+        Ok(())
     }
 
     /// Passes over a row that an earlier run has read. It may be a header.
     pub(crate) fn pass(&mut self, row: &[u8]) {
         let row = clean(row);
-        match &self.columns {
-            None if may_be_header(row) => self.columns = Some(Columns::parse(row)),
-            Some(Ok(columns))
-                if columns.may_end_at(row)
-                    && columns.split(row).is_ok_and(|fields| columns.end_at(&fields, self.is_given)) =>
-            {
-                self.columns = Some(Columns::parse(row));
-            }
-            _ => {}
+        let is_header = match &self.columns {
+            None => !is_empty(row, &SEPARATORS),
+            Some(columns) => columns.as_ref().is_ok_and(|columns| {
+                columns.may_end_at(row)
+                    && columns.split(row).is_ok_and(|fields| columns.end_at(&fields, self.is_given))
+            }),
+        };
+        if is_header {
+            // That run has reported it.
+            let _ = self.begin_at(row);
         }
     }
 
@@ -172,13 +180,16 @@ impl Table {
             return Ok(None);
         }
         let Some(columns) = &self.columns else {
-            if is_title(row) {
-                return Err("it is a title above the header".into());
-            }
-            let columns = self.columns.insert(Columns::parse(row)).as_ref().map_err(Clone::clone)?;
-            match columns.names.iter().find(|name| is_value(name)) {
-                Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
-                None => self.header = Some(row.to_vec()),
+            self.begin_at(row)?;
+            match &self.columns {
+                Some(Err(why)) => return Err(why.clone()),
+                Some(Ok(columns)) if self.key.0.is_none() => {
+                    match columns.names.iter().find(|name| is_value(name)) {
+                        Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
+                        None => self.header = Some(row.to_vec()),
+                    }
+                }
+                _ => {}
             }
             return Ok(None);
         };
@@ -189,7 +200,8 @@ impl Table {
             return Ok(None);
         }
         if columns.end_at(&fields, self.is_given) {
-            (self.columns, self.has_new_header) = (Some(Columns::parse(row)), true);
+            self.begin_at(row)?;
+            self.warning = Some("it is taken as another header, whose names the rows after it get");
             return Ok(None);
         }
         let names = &columns.names;
@@ -210,16 +222,23 @@ impl Table {
                 }
             ));
         }
+        if columns.fit_each_line_of(row) {
+            self.warning = Some(
+                "it is sent as one row with newlines in a quoted field, but each of its lines looks like a row. If the quotes are stray ones, \
+                 correct the file",
+            );
+        }
         let pair = |(name, field): (&String, String)| {
-            format!("{}:{}", serde_json::Value::from(name.as_str()), serde_json::Value::from(field))
+            let name = self.key.field_name(name, names);
+            format!("{}:{}", serde_json::Value::from(name), serde_json::Value::from(field))
         };
         let pairs: Vec<String> = names.iter().zip(fields).map(pair).collect();
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
     }
 
-    /// Returns whether the last row was the header of other columns.
-    pub(crate) fn take_new_header(&mut self) -> bool {
-        std::mem::take(&mut self.has_new_header)
+    /// The warning about the last row.
+    pub(crate) fn take_warning(&mut self) -> Option<&'static str> {
+        self.warning.take()
     }
 
     /// Returns whether the first row of a file is its header.
@@ -231,123 +250,6 @@ impl Table {
     pub(crate) fn take_doubt(&mut self) -> Option<Doubt> {
         self.doubt.take()
     }
-}
-
-/// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
-fn has_digits_as(name: &str, field: &str) -> bool {
-    let runs = |text: &str| {
-        let class = |c: char| {
-            if c.is_ascii_digit() {
-                '0'
-            } else if c.is_alphabetic() {
-                'a'
-            } else {
-                c
-            }
-        };
-        let mut runs: Vec<char> = text.trim().chars().map(class).collect();
-        runs.dedup();
-        runs
-    };
-    runs(name).contains(&'0') && runs(name) == runs(field)
-}
-
-/// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001` or a UUID.
-fn is_value(name: &str) -> bool {
-    let is_figure = |text: &str| {
-        text.contains(|c: char| c.is_ascii_digit())
-            && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
-    };
-    let number = name.trim_start_matches(|c: char| c.is_ascii_uppercase());
-    let is_hex = name.len() >= MIN_HEX
-        && name.contains(|c: char| c.is_ascii_digit())
-        && name.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
-    is_hex || is_figure(name) || number.len() >= MIN_ID && is_figure(number)
-}
-
-impl Columns {
-    fn parse(header: &[u8]) -> Result<Columns, String> {
-        if header.starts_with(b"{\"") {
-            return Err("it is JSON: send JSON Lines without --csv".into());
-        }
-        if header.contains(&b'\r') && !header.contains(&b'\n') {
-            return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
-        }
-        let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator)));
-        // With one column, a comma in a row is a mistake.
-        let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
-            let count = names.as_ref().map_or(0, Vec::len);
-            (count > 1 && *separator != b'|', count, count < 2 && *separator == b',')
-        };
-        let best = splits.max_by_key(count);
-        let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
-        let mut names: Vec<String> = Vec::new();
-        let given = given?;
-        let is_padded = given.len() > 1 && given[1..].iter().all(|name| name.starts_with(' '));
-        for (name, number) in
-            given.iter().map(|name| if is_padded { unpadded(name) } else { name.trim() }).zip(1..)
-        {
-            // A byte-order mark that was converted as if it were text.
-            let name = name.trim_start_matches("ï»¿");
-            let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
-            names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
-        }
-        Ok(Columns { separator, names, is_padded })
-    }
-
-    fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
-        let fields = fields(row, self.separator)?;
-        Ok(if self.is_padded {
-            fields.iter().map(|field| unpadded(field).to_owned()).collect()
-        } else {
-            fields
-        })
-    }
-
-    /// Returns whether `fields` are the names. Those that are `given` on the command line may have another case.
-    fn are(&self, fields: &[String], are_given: bool) -> bool {
-        let is_name = |((field, name), number): ((&String, &String), usize)| {
-            let field = field.trim();
-            field == name
-                || are_given && field.eq_ignore_ascii_case(name)
-                || name.strip_prefix(field).is_some_and(|added| added == format!("_{number}"))
-        };
-        fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
-    }
-
-    /// Returns false if `row` lacks the first name, so that it need not be split. Quotes in a name would be doubled.
-    fn may_end_at(&self, row: &[u8]) -> bool {
-        self.names.first().is_some_and(|name| {
-            name.contains('"')
-                || row.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name.as_bytes()))
-        })
-    }
-
-    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it has all or begins with the first, has at
-    /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
-    fn end_at(&self, fields: &[String], are_given: bool) -> bool {
-        let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
-        let has = |name: &String| fields.iter().any(|field| is(field, name));
-        // Every such header has the first name, and few rows do.
-        if !self.names.first().is_some_and(has) {
-            return false;
-        }
-        let found = self.names.iter().filter(|name| has(name)).count();
-        let is_reordered = found == self.names.len() && found == fields.len();
-        let is_changed = || {
-            (found == self.names.len()
-                || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))
-                && 2 * found >= self.names.len()
-                && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
-        };
-        found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
-    }
-}
-
-/// A field without the spaces around it, and without quotes within these.
-fn unpadded(field: &str) -> &str {
-    let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    inner.filter(|inner| field.starts_with(' ') && !inner.contains('"')).unwrap_or(field.trim())
 }
 
 /// A row without its byte-order mark and carriage return, and without the NUL bytes of a truncated file.

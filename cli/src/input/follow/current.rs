@@ -14,7 +14,7 @@ use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_bef
 use super::rows::Rows;
 use super::{Options, Out, packed};
 use crate::input::content::{Content, Version};
-use crate::input::csv::{self, Table};
+use crate::input::csv::Table;
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
 use crate::input::{PlaceWhen, Step};
@@ -276,7 +276,7 @@ impl Current {
         let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
-        for found in splitter.in_table(rows).growing(end != End::Last).after(self.line) {
+        for found in splitter.in_table(rows.clone()).growing(end != End::Last).after(self.line) {
             // The log may have been truncated during the sync or the read. Its copy must then be read first.
             if self.is_log && !self.is_intact()? {
                 return Ok(());
@@ -499,11 +499,9 @@ impl Current {
 
 /// The header of a table, if it lies before `offset`.
 pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::Result<Option<Vec<u8>>> {
-    if !options.split.is_rows() {
-        return Ok(None);
-    }
+    let Split::Rows(rows) = &options.split else { return Ok(None) };
     Ok(rows_before(content, offset, options)?.map_while(Result::ok).find_map(|chunk| {
-        chunk.pieces().map(|piece| piece.payload).find(|row| csv::may_be_header(row)).map(<[u8]>::to_vec)
+        chunk.pieces().map(|piece| piece.payload).find(|row| rows.is_header(row)).map(<[u8]>::to_vec)
     }))
 }
 

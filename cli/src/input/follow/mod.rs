@@ -77,7 +77,7 @@ pub(crate) use self::place::{Place, machine, producer};
 pub(crate) use self::registry::{Registered, forget, register, registered_as};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of, is_no_rotation};
 pub(crate) use self::rotation::{dated_target, modified, name_after_gzip, name_before_gzip};
-pub(crate) use self::rows::Rows;
+pub(crate) use self::rows::{Rows, has_table_name};
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
 use crate::input::content::{Content, FileId};

@@ -86,7 +86,7 @@ pub(super) fn is_table(path: &Path, options: &Options) -> bool {
     options.split.is_rows() || has_table_name(path)
 }
 
-pub(super) fn has_table_name(path: &Path) -> bool {
+pub(crate) fn has_table_name(path: &Path) -> bool {
     let name = rotation::without_packing(rotation::name(path)).to_ascii_lowercase();
     name.ends_with(b".csv") || name.ends_with(b".tsv")
 }

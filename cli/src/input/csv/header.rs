@@ -1,0 +1,182 @@
+//! Finds the header of a table, and reads its names.
+
+use std::sync::Arc;
+
+use super::{SEPARATORS, clean, fields, is_empty};
+
+/// Characters after the letters of an ID: `Q1` and `PM10` are names.
+const MIN_ID: usize = 3;
+/// Characters of an ID in hexadecimal digits.
+const MIN_HEX: usize = 8;
+
+/// The column of the key, if there is one. The header is then the first row that has it, and need not be guessed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeyColumn(pub(crate) Option<Arc<str>>);
+
+impl KeyColumn {
+    /// Returns whether `row` is the header, if no row before it is.
+    pub(crate) fn is_header(&self, row: &[u8]) -> bool {
+        let row = clean(row);
+        !is_empty(row, &SEPARATORS) && self.check_header(row).is_ok()
+    }
+
+    /// Says why a row that is not empty is no header.
+    pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
+        match &self.0 {
+            None if is_title(row) => Err("it is a title above the header".into()),
+            Some(key) if !self.is_in(&Columns::parse(row)?) => Err(format!(
+                "neither it nor a row above it is a header with the column {key} of --key-field. Add or correct the header, or give --columns"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether one of the columns is that of the key, or none has to be.
+    pub(super) fn is_in(&self, columns: &Columns) -> bool {
+        self.0.as_ref().is_none_or(|key| columns.names.iter().any(|name| name.eq_ignore_ascii_case(key)))
+    }
+
+    /// The name of a column in JSON. That of the key is spelt as on the command line.
+    pub(super) fn field_name<'a>(&'a self, name: &'a str, names: &[String]) -> &'a str {
+        let is_it = |key: &&str| key.eq_ignore_ascii_case(name) && names.iter().all(|name| name != key);
+        self.0.as_deref().filter(is_it).unwrap_or(name)
+    }
+}
+
+/// Returns whether a row has three or more fields, and all but the first are empty: a spreadsheet saves a title so.
+fn is_title(row: &[u8]) -> bool {
+    let Some(&separator) = row.last().filter(|last| SEPARATORS.contains(last)) else { return false };
+    fields(row, separator).is_ok_and(|fields| fields.len() > 2 && fields[1..].iter().all(String::is_empty))
+}
+
+/// The names of a header.
+#[derive(Clone, Debug)]
+pub(super) struct Columns {
+    pub(super) separator: u8,
+    pub(super) names: Vec<String>,
+    /// The header has a space after each separator, so that spaces around the values are no part of them.
+    is_padded: bool,
+}
+
+/// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
+pub(super) fn has_digits_as(name: &str, field: &str) -> bool {
+    let runs = |text: &str| {
+        let class = |c: char| {
+            if c.is_ascii_digit() {
+                '0'
+            } else if c.is_alphabetic() {
+                'a'
+            } else {
+                c
+            }
+        };
+        let mut runs: Vec<char> = text.trim().chars().map(class).collect();
+        runs.dedup();
+        runs
+    };
+    runs(name).contains(&'0') && runs(name) == runs(field)
+}
+
+/// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001` or a UUID.
+pub(super) fn is_value(name: &str) -> bool {
+    let is_figure = |text: &str| {
+        text.contains(|c: char| c.is_ascii_digit())
+            && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
+    };
+    let number = name.trim_start_matches(|c: char| c.is_ascii_uppercase());
+    let is_hex = name.len() >= MIN_HEX
+        && name.contains(|c: char| c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_hexdigit() || c == '-');
+    is_hex || is_figure(name) || number.len() >= MIN_ID && is_figure(number)
+}
+
+impl Columns {
+    pub(super) fn parse(header: &[u8]) -> Result<Columns, String> {
+        if header.starts_with(b"{\"") {
+            return Err("it is JSON: send JSON Lines without --csv".into());
+        }
+        if header.contains(&b'\r') && !header.contains(&b'\n') {
+            return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
+        }
+        let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator)));
+        // With one column, a comma in a row is a mistake.
+        let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
+            let count = names.as_ref().map_or(0, Vec::len);
+            (count > 1 && *separator != b'|', count, count < 2 && *separator == b',')
+        };
+        let best = splits.max_by_key(count);
+        let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
+        let mut names: Vec<String> = Vec::new();
+        let given = given?;
+        let is_padded = given.len() > 1 && given[1..].iter().all(|name| name.starts_with(' '));
+        for (name, number) in
+            given.iter().map(|name| if is_padded { unpadded(name) } else { name.trim() }).zip(1..)
+        {
+            // A byte-order mark that was converted as if it were text.
+            let name = name.trim_start_matches("ï»¿");
+            let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
+            names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
+        }
+        Ok(Columns { separator, names, is_padded })
+    }
+
+    pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
+        let fields = fields(row, self.separator)?;
+        Ok(if self.is_padded {
+            fields.iter().map(|field| unpadded(field).to_owned()).collect()
+        } else {
+            fields
+        })
+    }
+
+    /// Returns whether a row has several lines, each with as many separators as the header.
+    pub(super) fn fit_each_line_of(&self, row: &[u8]) -> bool {
+        let fits = |line: &[u8]| line.split(|byte| *byte == self.separator).count() == self.names.len();
+        self.names.len() > 1 && row.contains(&b'\n') && row.split(|byte| *byte == b'\n').all(fits)
+    }
+
+    /// Returns whether `fields` are the names. Those that are `given` on the command line may have another case.
+    pub(super) fn are(&self, fields: &[String], are_given: bool) -> bool {
+        let is_name = |((field, name), number): ((&String, &String), usize)| {
+            let field = field.trim();
+            field == name
+                || are_given && field.eq_ignore_ascii_case(name)
+                || name.strip_prefix(field).is_some_and(|added| added == format!("_{number}"))
+        };
+        fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
+    }
+
+    /// Returns false if `row` lacks the first name, so that it need not be split. Quotes in a name would be doubled.
+    pub(super) fn may_end_at(&self, row: &[u8]) -> bool {
+        self.names.first().is_some_and(|name| {
+            name.contains('"')
+                || row.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name.as_bytes()))
+        })
+    }
+
+    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it has all or begins with the first, has at
+    /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
+    pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
+        let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
+        let has = |name: &String| fields.iter().any(|field| is(field, name));
+        // Every such header has the first name, and few rows do.
+        if !self.names.first().is_some_and(has) {
+            return false;
+        }
+        let found = self.names.iter().filter(|name| has(name)).count();
+        let is_reordered = found == self.names.len() && found == fields.len();
+        let is_changed = || {
+            (found == self.names.len()
+                || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))
+                && 2 * found >= self.names.len()
+                && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
+        };
+        found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
+    }
+}
+
+/// A field without the spaces around it, and without quotes within these.
+fn unpadded(field: &str) -> &str {
+    let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    inner.filter(|inner| field.starts_with(' ') && !inner.contains('"')).unwrap_or(field.trim())
+}
