@@ -164,7 +164,7 @@ pub(crate) struct Recv {
     /// Start with the newest record of each channel, if --filter matches it
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
-    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes. --last 1 would go back to the last record that matches.
+    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels without records are named on stderr. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
     pub(crate) current: bool,
     /// Stop before the first record of this time or later
@@ -258,7 +258,7 @@ pub(crate) struct Recv {
     pub(crate) on_failure: Option<OnFailure>,
     /// Save the position in this file, and continue there
     ///
-    /// A saved position overrides --from, --since and --last. Even a run that receives nothing saves where it started, so
+    /// A saved position overrides --from, --since, --last and --current. Even a run that receives nothing saves where it started, so
     /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,

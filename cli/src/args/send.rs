@@ -144,8 +144,7 @@ pub(crate) struct Send {
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
-    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv), even if it was renamed into place, so lines of later files may come before it. If the line does grow later, its rest
-    /// is read as another line, with a warning: have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
+    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv), even if it was renamed into place, so lines of later files may come before it. If the line does grow later, a warning comes. A row of --csv or an unfinished JSON object is then read again, whole; of another line the rest is sent. To avoid this, have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
@@ -201,7 +200,7 @@ pub(crate) struct Send {
     /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
     ///
     /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
-    /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.
+    /// skipped; one with most of its names, or with that of the key in its column, applies from there on, with a warning. --event-time takes the name of a column too.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
     /// With --csv: the names of the columns, for FILEs without a header
@@ -212,7 +211,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited or --from-start is given. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other

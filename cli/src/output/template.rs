@@ -1,6 +1,8 @@
 //! Writes a record by the template of `recv --format`.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fmt;
 use std::io::Write;
 use std::sync::{Mutex, PoisonError};
 
@@ -15,16 +17,34 @@ use crate::input::json;
 use crate::terminal::escape::Escape;
 use crate::terminal::status;
 
-/// Names the first record of each channel that is no JSON object.
-fn warn_of_invalid(channel: &ChannelName, record: &Record, why: &str) {
+/// The field of a JSON payload. One text in another encoding is no reason to leave out the other fields.
+fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option<Vec<u8>> {
+    let text = String::from_utf8_lossy(&record.payload);
+    let found = json::at_path(text.as_bytes(), path).unwrap_or_else(|why| {
+        let why = if text.is_empty() { "it is empty" } else { &why };
+        warn_once(
+            channel,
+            record,
+            format_args!("is no JSON object ({why}): %j prints nothing for such records"),
+        );
+        None
+    })?;
+    if matches!(text, Cow::Owned(_)) && String::from_utf8_lossy(&found).contains(char::REPLACEMENT_CHARACTER)
+    {
+        warn_once(channel, record, format_args!("is not UTF-8: %j prints U+FFFD for such bytes"));
+    }
+    Some(found)
+}
+
+/// Names the first record of each channel that is no proper JSON object.
+fn warn_once(channel: &ChannelName, record: &Record, what: fmt::Arguments<'_>) {
     static NAMED: Mutex<BTreeSet<ChannelName>> = Mutex::new(BTreeSet::new());
     let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
     if named.len() < MAX_MATCHES && !named.contains(channel) {
         named.insert(channel.clone());
         status::warn(format_args!(
-            "{channel}: the record at offset {} is no JSON object ({}): %j prints nothing for such records, and only the first is named",
-            record.offset,
-            if record.payload.is_empty() { "it is empty" } else { why }
+            "{channel}: the record at offset {} {what}, and only the first is named",
+            record.offset
         ));
     }
 }
@@ -61,12 +81,7 @@ pub(crate) fn push(
                         found.as_deref()
                     }
                     Field::Json(path) => {
-                        // One text in another encoding is no reason to leave out the other fields.
-                        let text = String::from_utf8_lossy(&record.payload);
-                        found = json::at_path(text.as_bytes(), path).unwrap_or_else(|why| {
-                            warn_of_invalid(channel, record, &why);
-                            None
-                        });
+                        found = json_field(channel, record, path);
                         found.as_deref()
                     }
                 };

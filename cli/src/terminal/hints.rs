@@ -55,11 +55,13 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         ),
         (ErrorKind::Auth, _) => {
             let place = with_place.map(|target| format!(", or write {target} for the token of that place"));
-            format!(
-                "{}: give it with --token-file FILE{}",
-                at_node(text, target.unwrap_or_default()),
-                place.unwrap_or_default()
-            )
+            let how = match text.contains("wrong token") {
+                true => {
+                    "copy its token file to this machine, and check --token-file and the NETCHAN_TOKEN variables"
+                }
+                false => "give it with --token-file FILE",
+            };
+            format!("{}: {how}{}", at_node(text, target.unwrap_or_default()), place.unwrap_or_default())
         }
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
@@ -96,8 +98,9 @@ pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap:
         None if unknown == "-e" => "kcat's -e is --no-follow here".to_owned(),
         None if unknown == "--grep" => "to search, use --filter \"payload contains 'TEXT'\"".to_owned(),
         None if is_like_tail => "-f is --format here, and takes a value: recv follows by default".to_owned(),
-        None if words.windows(3).any(|words| words[0] == "--filter" && words[2] == **unknown)
-            && !unknown.starts_with('-') =>
+        None if words.windows(3).any(|words| {
+            words[0] == "--filter" && !words[1].as_encoded_bytes().contains(&b' ') && words[2] == **unknown
+        }) && !unknown.starts_with('-') =>
         {
             "put the whole filter in quotes: --filter 'json.celsius > 30'".to_owned()
         }

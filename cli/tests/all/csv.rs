@@ -247,7 +247,7 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
     shell(&dir, files).success();
     let send = "send x in --follow --csv --key-field id --skip-invalid=bad --listen none";
     let mut sender = dir.spawn(send);
-    sender.wait_for_line("b.csv, row 2: neither it nor a row above it is a header with the column id");
+    sender.wait_for_line("b.csv, row 2: it is no header with the column id");
     sender.signal("TERM");
     sender.wait();
     assert_eq!(shell(&dir, "cat bad").lines(), ["Exported,today", "Orders", "2,tea", "3,ale"]);
@@ -264,12 +264,48 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
 }
 
 #[test]
+fn a_row_with_the_name_of_the_key_in_its_column_is_another_header() {
+    let dir = TestDir::new();
+    let rows = b"item,id,count\ntea,w1,1\nname,id,city\nbob,w2,Rome\n";
+    let said = dir.run_with_stdin("send x --csv --key-field id --listen none", rows).success().stderr;
+    assert!(said.contains("row 3: it is taken as another header"), "{said}");
+    let rows = dir.run("recv x --from earliest --no-follow --format %k%j{city}").success();
+    assert_eq!(rows.lines(), ["w1", "w2Rome"]);
+}
+
+#[test]
+fn a_file_of_which_all_was_skipped_is_read_again_with_other_options() {
+    let dir = TestDir::new();
+    shell(&dir, r"mkdir in; printf 'id,item\n1,a\n' >in/a.csv; printf 'oid,item\n2,b\n' >in/b.csv").success();
+    let send = |key| {
+        dir.run(&format!("send x in --resume --csv --key-field {key} --skip-invalid=bad --listen none"))
+    };
+    send("oid").success();
+    assert_eq!(send("oid").success().stderr, "");
+    assert!(send("id").success().stderr.contains("a.csv is read again"));
+    assert_eq!(send("oid").success().stderr, "");
+    assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["2", "1"]);
+    assert_eq!(shell(&dir, "cat bad").lines(), ["id,item", "1,a"]);
+}
+
+#[test]
+fn a_row_that_grows_after_it_was_taken_as_complete_is_sent_whole() {
+    let dir = TestDir::new();
+    for part in ["id,it", r"em\n0,z\n1", r#","a\nb"\n2,ha"#, "l", r"f\n3,c\n", ""] {
+        let send = "$NC send x a.csv --resume --complete --csv --skip-invalid --listen none";
+        shell(&dir, &format!("printf '{part}' >>a.csv; {send}")).success();
+    }
+    let rows = dir.run("recv x --from earliest --no-follow --format %j{id}%j{item}{json}").success();
+    assert_eq!(rows.lines(), [r#"0"z""#, r#"1"a\nb""#, r#"2"ha""#, r#"2"hal""#, r#"2"half""#, r#"3"c""#]);
+}
+
+#[test]
 fn rows_between_two_stray_quotes_are_named() {
     let dir = TestDir::new();
     let said =
         |rows: &str| dir.run_with_stdin("send x --csv --listen none", rows.as_bytes()).success().stderr;
     assert!(said("id,item\na,\"open\nb,b\nc,12\"\n").contains("row 2: it is sent as one row"));
-    assert_eq!(said("id,item\na,\"two\nlines\"\n"), "");
+    assert_eq!(said("id,address\na,\"Main St\nSpringfield, IL\"\n"), "");
 }
 
 #[test]

@@ -30,6 +30,17 @@ fn wait_for(dir: &TestDir, channel: &str, expected: &str) {
     assert_eq!(lines.join(" "), expected);
 }
 
+/// The places and registries that senders have saved on this machine.
+fn saved(dir: &TestDir) -> Vec<String> {
+    let files = fs::read_dir(dir.path("data/followed")).unwrap().flatten();
+    let texts = files.filter(|file| file.path().extension().is_none()).flat_map(|file| fs::read(file.path()));
+    texts.map(|text| String::from_utf8_lossy(&text).into_owned()).collect()
+}
+
+fn has_saved(dir: &TestDir, text: &str) -> Option<()> {
+    saved(dir).iter().any(|saved| saved.contains(text)).then_some(())
+}
+
 fn follow(dir: &TestDir, what: &str) -> Process {
     dir.spawn(&format!("send x --follow {what} --listen none"))
 }
@@ -378,11 +389,6 @@ fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
     let address = format!("127.0.0.1:{}", free_port());
     let (serve, send) =
         (format!("serve --listen {address} --data-dir node"), format!("send {address}/x --follow logs"));
-    let places = || {
-        let files = fs::read_dir(dir.path("data/followed")).unwrap().flatten();
-        let texts = files.filter(|file| file.path().extension().is_none()).map(|file| fs::read(file.path()));
-        texts.flatten().map(|text| String::from_utf8_lossy(&text).into_owned()).collect::<Vec<_>>()
-    };
     append(&dir, "sent.log", "1\n");
     append(&dir, "grown.log", "2\n");
     let (node, sender) = (dir.spawn(&serve), dir.spawn(&send));
@@ -390,26 +396,62 @@ fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
     node.kill();
     append(&dir, "grown.log", "3\n4\n");
     append(&dir, "new.log", "5\n");
-    wait_until("the run has seen all lines", || {
-        let places = places();
-        let has = |text| places.iter().any(|place| place.contains(text));
-        (has("place1 3 ") && has("new.log")).then_some(())
-    });
+    wait_until("the run has seen all lines", || has_saved(&dir, "place1 3 ").and(has_saved(&dir, "new.log")));
     sender.kill();
     for name in ["sent.log", "grown.log", "new.log"] {
         fs::remove_file(dir.path("logs").join(name)).unwrap();
     }
+    append(&dir, "empty.log", "");
     // A run that does not reach the node forgets nothing.
     dir.spawn(&send).wait_for_line("retrying");
     let (_node, sender) = (dir.spawn(&serve), dir.spawn(&send));
     wait_until("the files are forgotten", || {
-        places().iter().all(|place| !place.starts_with("place")).then_some(())
+        (saved(&dir).iter().filter(|place| place.starts_with("place")).count() == 1).then_some(())
     });
     let told = sender.kill().stderr;
-    assert!(
-        told.contains("grown.log was removed before it was sent: the channel lacks at least 2 of"),
-        "{told}"
-    );
-    assert!(told.contains("new.log was removed before it was sent: the channel lacks its lines."), "{told}");
+    assert!(told.contains("grown.log is gone, and the channel lacks at least 2 of"), "{told}");
+    assert!(told.contains("new.log is gone, and the channel lacks its lines."), "{told}");
     assert!(!told.contains("sent.log"), "{told}");
+}
+
+#[test]
+fn a_log_that_was_not_sent_is_continued_when_its_volume_is_mounted_late() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let send = format!("send {address}/x --follow logs");
+    append(&dir, "a.log", "1\n");
+    dir.spawn(&send).wait_for_line("retrying");
+    rename(&dir, "a.log", "a.log.1");
+    append(&dir, "a.log", "2\n");
+    fs::rename(dir.path("logs"), dir.path("volume")).unwrap();
+    fs::create_dir(dir.path("logs")).unwrap();
+    let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    let mut sender = dir.spawn(&send);
+    sender.wait_for_line("a.log is gone");
+    fs::rename(dir.path("volume"), dir.path("logs")).unwrap();
+    wait_for(&dir, &format!("{address}/x"), "1 2");
+}
+
+#[test]
+fn the_next_run_counts_the_rows_of_a_replaced_export_that_were_not_sent() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let (serve, send) = (
+        format!("serve --listen {address} --data-dir node"),
+        format!("send {address}/x --follow logs --csv"),
+    );
+    let replace = |rows: &str| {
+        append(&dir, "a.tmp", &format!("id,item\n{rows}"));
+        rename(&dir, "a.tmp", "a.csv");
+    };
+    replace("1,a\n");
+    let (node, sender) = (dir.spawn(&serve), dir.spawn(&send));
+    dir.run(&format!("recv {address}/x --from earliest --count 1")).success();
+    node.kill();
+    replace("2,b\n3,c\n");
+    wait_until("the rows are read", || has_saved(&dir, "place1 3 "));
+    sender.kill();
+    replace("4,d\n");
+    let _node = dir.spawn(&serve);
+    dir.spawn(&send).wait_for_line("a.csv: the channel lacks 2 rows");
 }

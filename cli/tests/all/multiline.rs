@@ -103,6 +103,16 @@ fn resume_joins_a_record_that_an_earlier_rotation_split() {
 }
 
 #[test]
+fn the_hole_of_a_truncated_log_is_no_part_of_the_record_before() {
+    let dir = TestDir::new();
+    fs::write(dir.path("app.log.1"), "1 one\n").unwrap();
+    append(&dir, "\0\0\0\0\0\x002 two\n");
+    dir.run(&format!("send x app.log app.log.1 {FIRST} --resume --complete")).success();
+    let records = dir.run("recv x --from earliest --no-follow --format %S").success();
+    assert_eq!(records.lines(), ["5", "5"]);
+}
+
+#[test]
 fn resume_ends_although_the_file_after_a_rotation_has_only_an_unfinished_line() {
     let dir = TestDir::new();
     fs::write(dir.path("app.log.1"), "1 a\n").unwrap();

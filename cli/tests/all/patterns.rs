@@ -310,6 +310,9 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     let none = dir.run("recv cooled --current --no-follow --filter json.celsius>30").success().stderr;
     assert!(!none.contains("no record matched"), "{none}");
     dir.run("recv hot --current --since 1h").code(2);
+    dir.run("create new").success();
+    assert!(dir.run("recv * --current --no-follow").success().stderr.contains("new has no current value"));
+    dir.spawn("recv * --current --filter time<10m").wait_for_line("at intervals");
 }
 
 #[test]

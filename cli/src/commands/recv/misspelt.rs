@@ -110,10 +110,10 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
 /// Names a header of the filter that the record lacks, if it has a similar one, or if that is the event time.
 fn header_hint(record: &Record, filter: &str) -> Option<String> {
     let headers = Value::from_iter(record.headers().map(|(name, _)| (name, Value::Null)));
-    let named = Regex::new(r"(?:^|[\s(])header\.([\w-]+)").ok()?;
+    let named = Regex::new(r#"'[^']*'|"[^"]*"|(?:^|[\s(])header\.([\w-]+)"#).ok()?;
     let mut missing = named
         .captures_iter(filter)
-        .map(|found| found[1].to_owned())
+        .filter_map(|found| Some(found.get(1)?.as_str().to_owned()))
         .filter(|name| headers.get(name).is_none());
     missing.find_map(|name| match similar(&headers, std::slice::from_ref(&name)) {
         Some(meant) => Some(format!("the latest record has no header {name}. Did you mean {meant}?")),

@@ -73,6 +73,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     }
     notices::mention_value(&args, status);
     notices::mention_read(&args, status);
+    notices::mention_silence(&args, status);
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
@@ -210,7 +211,12 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         status
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
     }
-    if ignores_start && args.start.last.is_some() {
+    if args.current && continues {
+        status.tell(format_args!(
+            "{}: continuing at the saved position, which overrides --current: leave out --position and --cursor to get all current values",
+            args.target
+        ));
+    } else if ignores_start && args.start.last.is_some() {
         status.say(format_args!("{}: continuing at the saved position, which overrides --last", args.target));
     }
     if let Some(why) = writer.passed_over().filter(|_| args.start.from == Some(From::Earliest)) {

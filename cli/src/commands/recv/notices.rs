@@ -23,6 +23,17 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
     }
 }
 
+/// `time < 10m ago` finds the silent channels once, but no record tells that one falls silent later.
+pub(super) fn mention_silence(args: &args::Recv, status: Status) {
+    let asks = |text| Regex::new(r"(^|[\s(])time\s*<").is_ok_and(|it| it.is_match(text));
+    if args.current && !args.no_follow && args.filter.as_ref().map(Filter::text).is_some_and(asks) {
+        status.warn(
+            "`time <` in the filter matches no new record, so a channel that falls silent later is not noticed: run the command with \
+             --no-follow at intervals",
+        );
+    }
+}
+
 /// The shell's `read` fails at a line without a newline, and a loop over it does nothing.
 pub(super) fn mention_read(args: &args::Recv, status: Status) {
     let reads =
@@ -99,6 +110,17 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
         }
     };
     let Ok(Ok(channels)) = timeout(ANSWER_TIME, channels).await else { return };
+    if args.current {
+        for info in channels.iter().filter(|info| info.first == info.next) {
+            let why = if info.next == Offset::ZERO {
+                "nothing was sent to it yet"
+            } else {
+                "its records were deleted"
+            };
+            status.tell(format_args!("{} has no current value: {why}", info.name));
+        }
+        return;
+    }
     let is_cut =
         |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);
     let mut cut = channels.iter().filter(is_cut);

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::command_line::repeated_options;
 use super::logs::{MAX_TAILS, saved_place};
+use super::rejected::Rejected;
 use super::sender::{Channel, ChannelSender};
 use crate::input::files;
 use crate::input::follow::{
@@ -38,6 +39,8 @@ pub(super) struct Begin {
     pub(super) saved: Option<SavedPlace>,
     /// This machine's list of its files.
     pub(super) sent: Option<SentLog>,
+    /// Its mark, if none of its lines is in the channel, nor was under another name.
+    pub(super) rejected: Option<Rejected>,
     /// The end of what was sent before, if event times are in the text.
     pub(super) before: Vec<u8>,
 }
@@ -86,6 +89,24 @@ impl Continuing<'_> {
         sent: Option<SentLog>,
     ) -> Result<(Tail, Begin)> {
         let (options, from_start, has_times) = (self.options.clone(), self.from_start, self.has_times);
+        let rejected = sent.as_ref().map(|sent| Rejected::of(sent, self.channel.args));
+        let is_sent_elsewhere =
+            |sent: &SentLog| sent.others().iter().any(|list| list.start_of(&path, &options.split).is_some());
+        let is_retried = !from_start
+            && known.sequence == 0
+            && rejected.as_ref().is_some_and(Rejected::may_be_valid_now)
+            && known.is_in(&path)
+            && !sent.as_ref().is_some_and(is_sent_elsewhere);
+        if is_retried {
+            options.status.tell(format_args!(
+                "{} is read again: all of it was skipped as invalid, with other options",
+                path.display()
+            ));
+        }
+        let from_start = from_start || is_retried;
+        let last = sent.as_ref().and_then(|sent| sent.saved().beside("").load()).filter(|_| options.follows);
+        let lost = last.and_then(|last| last.replaced_unsent(&path, &known, &options));
+        lost.inspect(|warning| options.status.warn(warning));
         let is_first_run = known.note.is_empty() || from_start;
         let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
         spawn_blocking(move || {
@@ -101,7 +122,8 @@ impl Continuing<'_> {
             };
             let before = if has_times { tail.before()? } else { Vec::new() };
             let (sequence, passed, place) = (known.sequence, rotated_len + start.offset, tail.place());
-            Ok((tail, Begin { sequence, start, passed, place, sent, before, ..Begin::default() }))
+            let rejected = rejected.filter(|mark| sequence == 0 && (start.offset == 0 || mark.is_set()));
+            Ok((tail, Begin { sequence, start, passed, place, sent, rejected, before, ..Begin::default() }))
         })
         .await?
     }

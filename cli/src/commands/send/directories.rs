@@ -23,7 +23,9 @@ use super::message::{Message, Out};
 use crate::args;
 use crate::connect::holder;
 use crate::input::content::Content;
-use crate::input::follow::{Change, Directories, Directory, Log, Rules, SCAN_INTERVAL, Tail, Watcher};
+use crate::input::follow::{
+    Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, Tail, Watcher,
+};
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
 
@@ -32,7 +34,7 @@ use crate::terminal::status::Status;
 pub(super) enum Found {
     New(Box<TailInput>),
     Gone(PathBuf),
-    Missing { log: PathBuf, known_as: PathBuf },
+    Missing(Missing),
 }
 
 /// The paths of all logs that are followed, or will be.
@@ -199,7 +201,7 @@ impl Scanner {
                     self.is_left.remove(&log).inspect(|flag| flag.store(is_left, Ordering::Relaxed));
                     Found::Gone(log)
                 }
-                Change::Missing { log, known_as } => Found::Missing { log, known_as },
+                Change::Missing(missing) => Found::Missing(missing),
                 Change::New { log, known_as, skipped } => {
                     let mut input = self.look(log, known_as, &logs)?.skipping(skipped);
                     input.beginning.file = Content::open(&input.log.path, true).ok();
@@ -237,7 +239,7 @@ impl Opener<'_> {
         while let Some(found) = opener.changes.found.recv().await {
             match found? {
                 Found::New(input) => opener.open(*input).await?,
-                Found::Missing { log, known_as } => opener.report_unsent(&log, &known_as).await?,
+                Found::Missing(missing) => opener.report_unsent(&missing).await?,
                 Found::Gone(log) => {
                     let Some(at) = opener.numbers.remove(&log) else { continue };
                     let (done, closed) = oneshot::channel();
@@ -250,8 +252,8 @@ impl Opener<'_> {
         Err(anyhow!("the directories are not watched any more"))
     }
 
-    /// Warns if the channel lacks lines that an earlier run has seen in a log that is gone, and forgets the log.
-    async fn report_unsent(&self, log: &Path, known_as: &Path) -> Result<()> {
+    /// Warns if the channel lacks lines that an earlier run has seen in a log that is gone, and forgets the log unless it may return.
+    async fn report_unsent(&self, Missing { log, known_as, may_return }: &Missing) -> Result<()> {
         let Continuing { channel, options, .. } = &self.continuing;
         let Some(saved) = saved_place(known_as, channel.args, channel.target) else { return Ok(()) };
         let mut sender = self.continuing.sender(known_as, 0).await?;
@@ -259,7 +261,9 @@ impl Opener<'_> {
         // It may have come back while the channel was out of reach.
         if let Some(last) = saved.load().filter(|_| !log.exists()) {
             last.unsent(log, &known).inspect(|warning| options.status.warn(warning));
-            saved.remove();
+            if !may_return {
+                saved.remove();
+            }
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not. [`namesake`] looks for another channel that may
+//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs. The [`stand_in`] serves while `serve` is down.
 
@@ -24,6 +24,7 @@ mod named_fields;
 mod namesake;
 mod order;
 mod regrouping;
+mod rejected;
 mod resumed;
 mod sender;
 mod sending;
@@ -207,7 +208,11 @@ async fn complete(
 ) -> Result<Exit> {
     if sending.has_only_invalid() {
         let json = if args.json { ". For plain JSON Lines, leave out --json" } else { "" };
-        let next = if args.resume { ". The next run skips them too, unless it has --from-start" } else { "" };
+        let next = if args.resume {
+            ". The next run skips them too, unless it has other options or --from-start"
+        } else {
+            ""
+        };
         bail!(
             "{target}: nothing was sent, since no {} of the input is valid{json}{next}",
             split(args).word()

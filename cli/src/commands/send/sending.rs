@@ -17,6 +17,7 @@ use super::lag::Lag;
 use super::logs::{split, table};
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
+use super::rejected::Rejected;
 use super::sender::{Channel, ChannelSender};
 use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
@@ -97,6 +98,8 @@ struct Source {
     has_moved: bool,
     /// A line of its current file was skipped.
     has_invalid: bool,
+    /// See [`Begin::rejected`].
+    rejected: Option<Rejected>,
     /// Where the place is saved on this machine as well.
     saved: Option<SavedPlace>,
     /// The event times, if they are in the text.
@@ -156,6 +159,13 @@ impl Sending {
 
     fn add(&mut self, at: usize, sender: ChannelSender, begin: &Begin) {
         self.lag.open(at, begin);
+        let sequence = begin.sequence.saturating_sub(begin.start.skip);
+        if let (Some(saved), Some(place)) = (&begin.saved, &begin.place)
+            && saved.load().is_some_and(|saved| saved.sequence == 0 && sequence > 0)
+        {
+            // It was sent under another name. If it is removed, the next run is not to report it as lost.
+            let _ = saved.save(&place.note(sequence));
+        }
         begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
         let source = Source {
             sender,
@@ -171,6 +181,7 @@ impl Sending {
             skip: begin.start.skip,
             has_moved: false,
             has_invalid: false,
+            rejected: begin.rejected.clone(),
             saved: begin.saved.clone(),
             times: self.builder.line_times().map(|mut times| {
                 times.begin(&begin.before);
@@ -377,6 +388,8 @@ impl Sending {
         if let Some(invalid) = &mut self.invalid {
             invalid.sync()?;
         }
+        source.rejected.take_if(|_| source.sequence > 0).inspect(Rejected::clear);
+        source.rejected.iter().filter(|_| source.has_invalid).for_each(Rejected::set);
         let text = place.note(source.sequence);
         let note = Note::new(text.clone())?;
         source.sender.note(source.sequence, note).await.map_err(with_advice)?;

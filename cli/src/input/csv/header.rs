@@ -23,9 +23,9 @@ impl KeyColumn {
     /// Says why a row that is not empty is no header.
     pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
         match &self.0 {
-            None if is_title(row) => Err("it is a title above the header".into()),
+            _ if is_title(row) => Err("it is a title above the header".into()),
             Some(key) if !self.is_in(&Columns::parse(row)?) => Err(format!(
-                "neither it nor a row above it is a header with the column {key} of --key-field. Add or correct the header, or give --columns"
+                "it is no header with the column {key} of --key-field, nor under one. Unless it is a title, add or correct the header, or give --columns"
             )),
             _ => Ok(()),
         }
@@ -36,9 +36,19 @@ impl KeyColumn {
         self.0.as_ref().is_none_or(|key| columns.names.iter().any(|name| name.eq_ignore_ascii_case(key)))
     }
 
+    /// Reads a header.
+    pub(super) fn columns(&self, header: &[u8]) -> Result<Columns, String> {
+        let columns = Columns::parse(header)?;
+        let is_it = |name: &String| self.0.as_ref().is_some_and(|key| name.eq_ignore_ascii_case(key));
+        Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
+    }
+
     /// The name of a column in JSON. That of the key is spelt as on the command line.
     pub(super) fn field_name<'a>(&'a self, name: &'a str, names: &[String]) -> &'a str {
-        let is_it = |key: &&str| key.eq_ignore_ascii_case(name) && names.iter().all(|name| name != key);
+        let is_it = |key: &&str| {
+            key.eq_ignore_ascii_case(name)
+                && names.iter().filter(|name| key.eq_ignore_ascii_case(name)).count() == 1
+        };
         self.0.as_deref().filter(is_it).unwrap_or(name)
     }
 }
@@ -56,6 +66,8 @@ pub(super) struct Columns {
     pub(super) names: Vec<String>,
     /// The header has a space after each separator, so that spaces around the values are no part of them.
     is_padded: bool,
+    /// The column of the key. A row with its name there is a header.
+    key: Option<usize>,
 }
 
 /// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
@@ -117,7 +129,7 @@ impl Columns {
             let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
             names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
         }
-        Ok(Columns { separator, names, is_padded })
+        Ok(Columns { separator, names, is_padded, key: None })
     }
 
     pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
@@ -129,9 +141,13 @@ impl Columns {
         })
     }
 
-    /// Returns whether a row has several lines, each with as many separators as the header.
+    /// Returns whether a row has several lines, each with as many separators as the header. Prose has a space after them.
     pub(super) fn fit_each_line_of(&self, row: &[u8]) -> bool {
-        let fits = |line: &[u8]| line.split(|byte| *byte == self.separator).count() == self.names.len();
+        let fits = |line: &[u8]| {
+            let mut fields = line.split(|byte| *byte == self.separator);
+            fields.clone().count() == self.names.len()
+                && (self.is_padded || !fields.any(|field| field.starts_with(b" ")))
+        };
         self.names.len() > 1 && row.contains(&b'\n') && row.split(|byte| *byte == b'\n').all(fits)
     }
 
@@ -146,20 +162,30 @@ impl Columns {
         fields.len() == self.names.len() && fields.iter().zip(&self.names).zip(1..).all(is_name)
     }
 
-    /// Returns false if `row` lacks the first name, so that it need not be split. Quotes in a name would be doubled.
+    /// Returns false if `row` has neither the first name nor that of the key, so that it need not be split. Quotes in a name would be doubled.
     pub(super) fn may_end_at(&self, row: &[u8]) -> bool {
-        self.names.first().is_some_and(|name| {
+        self.names.first().into_iter().chain(self.key.and_then(|at| self.names.get(at))).any(|name| {
             name.contains('"')
                 || row.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name.as_bytes()))
         })
     }
 
-    /// Returns whether a row is the header of other columns. It has the names in another order or case; or it has all or begins with the first, has at
-    /// least half of them, and nothing like a value. Names that are `given` on the command line may only come in another order.
+    /// Returns whether a row is the header of other columns. It has the names in another order or case. Or it has nothing like a value, and the name of the
+    /// key in its place, all names, or the first one in its place and half of them. Names that are `given` on the command line may only come in another order.
     pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
         let has = |name: &String| fields.iter().any(|field| is(field, name));
-        // Every such header has the first name, and few rows do.
+        let has_no_value = || !fields.iter().any(|field| field.trim().is_empty() || is_value(field));
+        if self
+            .key
+            .and_then(|at| fields.get(at).zip(self.names.get(at)))
+            .is_some_and(|(field, name)| is(field, name))
+            && fields.len() > 1
+            && has_no_value()
+        {
+            return !self.are(fields, are_given);
+        }
+        // Every other header has the first name, and few rows do.
         if !self.names.first().is_some_and(has) {
             return false;
         }
@@ -169,7 +195,7 @@ impl Columns {
             (found == self.names.len()
                 || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))
                 && 2 * found >= self.names.len()
-                && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
+                && has_no_value()
         };
         found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
     }

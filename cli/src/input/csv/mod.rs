@@ -146,7 +146,7 @@ impl Table {
     fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
         self.columns = None;
         self.key.check_header(row)?;
-        self.columns = Some(Columns::parse(row));
+        self.columns = Some(self.key.columns(row));
         Ok(())
     }
 
@@ -181,15 +181,11 @@ impl Table {
         }
         let Some(columns) = &self.columns else {
             self.begin_at(row)?;
-            match &self.columns {
-                Some(Err(why)) => return Err(why.clone()),
-                Some(Ok(columns)) if self.key.0.is_none() => {
-                    match columns.names.iter().find(|name| is_value(name)) {
-                        Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
-                        None => self.header = Some(row.to_vec()),
-                    }
+            if let Some(columns) = &self.columns {
+                match columns.as_ref().map_err(Clone::clone)?.names.iter().find(|name| is_value(name)) {
+                    Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
+                    None => self.header = Some(row.to_vec()),
                 }
-                _ => {}
             }
             return Ok(None);
         };

@@ -432,7 +432,7 @@ impl Current {
     }
 
     /// Passes over `len` bytes. Without `bytes` those before the new offset are read again.
-    fn advance(&mut self, bytes: &[u8], len: u64, lines: u64) -> io::Result<()> {
+    pub(super) fn advance(&mut self, bytes: &[u8], len: u64, lines: u64) -> io::Result<()> {
         self.offset += len;
         self.line += lines;
         if bytes.is_empty() {
@@ -457,25 +457,6 @@ impl Current {
             hole += 1;
         }
         self.advance(&[], hole, 0).map_err(Into::into)
-    }
-
-    /// A last line was sent without its end, which has come since, and is no record of its own.
-    fn pass_line_end(&mut self, options: &Options) -> io::Result<()> {
-        if !options.split.is_text() || self.tail.last().is_none_or(|last| *last == b'\n') {
-            return Ok(());
-        }
-        let next = self.content.bytes(self.offset, 2)?;
-        let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
-        if end.is_none() && !b"\r\n".starts_with(&next) && self.rest.is_none() {
-            options.status.warn(format_args!(
-                "{word} {} of {} has grown since it was sent as complete: the channel has the shorter {word}, and its rest is read as the next one. \
-                 Write files that take long under a name that ends in .tmp",
-                self.line,
-                self.path.display(),
-                word = options.split.word()
-            ));
-        }
-        end.map_or(Ok(()), |end| self.advance(end, end.len() as u64, 0))
     }
 
     /// Fields can be read in UTF-8 only, since places count bytes of the file.
@@ -506,7 +487,7 @@ pub(super) fn header(content: &Content, offset: u64, options: &Options) -> io::R
 }
 
 /// The rows before `offset`.
-fn rows_before(
+pub(super) fn rows_before(
     content: &Content,
     offset: u64,
     options: &Options,

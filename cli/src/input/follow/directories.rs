@@ -34,9 +34,18 @@ pub(crate) enum Change {
     /// A log and its rotated files are gone.
     Gone(PathBuf),
     /// A log of an earlier run is gone, and may not have been sent. It is remembered until its saved place is removed.
-    Missing { log: PathBuf, known_as: PathBuf },
+    Missing(Missing),
     /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
     Left(PathBuf),
+}
+
+/// A log that an earlier run has followed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Missing {
+    pub(crate) log: PathBuf,
+    pub(crate) known_as: PathBuf,
+    /// Its directory has no file at all, and may be a volume that is not mounted yet.
+    pub(crate) may_return: bool,
 }
 
 /// Which logs one command can follow.
@@ -336,11 +345,15 @@ impl Directories {
             let known_as = &log.entry.known_as;
             let has_place = !files.contains_key(&rotation::name_after_gzip(path))
                 && (self.rules.place_of)(known_as).is_some_and(|saved| saved.load().is_some());
+            let may_return = files.values().all(|listed| listed.of != log.of);
             if has_place && self.is_first_scan {
-                changes.push(Change::Missing { log: path.clone(), known_as: known_as.clone() });
+                changes.push(Change::Missing(Missing {
+                    log: path.clone(),
+                    known_as: known_as.clone(),
+                    may_return,
+                }));
             }
-            // A directory without any file may be a volume that is not mounted yet.
-            log.is_open || has_place || files.values().all(|listed| listed.of != log.of)
+            log.is_open || has_place || may_return
         });
         changes
     }

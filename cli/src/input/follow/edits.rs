@@ -1,14 +1,18 @@
-//! Notices that the file which is being read was changed in another way than by appending to it.
+//! Notices that the file which is being read was changed in another way than by appending lines to it.
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::current::Current;
+use anyhow::Result;
+
+use super::current::{Current, rows_before};
 use super::place::{WINDOW, window_before};
 use super::{Options, POLL_INTERVAL, packed, rows};
 use crate::input::content::Version;
 use crate::input::csv::Table;
-use crate::input::split::Chunk;
+use crate::input::encoding::trim;
+use crate::input::json;
+use crate::input::split::{Chunk, Piece};
 
 /// A compressed log that has changed is reported when it has not been whole for this long.
 const PACKING_TIME: Duration = Duration::from_secs(1);
@@ -92,6 +96,51 @@ impl Current {
                 self.mention_same_lines(version.len, options);
             }
         }
+        Ok(true)
+    }
+
+    /// A last line was sent without its end. If that has come since, it is no record of its own. If a row or an unfinished JSON
+    /// object has grown, it is read again: its rest alone would be invalid.
+    pub(super) fn pass_line_end(&mut self, options: &Options) -> Result<()> {
+        if !options.split.is_text() || self.tail.last().is_none_or(|last| *last == b'\n') {
+            return Ok(());
+        }
+        let next = self.content.bytes(self.offset, 2)?;
+        if let Some(end) = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end)) {
+            return Ok(self.advance(end, end.len() as u64, 0)?);
+        }
+        if b"\r\n".starts_with(&next) || self.rest.is_some() {
+            return Ok(());
+        }
+        let (number, word) = (self.line, options.split.word());
+        let is_read_again = options.needs_utf8 && !options.split.is_multiline() && self.go_back(options)?;
+        options.status.warn(format_args!(
+            "{word} {number} of {} has grown since it was taken as complete: {}. Write files that take long under a name that ends in .tmp",
+            self.path.display(),
+            match is_read_again {
+                true => format!("it is read again, and the channel has the shorter {word} too, if that was valid"),
+                false => format!("the channel has the shorter {word}, and gets its rest as the next one"),
+            }
+        ));
+        Ok(())
+    }
+
+    /// Goes back to the beginning of the last record, which has no delimiter. Returns false if it is to stay as it was sent.
+    fn go_back(&mut self, options: &Options) -> Result<bool> {
+        let last = rows_before(&self.content, self.offset, options)?.last().transpose()?;
+        let is_cut = |row: &Piece<'_>| {
+            let is_open_object =
+                || trim(row.payload).starts_with(b"{") && json::at_path(row.payload, &[]).is_err();
+            row.unterminated && (options.split.is_rows() || is_open_object())
+        };
+        let Some(row) = last.iter().flat_map(Chunk::pieces).last().filter(is_cut) else {
+            return Ok(false);
+        };
+        (self.offset, self.line) = (self.offset - row.payload.len() as u64, self.line - 1);
+        self.advance(&[], 0, 0)?;
+        // The record may have been the header, and the next run must know that it comes again.
+        (self.table, self.is_named, self.is_place_due) = (None, false, true);
+        self.placed = self.placed.map(|(_, at)| (self.offset, at));
         Ok(true)
     }
 

@@ -39,7 +39,7 @@ impl Current {
         self.content.from(self.offset)?.take(options.limit as u64).read_to_end(&mut bytes)?;
         // The writer of a renamed file finishes its line there, and one that does not append leaves a hole in a truncated one.
         let is_cut = !bytes.ends_with(delimiter);
-        if is_cut && (!self.is_copy || bytes.len() >= options.limit || new.content.bytes(0, 1)? == [0]) {
+        if is_cut && (!self.is_copy || bytes.len() >= options.limit) || new.content.bytes(0, 1)? == [0] {
             return Ok(Rest::None);
         }
         let old = bytes.len();

@@ -59,7 +59,7 @@ pub(crate) use self::backlog::Backlog;
 pub(crate) use self::chunk_start::ChunkStart;
 use self::copied::Truncation;
 use self::current::{Current, End};
-pub(crate) use self::directories::{Change, Directories, Rules, SCAN_INTERVAL};
+pub(crate) use self::directories::{Change, Directories, Missing, Rules, SCAN_INTERVAL};
 pub(crate) use self::directory::Directory;
 use self::history::History;
 pub(crate) use self::history::Watcher;

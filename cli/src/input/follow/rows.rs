@@ -10,6 +10,8 @@ use super::measured::checksum;
 use super::place::Hash;
 use super::{Options, rotation};
 use crate::input::content::Content;
+use crate::input::csv::Table;
+use crate::input::split::Split;
 
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;
@@ -37,7 +39,13 @@ impl Rows {
         if !is_export(path, options) {
             return Rows::default();
         }
-        let header = usize::from(is_table(path, options));
+        let titles = match &options.split {
+            Split::Rows(rows) if options.table.as_ref().is_some_and(Table::has_header_row) => {
+                head.split(|byte| *byte == b'\n').position(|line| rows.is_header(line))
+            }
+            _ => None,
+        };
+        let header = titles.unwrap_or(0) + usize::from(is_table(path, options));
         let is_cut = offset > tail.len() as u64;
         let first = head.split(|byte| *byte == b'\n').skip(header).filter_map(hash).take(COUNT);
         let mut last: Vec<_> = tail.split(|byte| *byte == b'\n').skip(header.max(is_cut.into())).collect();

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
-use super::Known;
 use super::place::{Note, Place};
+use super::{Known, Options, rotation, rows};
 use crate::hex::hex;
+use crate::input::csv::Table;
+use crate::terminal::units::counted;
 
 /// The folder in the data directory.
 const DIR: &str = "followed";
@@ -40,6 +42,28 @@ impl Saved {
         Some(Saved { note: note.to_owned(), place, sequence })
     }
 
+    /// The warning for an export that was replaced, if the channel lacks rows that were read of the versions before.
+    pub(crate) fn replaced_unsent(&self, log: &Path, known: &Known, options: &Options) -> Option<String> {
+        let has_rotated = || rotation::rotated(log, &options.files).is_ok_and(|files| !files.is_empty());
+        let header = u64::from(options.table.as_ref().is_some_and(Table::has_header_row));
+        // These are sent again.
+        let kept = if Known::local(self.note.clone()).is_in(log) {
+            self.place.line.saturating_sub(header)
+        } else {
+            0
+        };
+        let sent = Saved::parse(&known.note)?.sequence.max(known.sequence);
+        let lost = self.sequence.checked_sub(kept + sent).filter(|lost| *lost > 0)?;
+        (rows::is_export(log, options) && !known.is_in(log) && !has_rotated()).then(|| {
+            format!(
+                "{}: the channel lacks {} that the last run read from earlier versions. Unless this version has them too, they are lost: give \
+                 each export a name of its own",
+                log.display(),
+                counted(lost, options.split.word())
+            )
+        })
+    }
+
     /// The warning for a log that is gone, if the channel lacks lines that it had at this place.
     pub(crate) fn unsent(&self, log: &Path, known: &Known) -> Option<String> {
         let which = match Saved::parse(&known.note) {
@@ -53,7 +77,7 @@ impl Saved {
             Some(_) => return None,
         };
         Some(format!(
-            "{} was removed before it was sent: the channel lacks {which}. If you have a copy, put it back under this name",
+            "{} is gone, and the channel lacks {which}. If you have a copy, put it back under this name",
             log.display()
         ))
     }
@@ -84,7 +108,7 @@ impl SavedPlace {
 
     /// When the file was written, in nanoseconds since 1970.
     pub(super) fn modified(&self) -> Option<i64> {
-        super::rotation::modified(&self.path)
+        rotation::modified(&self.path)
     }
 
     /// `None` if there is no place that can be read.
@@ -147,7 +171,7 @@ impl SavedPlace {
         pid.parse().ok().filter(|_| fs::read_to_string(&lock).is_ok_and(|holder| holder == pid) && is_held())
     }
 
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let _ = fs::remove_file(&self.path);
     }
 
@@ -158,7 +182,7 @@ impl SavedPlace {
     }
 
     /// The bytes of the file, which for a followed directory are its registry, and when they were written.
-    pub(super) fn read(&self) -> Option<(Vec<u8>, i64)> {
+    pub(crate) fn read(&self) -> Option<(Vec<u8>, i64)> {
         fs::read(&self.path).ok().zip(self.modified())
     }
 
@@ -168,7 +192,7 @@ impl SavedPlace {
         Ok(dir)
     }
 
-    pub(super) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {
+    pub(crate) fn write(&self, bytes: &[u8], is_synced: bool) -> io::Result<()> {
         let dir = self.create_dir()?;
         let new = self.path.with_extension(format!("new{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;

@@ -54,7 +54,7 @@ impl Followed {
         let mut changes = Vec::new();
         for _ in 0..3 {
             changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
-                Change::Missing { log, .. } => format!("missing {}", log.display()),
+                Change::Missing(missing) => format!("?{}", name(&missing.log)),
                 Change::Gone(log) | Change::Left(log) => format!("-{}", name(&log)),
                 Change::New { log, known_as, .. } => {
                     let rotated: String = log.rotated.iter().map(|file| format!("<{}", name(file))).collect();
