@@ -2,10 +2,13 @@
 //!
 //! They are resolved here, by this machine's clock and time zone: the language that nodes understand has neither.
 
+use std::borrow::Cow;
+
 use jiff::Zoned;
 use netchan::Filter;
 use netchan_proto::Timestamp;
 use netchan_proto::filter::{FilterError, UnknownValue};
+use regex::{Captures, Regex};
 use unicode_width::UnicodeWidthStr;
 
 use super::time::{self, When};
@@ -18,13 +21,14 @@ pub(crate) fn parse(text: &str) -> Result<Filter, String> {
 fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
     // Why no time could be read, and where: the bytes from there to the end.
     let mut unread = None;
-    let filter = Filter::parse_with_times(text, |value| match read_time(value, now) {
-        Ok(read) => Some(read),
-        Err(why) => {
-            unread = why.map(|why| (value.text.len(), why));
-            None
-        }
-    });
+    let filter =
+        Filter::parse_with_times(&without_quotes_of_times(text), |value| match read_time(value, now) {
+            Ok(read) => Some(read),
+            Err(why) => {
+                unread = why.map(|why| (value.text.len(), why));
+                None
+            }
+        });
     filter.map_err(|error| match unread {
         Some((left, why)) if text.len() - left == error.at => {
             marked(text, &error, &format!("line {}, column {}: {why}", error.line, error.column))
@@ -54,6 +58,21 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
             Some(name) => marked(text, &error, &format!("{error}; a field of JSON records is json.{name}")),
             None => marked(text, &error, &error.to_string()),
         },
+    })
+}
+
+/// Puts spaces in place of the quotes of times that the time or the event time is compared with: as text, they would compare wrongly.
+fn without_quotes_of_times(text: &str) -> Cow<'_, str> {
+    let quoted = r#"'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*""#;
+    let compared =
+        format!(r"((?:^|[\s(])(?:time|header\.event-time)\s*(?:[<>]=?|[=!]=)\s*)({quoted})|{quoted}");
+    let Ok(compared) = Regex::new(&compared) else { return Cow::Borrowed(text) };
+    compared.replace_all(text, |found: &Captures<'_>| {
+        let inner = found.get(2).and_then(|value| value.as_str().get(1..value.len() - 1));
+        match inner.filter(|inner| time::parse(inner).is_ok()) {
+            Some(time) => format!("{} {time} ", &found[1]),
+            None => found[0].to_owned(),
+        }
     })
 }
 
@@ -148,7 +167,7 @@ mod tests {
             ("time > soon", "line 1, column 8: expected a duration (10m"),
             ("time > 2026-13-04", "line 1, column 8: expected a duration (10m"),
             ("time > yesterday morning", "line 1, column 18: expected 'and', 'or' or the end"),
-            ("time > yesterday and time < 'today'", "line 1, column 29: a time has no quotes"),
+            ("time in ('today')", "line 1, column 10: a time has no quotes"),
             ("json.latency > 10s", "for the time 10s before now write `10s ago`"),
             ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),

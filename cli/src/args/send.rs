@@ -200,7 +200,7 @@ pub(crate) struct Send {
     /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
     ///
     /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
-    /// skipped; one with most of its names, or with that of the key in its column, applies from there on, with a warning. --event-time takes the name of a column too.
+    /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
     /// With --csv: the names of the columns, for FILEs without a header

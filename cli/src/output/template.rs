@@ -25,23 +25,23 @@ fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option
         warn_once(
             channel,
             record,
+            false,
             format_args!("is no JSON object ({why}): %j prints nothing for such records"),
         );
         None
     })?;
     if matches!(text, Cow::Owned(_)) && String::from_utf8_lossy(&found).contains(char::REPLACEMENT_CHARACTER)
     {
-        warn_once(channel, record, format_args!("is not UTF-8: %j prints U+FFFD for such bytes"));
+        warn_once(channel, record, true, format_args!("is not UTF-8: %j prints U+FFFD for such bytes"));
     }
     Some(found)
 }
 
-/// Names the first record of each channel that is no proper JSON object.
-fn warn_once(channel: &ChannelName, record: &Record, what: fmt::Arguments<'_>) {
-    static NAMED: Mutex<BTreeSet<ChannelName>> = Mutex::new(BTreeSet::new());
+/// Names the first record of each channel that is no JSON object, and the first that `is_json` but for its encoding.
+fn warn_once(channel: &ChannelName, record: &Record, is_json: bool, what: fmt::Arguments<'_>) {
+    static NAMED: Mutex<BTreeSet<(ChannelName, bool)>> = Mutex::new(BTreeSet::new());
     let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
-    if named.len() < MAX_MATCHES && !named.contains(channel) {
-        named.insert(channel.clone());
+    if named.len() < MAX_MATCHES && named.insert((channel.clone(), is_json)) {
         status::warn(format_args!(
             "{channel}: the record at offset {} {what}, and only the first is named",
             record.offset

@@ -546,6 +546,29 @@ fn a_misspelt_header_and_a_missing_event_time_are_named() {
 }
 
 #[test]
+fn a_time_in_quotes_is_not_compared_as_text_in_silence() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time t", br#"{"t":"2026-01-02T10:00:00Z"}"#).success();
+    let found = |filter| dir.spawn_with("recv x --current --no-follow --filter", filter).wait().success();
+    for (filter, count) in [
+        ("header.event-time > '2026-01-02 11:00 UTC'", 0),
+        ("header.event-time < '2026-01-02 11:00 UTC' and time>'1h ago'", 1),
+        (r#"payload != " time > 'today'""#, 1),
+    ] {
+        assert_eq!(found(filter).lines().len(), count, "{filter}");
+    }
+    assert_says(&found("json.t > '2026-01-02 11:00'").stderr, &["to compare times", "was sent late"]);
+}
+
+#[test]
+fn a_command_that_succeeds_after_failures_is_reported() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let receiver = dir.spawn_with("recv x --last 1 --no-follow --on-failure retry --exec", "! mkdir tried");
+    assert_says(&receiver.wait().success().stderr, &["retrying", "succeeded after 1 failure"]);
+}
+
+#[test]
 fn a_misspelt_field_is_named_when_the_first_record_comes() {
     let dir = TestDir::new();
     let mut receiver = dir.spawn("recv x --filter json.celcius>30");

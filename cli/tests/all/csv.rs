@@ -247,7 +247,7 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
     shell(&dir, files).success();
     let send = "send x in --follow --csv --key-field id --skip-invalid=bad --listen none";
     let mut sender = dir.spawn(send);
-    sender.wait_for_line("b.csv, row 2: it is no header with the column id");
+    sender.wait_for_line("b.csv, row 2: a header with the column id");
     sender.signal("TERM");
     sender.wait();
     assert_eq!(shell(&dir, "cat bad").lines(), ["Exported,today", "Orders", "2,tea", "3,ale"]);
@@ -264,13 +264,14 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
 }
 
 #[test]
-fn a_row_with_the_name_of_the_key_in_its_column_is_another_header() {
+fn a_row_with_the_name_of_the_key_in_its_column_is_another_header_or_is_named() {
     let dir = TestDir::new();
-    let rows = b"item,id,count\ntea,w1,1\nname,id,city\nbob,w2,Rome\n";
+    let rows = b"item,id,count\ntea,w1,1\ncity,id\nRome,w2\nJava,id\n";
     let said = dir.run_with_stdin("send x --csv --key-field id --listen none", rows).success().stderr;
     assert!(said.contains("row 3: it is taken as another header"), "{said}");
     let rows = dir.run("recv x --from earliest --no-follow --format %k%j{city}").success();
-    assert_eq!(rows.lines(), ["w1", "w2Rome"]);
+    assert_eq!(rows.lines(), ["w1", "w2Rome", "idJava"]);
+    assert!(said.contains("row 5: it is sent as values"), "{said}");
 }
 
 #[test]
@@ -291,12 +292,15 @@ fn a_file_of_which_all_was_skipped_is_read_again_with_other_options() {
 #[test]
 fn a_row_that_grows_after_it_was_taken_as_complete_is_sent_whole() {
     let dir = TestDir::new();
-    for part in ["id,it", r"em\n0,z\n1", r#","a\nb"\n2,ha"#, "l", r"f\n3,c\n", ""] {
+    for part in ["id,it", r"em\n0,z\n1", r#","a\nb"\n2,ha"#, "l", r"f\n3,c", r"4,d\n", ""] {
         let send = "$NC send x a.csv --resume --complete --csv --skip-invalid --listen none";
         shell(&dir, &format!("printf '{part}' >>a.csv; {send}")).success();
     }
     let rows = dir.run("recv x --from earliest --no-follow --format %j{id}%j{item}{json}").success();
-    assert_eq!(rows.lines(), [r#"0"z""#, r#"1"a\nb""#, r#"2"ha""#, r#"2"hal""#, r#"2"half""#, r#"3"c""#]);
+    assert_eq!(
+        rows.lines(),
+        [r#"0"z""#, r#"1"a\nb""#, r#"2"ha""#, r#"2"hal""#, r#"2"half""#, r#"3"c""#, r#"4"d""#]
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netchan::{Node, Pattern, Record, Start};
+use netchan::{Node, Pattern, Record, Start, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use regex::Regex;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::notices::ANSWER_TIME;
 use crate::args::format::{Field, Part};
-use crate::args::{self, By};
+use crate::args::{self, By, time};
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
@@ -21,6 +21,8 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Channels of a pattern that are looked at.
 const MAX_CHANNELS: usize = 8;
+/// A value that is sent so long after its event is not taken for a fresh one.
+const LATE: Duration = Duration::from_secs(60);
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
@@ -28,7 +30,7 @@ const MIN_NAME: usize = 3;
 pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
     let (paths, filter) = (paths(&args), args.filter.as_ref().map_or("", |filter| filter.text()));
     let has_fields = !paths.is_empty() || compares_payload(filter) || filter.contains("header.");
-    if !has_fields || args.via.is_some() || status.is_quiet() {
+    if !has_fields && !args.current || args.via.is_some() || status.is_quiet() {
         return;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -50,6 +52,16 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     };
     let mut told = BTreeSet::new();
     for (channel, record) in latest {
+        let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
+        if let Some(at) =
+            record.event_time().filter(is_late).filter(|_| args.current && !filter.contains(EVENT_TIME))
+        {
+            status.tell(format_args!(
+                "{channel}: the current value was sent late, and is of {}. `time` is the time of sending: to find old values, filter by \
+                 header.event-time",
+                time::in_message(at)
+            ));
+        }
         let json = serde_json::from_slice(&record.payload);
         let in_json = json.map(|json| hints(&json, filter, &paths)).unwrap_or_default();
         for hint in
@@ -85,6 +97,11 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
         }
         if let Some((field, number)) = quoted_number(json, filter) {
             hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
+        }
+        if let Some(field) = quoted_time(filter) {
+            hints.push(format!(
+                "{field} is compared with text, letter by letter: to compare times, leave out the quotes."
+            ));
         }
         if let Some((field, text)) = unreadable_number(json, filter) {
             hints.push(format!(
@@ -154,6 +171,12 @@ fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)
         .map(|found| found.extract().1)
         .map(|[field, number]| (field, number));
     found.find(|(field, _)| value_of(json, field).is_number())
+}
+
+/// A field that the filter compares with a date and a time of day in quotes.
+fn quoted_time(filter: &str) -> Option<&str> {
+    let comparison = Regex::new(r#"\b(json\.[\w.]+)\s*[<>]=?\s*['"]\d{4}-\d\d-\d\d[ T]\d"#).ok()?;
+    Some(comparison.captures(filter)?.get(1)?.as_str())
 }
 
 /// A field that the filter compares with a number, and its text in `json`, if that has digits and more: `33,5`, `46 C`.

@@ -25,7 +25,9 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
 
 /// `time < 10m ago` finds the silent channels once, but no record tells that one falls silent later.
 pub(super) fn mention_silence(args: &args::Recv, status: Status) {
-    let asks = |text| Regex::new(r"(^|[\s(])time\s*<").is_ok_and(|it| it.is_match(text));
+    let asks = |text: &str| {
+        !text.contains("not time") && Regex::new(r"(^|[\s(])time\s*<").is_ok_and(|it| it.is_match(text))
+    };
     if args.current && !args.no_follow && args.filter.as_ref().map(Filter::text).is_some_and(asks) {
         status.warn(
             "`time <` in the filter matches no new record, so a channel that falls silent later is not noticed: run the command with \

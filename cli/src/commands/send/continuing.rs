@@ -94,6 +94,8 @@ impl Continuing<'_> {
             |sent: &SentLog| sent.others().iter().any(|list| list.start_of(&path, &options.split).is_some());
         let is_retried = !from_start
             && known.sequence == 0
+            && !known.is_forgotten()
+            && beginning.rotated_len == 0
             && rejected.as_ref().is_some_and(Rejected::may_be_valid_now)
             && known.is_in(&path)
             && !sent.as_ref().is_some_and(is_sent_elsewhere);

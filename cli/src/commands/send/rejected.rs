@@ -30,9 +30,13 @@ impl Rejected {
         self.saved.read().is_some_and(|(options, _)| options != self.options)
     }
 
-    /// Notes that all lines so far were skipped. Without the note, they are not read again. Blocks.
-    pub(super) fn set(&self) {
-        let _ = self.saved.write(&self.options, false);
+    /// Notes that no line was sent so far, and whether this run has skipped some. Without the mark, they are not read again. Blocks.
+    pub(super) fn update(&self, has_skipped: bool) {
+        if has_skipped {
+            let _ = self.saved.write(&self.options, false);
+        } else if self.may_be_valid_now() {
+            self.clear();
+        }
     }
 
     /// Blocks.

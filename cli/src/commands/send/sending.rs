@@ -389,7 +389,7 @@ impl Sending {
             invalid.sync()?;
         }
         source.rejected.take_if(|_| source.sequence > 0).inspect(Rejected::clear);
-        source.rejected.iter().filter(|_| source.has_invalid).for_each(Rejected::set);
+        source.rejected.iter().for_each(|mark| mark.update(source.has_invalid));
         let text = place.note(source.sequence);
         let note = Note::new(text.clone())?;
         source.sender.note(source.sequence, note).await.map_err(with_advice)?;

@@ -23,9 +23,9 @@ impl KeyColumn {
     /// Says why a row that is not empty is no header.
     pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
         match &self.0 {
-            _ if is_title(row) => Err("it is a title above the header".into()),
+            None if is_title(row) => Err("it is a title above the header".into()),
             Some(key) if !self.is_in(&Columns::parse(row)?) => Err(format!(
-                "it is no header with the column {key} of --key-field, nor under one. Unless it is a title, add or correct the header, or give --columns"
+                "a header with the column {key} (--key-field) must come first. Unless this is a title, add or correct the header, or give --columns"
             )),
             _ => Ok(()),
         }
@@ -34,6 +34,11 @@ impl KeyColumn {
     /// Returns whether one of the columns is that of the key, or none has to be.
     pub(super) fn is_in(&self, columns: &Columns) -> bool {
         self.0.as_ref().is_none_or(|key| columns.names.iter().any(|name| name.eq_ignore_ascii_case(key)))
+    }
+
+    /// Returns whether a header has the key as it is spelt, so that it is surely one.
+    pub(super) fn is_spelt_in(&self, columns: &Columns) -> bool {
+        self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key))
     }
 
     /// Reads a header.
@@ -66,7 +71,7 @@ pub(super) struct Columns {
     pub(super) names: Vec<String>,
     /// The header has a space after each separator, so that spaces around the values are no part of them.
     is_padded: bool,
-    /// The column of the key. A row with its name there is a header.
+    /// The column of the key.
     key: Option<usize>,
 }
 
@@ -170,20 +175,20 @@ impl Columns {
         })
     }
 
+    /// Returns whether a row of several fields has the name of the key in that column.
+    pub(super) fn has_key_name(&self, fields: &[String]) -> bool {
+        let key = self.key.and_then(|at| fields.get(at).zip(self.names.get(at)));
+        fields.len() > 1 && key.is_some_and(|(field, name)| field.trim().eq_ignore_ascii_case(name))
+    }
+
     /// Returns whether a row is the header of other columns. It has the names in another order or case. Or it has nothing like a value, and the name of the
-    /// key in its place, all names, or the first one in its place and half of them. Names that are `given` on the command line may only come in another order.
+    /// key in its place with another number of fields, all names, or the first one in its place and half of them. Names that are `given` on the command line may only come in another order.
     pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
         let has = |name: &String| fields.iter().any(|field| is(field, name));
         let has_no_value = || !fields.iter().any(|field| field.trim().is_empty() || is_value(field));
-        if self
-            .key
-            .and_then(|at| fields.get(at).zip(self.names.get(at)))
-            .is_some_and(|(field, name)| is(field, name))
-            && fields.len() > 1
-            && has_no_value()
-        {
-            return !self.are(fields, are_given);
+        if self.has_key_name(fields) && fields.len() != self.names.len() && has_no_value() {
+            return true;
         }
         // Every other header has the first name, and few rows do.
         if !self.names.first().is_some_and(has) {

@@ -182,7 +182,9 @@ impl Table {
         let Some(columns) = &self.columns else {
             self.begin_at(row)?;
             if let Some(columns) = &self.columns {
-                match columns.as_ref().map_err(Clone::clone)?.names.iter().find(|name| is_value(name)) {
+                let columns = columns.as_ref().map_err(Clone::clone)?;
+                match columns.names.iter().find(|name| is_value(name)) {
+                    _ if self.key.is_spelt_in(columns) => {}
                     Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
                     None => self.header = Some(row.to_vec()),
                 }
@@ -218,7 +220,11 @@ impl Table {
                 }
             ));
         }
-        if columns.fit_each_line_of(row) {
+        if columns.has_key_name(&fields) {
+            self.warning = Some(
+                "it is sent as values, but has the name of the key. If it is another header, the rows after it get wrong names: split the file there",
+            );
+        } else if columns.fit_each_line_of(row) {
             self.warning = Some(
                 "it is sent as one row with newlines in a quoted field, but each of its lines looks like a row. If the quotes are stray ones, \
                  correct the file",
@@ -230,6 +236,14 @@ impl Table {
         };
         let pairs: Vec<String> = names.iter().zip(fields).map(pair).collect();
         Ok(Some(format!("{{{}}}", pairs.join(",")).into_bytes()))
+    }
+
+    /// Returns whether a row has as many fields as the header, and that several.
+    pub(crate) fn fits(&self, row: &[u8]) -> bool {
+        self.columns.iter().flatten().any(|columns| {
+            columns.names.len() > 1
+                && columns.split(clean(row)).is_ok_and(|fields| fields.len() == columns.names.len())
+        })
     }
 
     /// The warning about the last row.

@@ -262,7 +262,8 @@ impl Current {
     fn has_lines_in(&self, log: &Content, options: &Options) -> io::Result<bool> {
         let Some(delimiter) = options.split.delimiter().filter(|_| self.offset > 0) else { return Ok(false) };
         let line_end = |text: &[u8]| memchr::memmem::find(text, delimiter).map(|at| at + delimiter.len());
-        let header = line_end(&self.head).filter(|_| rows::is_table(&self.path, options)).unwrap_or(0);
+        let header = (0..rows::header_lines(&self.path, &self.head, options))
+            .fold(0, |at, _| at + line_end(&self.head[at..]).unwrap_or(0));
         if self.offset <= header as u64 {
             return Ok(false);
         }

@@ -12,7 +12,7 @@ use crate::input::content::Version;
 use crate::input::csv::Table;
 use crate::input::encoding::trim;
 use crate::input::json;
-use crate::input::split::{Chunk, Piece};
+use crate::input::split::Chunk;
 
 /// A compressed log that has changed is reported when it has not been whole for this long.
 const PACKING_TIME: Duration = Duration::from_secs(1);
@@ -127,15 +127,21 @@ impl Current {
 
     /// Goes back to the beginning of the last record, which has no delimiter. Returns false if it is to stay as it was sent.
     fn go_back(&mut self, options: &Options) -> Result<bool> {
-        let last = rows_before(&self.content, self.offset, options)?.last().transpose()?;
-        let is_cut = |row: &Piece<'_>| {
-            let is_open_object =
-                || trim(row.payload).starts_with(b"{") && json::at_path(row.payload, &[]).is_err();
-            row.unterminated && (options.split.is_rows() || is_open_object())
+        let (mut table, mut last) = (options.table.clone(), None);
+        for chunk in rows_before(&self.content, self.offset, options)? {
+            let chunk = last.insert(chunk?);
+            table.iter_mut().for_each(|table| chunk.pieces().for_each(|row| table.pass(row.payload)));
+        }
+        let rest = self.content.bytes(self.offset, WINDOW)?;
+        let is_cut = |row: &[u8]| match &table {
+            // Two whole rows lack only the newline between them.
+            Some(table) => {
+                !table.fits(row) || !rest.split(|byte| *byte == b'\n').take(1).all(|rest| table.fits(rest))
+            }
+            None => trim(row).starts_with(b"{") && json::at_path(row, &[]).is_err(),
         };
-        let Some(row) = last.iter().flat_map(Chunk::pieces).last().filter(is_cut) else {
-            return Ok(false);
-        };
+        let last = last.iter().flat_map(Chunk::pieces).last();
+        let Some(row) = last.filter(|row| row.unterminated && is_cut(row.payload)) else { return Ok(false) };
         (self.offset, self.line) = (self.offset - row.payload.len() as u64, self.line - 1);
         self.advance(&[], 0, 0)?;
         // The record may have been the header, and the next run must know that it comes again.

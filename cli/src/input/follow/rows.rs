@@ -39,13 +39,7 @@ impl Rows {
         if !is_export(path, options) {
             return Rows::default();
         }
-        let titles = match &options.split {
-            Split::Rows(rows) if options.table.as_ref().is_some_and(Table::has_header_row) => {
-                head.split(|byte| *byte == b'\n').position(|line| rows.is_header(line))
-            }
-            _ => None,
-        };
-        let header = titles.unwrap_or(0) + usize::from(is_table(path, options));
+        let header = header_lines(path, head, options);
         let is_cut = offset > tail.len() as u64;
         let first = head.split(|byte| *byte == b'\n').skip(header).filter_map(hash).take(COUNT);
         let mut last: Vec<_> = tail.split(|byte| *byte == b'\n').skip(header.max(is_cut.into())).collect();
@@ -89,8 +83,18 @@ impl Rows {
     }
 }
 
-/// Returns whether the first line of a file of this name is a header, which the next export has too.
-pub(super) fn is_table(path: &Path, options: &Options) -> bool {
+/// How many lines of a file that begins with `head` are a header or a title above it, which the next export has too.
+pub(super) fn header_lines(path: &Path, head: &[u8], options: &Options) -> usize {
+    let titles = match &options.split {
+        Split::Rows(rows) if options.table.as_ref().is_some_and(Table::has_header_row) => {
+            head.split(|byte| *byte == b'\n').position(|line| rows.is_header(line))
+        }
+        _ => None,
+    };
+    titles.unwrap_or(0) + usize::from(is_table(path, options))
+}
+
+fn is_table(path: &Path, options: &Options) -> bool {
     options.split.is_rows() || has_table_name(path)
 }
 

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
-use super::place::{Note, Place};
+use super::place::{Note, Place, WINDOW};
 use super::{Known, Options, rotation, rows};
 use crate::hex::hex;
+use crate::input::content::Content;
 use crate::input::csv::Table;
 use crate::terminal::units::counted;
 
@@ -45,7 +46,9 @@ impl Saved {
     /// The warning for an export that was replaced, if the channel lacks rows that were read of the versions before.
     pub(crate) fn replaced_unsent(&self, log: &Path, known: &Known, options: &Options) -> Option<String> {
         let has_rotated = || rotation::rotated(log, &options.files).is_ok_and(|files| !files.is_empty());
-        let header = u64::from(options.table.as_ref().is_some_and(Table::has_header_row));
+        let head = Content::open(log, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
+        let has_header = options.table.as_ref().is_some_and(Table::has_header_row);
+        let header = if has_header { rows::header_lines(log, &head, options) as u64 } else { 0 };
         // These are sent again.
         let kept = if Known::local(self.note.clone()).is_in(log) {
             self.place.line.saturating_sub(header)

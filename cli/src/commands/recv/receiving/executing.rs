@@ -12,6 +12,7 @@ use crate::exit::Exit;
 use crate::output::batch::{Batch, Entry};
 use crate::output::exec::Outcome;
 use crate::terminal::status::{self, Status};
+use crate::terminal::units::counted;
 
 /// How often to look whether the cursor was moved, while a batch waits to be retried.
 const MOVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +37,14 @@ impl Receiving {
         let mut failures = 0;
         while let Some(exec) = self.writer.exec().filter(|_| !self.batch.is_empty()) {
             match exec.process(&self.batch, failures, &mut self.stop, self.status).await? {
+                Outcome::Done if failures > 0 => self.status.warn_often(
+                    "has succeeded",
+                    format_args!(
+                        "{}: the command has succeeded after {}",
+                        self.target,
+                        counted(failures.into(), "failure")
+                    ),
+                ),
                 Outcome::Done => {}
                 Outcome::Skipped => self.exit = self.exit.max(Exit::Command),
                 Outcome::Retry(delay, failure) => {
