@@ -455,3 +455,33 @@ fn the_next_run_counts_the_rows_of_a_replaced_export_that_were_not_sent() {
     let _node = dir.spawn(&serve);
     dir.spawn(&send).wait_for_line("a.csv: the channel lacks 2 rows");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let mut sender = dir.spawn(&format!("send {address}/x --follow logs --csv"));
+    sender.wait_for_line("retrying");
+    let copies = || {
+        let open = fs::read_dir(format!("/proc/{}/fd", sender.child.id())).into_iter().flatten().flatten();
+        let copies =
+            open.filter(|fd| fs::read_link(fd.path()).is_ok_and(|to| to.to_string_lossy().contains(".copy")));
+        copies.flat_map(|fd| fs::read_to_string(fd.path())).collect::<Vec<_>>()
+    };
+    for (rows, is_renamed) in
+        [("1\n", false), ("2\n", false), ("3\n", true), ("3\n4\n", true), ("5\n", false)]
+    {
+        let text = format!("id\n{rows}");
+        fs::write(dir.path(if is_renamed { "logs/a.tmp" } else { "logs/a.csv" }), &text).unwrap();
+        if is_renamed {
+            rename(&dir, "a.tmp", "a.csv");
+        }
+        wait_until("a copy", || copies().contains(&text).then_some(()));
+    }
+    let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    let ids = dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success();
+    assert_eq!(ids.lines(), ["1", "2", "3", "4", "5"]);
+    let said = sender.kill().stderr;
+    assert!(said.contains("3 earlier versions") && !said.contains("lost"), "{said}");
+}

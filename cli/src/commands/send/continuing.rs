@@ -272,7 +272,7 @@ impl Continuing<'_> {
                 more => format!(" and {}", counted(more, "more file")),
             };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line (no earlier --follow or --resume has sent it from this path)",
+                "{}{more}: new to {}, sending from the first line (it has nothing that --follow or --resume has sent from this path)",
                 first.display(),
                 self.channel.target
             ));

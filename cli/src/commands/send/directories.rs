@@ -24,7 +24,8 @@ use crate::args;
 use crate::connect::holder;
 use crate::input::content::Content;
 use crate::input::follow::{
-    Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, Tail, Watcher,
+    Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, Tail, Versions, Watcher,
+    has_table_name,
 };
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
@@ -215,8 +216,12 @@ impl Scanner {
     }
 
     fn look(&self, log: Log, known_as: PathBuf, others: &[PathBuf]) -> Result<TailInput> {
-        let input = TailInput::new(log, known_as, others, &self.args, &self.target, self.status)?;
-        self.watcher.add(&input.log.path, &input.beginning.history);
+        let mut input = TailInput::new(log, known_as, others, &self.args, &self.target, self.status)?;
+        let may_be_export = self.args.csv || self.args.complete || has_table_name(&input.log.path);
+        if let Some(saved) = input.saved.clone().filter(|_| may_be_export) {
+            input.beginning.versions = Versions::keep(saved, input.place.clone());
+        }
+        self.watcher.add(&input.log.path, &input.beginning);
         Ok(input)
     }
 }

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::thread;
 
-use super::POLL_INTERVAL;
-use super::place::{Hash, WINDOW, begins_with};
-use crate::input::content::{Content, FileId};
+use super::place::{Hash, Place, WINDOW, begins_with};
+use super::versions::{MAX_TOTAL, Versions};
+use super::{Beginning, POLL_INTERVAL};
+use crate::input::content::{Content, FileId, Version};
 
 /// Files of one log that are remembered. Of more, the oldest are forgotten.
 const MAX_FILES: usize = 10_000;
@@ -17,8 +18,8 @@ const MAX_FILES: usize = 10_000;
 #[derive(Debug)]
 struct Seen {
     id: FileId,
-    len: u64,
-    /// The same when it was noticed first.
+    version: Version,
+    /// Its length when it was noticed first.
     first_len: u64,
     /// Length and hash of its first bytes, which a copy or a compressed file has too.
     head: (u64, Hash),
@@ -37,22 +38,31 @@ pub(crate) struct History(Arc<Mutex<Vec<Seen>>>);
 
 /// A thread that looks at logs ten times a second, as long as their histories are in use.
 #[derive(Debug)]
-pub(crate) struct Watcher(mpsc::Sender<(PathBuf, Weak<Mutex<Vec<Seen>>>)>);
+pub(crate) struct Watcher(mpsc::Sender<Watched>);
+
+/// A log, its history and its copies.
+type Watched = (PathBuf, Weak<Mutex<Vec<Seen>>>, Versions);
 
 impl Watcher {
     /// # Errors
     /// The thread could not be started.
     pub(crate) fn start() -> io::Result<Watcher> {
-        let (watcher, added) = mpsc::channel::<(PathBuf, Weak<_>)>();
+        let (watcher, added) = mpsc::channel::<Watched>();
         let watch = move || {
             let mut logs = Vec::new();
             while let Ok(first) = added.recv() {
                 logs.push(first);
                 while !logs.is_empty() {
                     logs.extend(added.try_iter());
-                    logs.retain(|(path, files)| {
+                    logs.retain(|(path, files, _)| {
                         files.upgrade().map(|files| History(files).look(path)).is_some()
                     });
+                    let mut total: u64 = logs.iter().map(|(.., versions)| versions.len()).sum();
+                    for (path, _, versions) in &logs {
+                        let before = versions.len();
+                        versions.look(path, MAX_TOTAL.saturating_sub(total));
+                        total = (total + versions.len()).saturating_sub(before);
+                    }
                     thread::sleep(POLL_INTERVAL);
                 }
             }
@@ -61,9 +71,9 @@ impl Watcher {
         Ok(Watcher(watcher))
     }
 
-    pub(crate) fn add(&self, log: &Path, history: &History) {
+    pub(crate) fn add(&self, log: &Path, Beginning { history, versions, .. }: &Beginning) {
         // The thread runs as long as this value lives.
-        let _ = self.0.send((log.to_owned(), Arc::downgrade(&history.0)));
+        let _ = self.0.send((log.to_owned(), Arc::downgrade(&history.0), versions.clone()));
     }
 }
 
@@ -71,21 +81,49 @@ impl History {
     /// Looks at the file that has the name of the log.
     pub(super) fn look(&self, log: &Path) {
         let Ok(metadata) = fs::metadata(log) else { return };
-        let (id, len) = (FileId::of(&metadata), metadata.len());
+        let (id, version) = (FileId::of(&metadata), Version::of(&metadata));
         let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_overwritten = |last: &Seen| {
+            // It may be truncated this moment, which the next look finds.
+            let has_other_head = |now: Content| {
+                begins_with(&now, last.head).is_ok_and(|is_same| !is_same)
+                    && now.version().is_ok_and(|now| now == version)
+            };
+            !last.is_read && last.version != version && Content::open(log, true).is_ok_and(has_other_head)
+        };
         // A shorter one was truncated after a copy of it was made.
-        if files.last().is_none_or(|last| last.id != id || len < last.len) {
+        if files
+            .last()
+            .is_none_or(|last| last.id != id || version.len < last.version.len || is_overwritten(last))
+        {
             if files.len() == MAX_FILES {
                 files.remove(0);
             }
-            files.push(Seen { id, len: 0, first_len: len, head: (0, Hash::of(b"")), is_read: false });
+            let (first_len, version) = (version.len, Version { len: 0, ..version });
+            files.push(Seen { id, version, first_len, head: (0, Hash::of(b"")), is_read: false });
         }
         let Some(last) = files.last_mut() else { return };
-        if last.head.0 < WINDOW as u64 && len > last.len {
+        if last.head.0 < WINDOW as u64 && version.len > last.version.len {
             let head = Content::open(log, true).and_then(|content| content.bytes(0, WINDOW));
             last.head = head.map_or(last.head, |head| (head.len() as u64, Hash::of(&head)));
         }
-        last.len = len;
+        last.version = version;
+    }
+
+    /// Counts the files as read that `content` begins like: an export is written anew with more rows.
+    pub(super) fn pass(&self, content: &Content) {
+        let len = content.version().map_or(0, |version| version.len);
+        self.pass_all(|seen| seen.version.len <= len && seen.is_head_of(content));
+    }
+
+    /// Counts a file as read if an earlier run has read it up to `place`, which is its end.
+    pub(super) fn pass_sent(&self, place: &Place) {
+        self.pass_all(|seen| seen.head == place.head && seen.version.len == place.offset);
+    }
+
+    fn pass_all(&self, is_read: impl Fn(&Seen) -> bool) {
+        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.iter_mut().for_each(|seen| seen.is_read = seen.is_read || is_read(seen));
     }
 
     /// Whether the file of which `offset` bytes were read has become shorter than that since, or empty, whatever it has now.

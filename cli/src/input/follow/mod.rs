@@ -8,7 +8,7 @@
 //! A log may be rotated at any time, also while nothing runs. [`rotation`] then finds the file that the place is in, and those
 //! that came [`next`] in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
-//! while nobody could read it. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
+//! while nobody could read it, and the [`versions`] of an export are kept. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
 //! [`directories`]. The [`backlog`] is what a first run leaves out, and [`edits`] are noticed, also by [`checksums`].
 //!
 //! This machine also lists the files that were [`sent`], or [`measured`] by a plain `send`, for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
@@ -45,6 +45,7 @@ mod sent;
 mod series;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::cell::Cell;
 use std::io;
@@ -80,6 +81,7 @@ pub(crate) use self::rotation::{dated_target, modified, name_after_gzip, name_be
 pub(crate) use self::rows::{Rows, has_table_name};
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
+pub(crate) use self::versions::Versions;
 use crate::input::content::{Content, FileId};
 use crate::input::csv::Table;
 use crate::input::split::Split;
@@ -246,6 +248,7 @@ pub(crate) struct Tail {
     /// The channel has no place to go on from. The next run needs one even if nothing is sent, since the log may be rotated until then.
     is_first_run: bool,
     history: History,
+    versions: Versions,
     /// See [`Beginning::is_left`] and [`Beginning::file`].
     is_left: Arc<AtomicBool>,
     first_file: Option<Content>,
@@ -332,7 +335,7 @@ impl Tail {
 
     /// Begins with the first line of the file as it was when the command began, whatever was sent before.
     pub(crate) fn from_start(path: PathBuf, options: Options, beginning: Beginning) -> Tail {
-        let Beginning { past, time, history, is_left, file, .. } = beginning;
+        let Beginning { past, time, history, versions, is_left, file, .. } = beginning;
         Tail {
             path,
             options,
@@ -344,6 +347,7 @@ impl Tail {
             begins_late: false,
             is_first_run: true,
             history,
+            versions,
             is_left,
             first_file: file,
             lost: None,
@@ -366,6 +370,7 @@ impl Tail {
         if let Some(lost) = self.lost.take() {
             out(Step::Lost(lost))?;
         }
+        self.read_versions(out)?;
         if self.begins_late {
             self.read_late(out)?;
         }

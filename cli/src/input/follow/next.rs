@@ -39,6 +39,9 @@ impl Tail {
                 file.path.display()
             )))?;
         }
+        if rows::is_export(&self.path, &self.options) {
+            self.history.pass(&file.content);
+        }
         let gone = self.history.read(&file.content, &self.path, is_log);
         // If the log was truncated since it was opened, what it had is among them, and is read from its copy.
         let gone = gone.saturating_sub(usize::from(gone > 0 && !file.is_intact()?));

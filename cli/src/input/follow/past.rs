@@ -11,6 +11,7 @@ use super::logs::Log;
 use super::place::{Beside, Hash, Place, Relation, WINDOW, begins_with, head_until, window_before};
 use super::rotation::{self, Neighbour};
 use super::series::{Age, Series};
+use super::versions::Versions;
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
 
@@ -163,6 +164,7 @@ pub(crate) struct Beginning {
     pub(super) time: i64,
     /// What the log has been since.
     pub(crate) history: History,
+    pub(crate) versions: Versions,
     /// Bytes of the rotated files that the first run sends.
     pub(crate) rotated_len: u64,
     /// Set when the path means something else: the log is read to the end of its open file, and no further.
@@ -193,6 +195,7 @@ impl Beginning {
             past,
             time,
             history: History::default(),
+            versions: Versions::default(),
             rotated_len: rotated.iter().map(len).sum(),
             is_left: Arc::default(),
             file: None,

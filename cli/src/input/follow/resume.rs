@@ -405,6 +405,7 @@ impl Tail {
                     Some(gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)));
             }
         }
+        self.history.pass_sent(place);
         self.has_gap = !place.is_blank();
         self.was_empty = place.is_blank().then_some(place.file);
         self.rotated_after = Some(place.modified);

@@ -189,6 +189,15 @@ impl SavedPlace {
         fs::read(&self.path).ok().zip(self.modified())
     }
 
+    /// An empty file beside the place that has no name.
+    pub(super) fn unnamed(&self) -> io::Result<File> {
+        self.create_dir()?;
+        let path = self.path.with_extension(format!("copy{}", std::process::id()));
+        let file =
+            OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+        fs::remove_file(path).map(|()| file)
+    }
+
     fn create_dir(&self) -> io::Result<&Path> {
         let dir = self.path.parent().unwrap_or(Path::new("/"));
         DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
