@@ -64,8 +64,7 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
 /// Puts spaces in place of the quotes of times that the time or the event time is compared with: as text, they would compare wrongly.
 fn without_quotes_of_times(text: &str) -> Cow<'_, str> {
     let quoted = r#"'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*""#;
-    let compared =
-        format!(r"((?:^|[\s(])(?:time|header\.event-time)\s*(?:[<>]=?|[=!]=)\s*)({quoted})|{quoted}");
+    let compared = format!(r"((?:^|[\s(])(?:time|header\.event-time)\s*[<>]=?\s*)({quoted})|{quoted}");
     let Ok(compared) = Regex::new(&compared) else { return Cow::Borrowed(text) };
     compared.replace_all(text, |found: &Captures<'_>| {
         let inner = found.get(2).and_then(|value| value.as_str().get(1..value.len() - 1));

@@ -243,14 +243,14 @@ fn an_export_of_one_row_without_a_newline_is_sent_when_it_is_overwritten() {
 #[test]
 fn the_header_is_the_first_row_with_the_column_of_the_key() {
     let dir = TestDir::new();
-    let files = r#"mkdir in; printf 'Exported,today\nOrders\nID;item\n1;"a\nb"\n' >in/a.csv; printf '2,tea\n3,ale\n' >in/b.csv"#;
+    let files = r#"mkdir in; printf 'ID,4711\nOrders\nID;item\n1;"a\nb"\n' >in/a.csv; printf '2,tea\n3,ale\n' >in/b.csv"#;
     shell(&dir, files).success();
     let send = "send x in --follow --csv --key-field id --skip-invalid=bad --listen none";
     let mut sender = dir.spawn(send);
     sender.wait_for_line("b.csv, row 2: a header with the column id");
     sender.signal("TERM");
     sender.wait();
-    assert_eq!(shell(&dir, "cat bad").lines(), ["Exported,today", "Orders", "2,tea", "3,ale"]);
+    assert_eq!(shell(&dir, "cat bad").lines(), ["ID,4711", "Orders", "2,tea", "3,ale"]);
     shell(&dir, r#"printf '4;"c\nd"\n' >>in/a.csv; sed -i '1i id,item' in/b.csv"#).success();
     let _sender = dir.spawn(send);
     let mut rows = dir.run("recv x --from earliest --count 4 --format %k%s").success().lines();
@@ -300,6 +300,18 @@ fn a_row_that_grows_after_it_was_taken_as_complete_is_sent_whole() {
     assert_eq!(
         rows.lines(),
         [r#"0"z""#, r#"1"a\nb""#, r#"2"ha""#, r#"2"hal""#, r#"2"half""#, r#"3"c""#, r#"4"d""#]
+    );
+}
+
+#[test]
+fn the_first_row_with_an_empty_key_is_named() {
+    let dir = TestDir::new();
+    let sent =
+        dir.run_with_stdin("send x --csv --key-field id --listen none", b"id,item\n1,a\n,b\n,c\n").success();
+    assert!(
+        sent.stderr.contains("row 3: the field id is empty") && sent.stderr.lines().count() == 1,
+        "{}",
+        sent.stderr
     );
 }
 

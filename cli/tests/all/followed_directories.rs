@@ -463,12 +463,6 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
     let address = format!("127.0.0.1:{}", free_port());
     let mut sender = dir.spawn(&format!("send {address}/x --follow logs --csv"));
     sender.wait_for_line("retrying");
-    let copies = || {
-        let open = fs::read_dir(format!("/proc/{}/fd", sender.child.id())).into_iter().flatten().flatten();
-        let copies =
-            open.filter(|fd| fs::read_link(fd.path()).is_ok_and(|to| to.to_string_lossy().contains(".copy")));
-        copies.flat_map(|fd| fs::read_to_string(fd.path())).collect::<Vec<_>>()
-    };
     for (rows, is_renamed) in
         [("1\n", false), ("2\n", false), ("3\n", true), ("3\n4\n", true), ("5\n", false)]
     {
@@ -477,11 +471,44 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
         if is_renamed {
             rename(&dir, "a.tmp", "a.csv");
         }
-        wait_until("a copy", || copies().contains(&text).then_some(()));
+        wait_for_copy(&sender, &text);
     }
     let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
     let ids = dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success();
     assert_eq!(ids.lines(), ["1", "2", "3", "4", "5"]);
     let said = sender.kill().stderr;
     assert!(said.contains("3 earlier versions") && !said.contains("lost"), "{said}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn no_copy_of_an_export_is_sent_that_the_channel_has() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let serve = format!("serve --listen {address} --data-dir node");
+    append(&dir, "a.csv", "id\n1\n");
+    let node = dir.spawn(&serve);
+    dir.run(&format!("send {address}/x logs/a.csv --csv")).success();
+    node.kill();
+    let sender = dir.spawn(&format!("send {address}/x --follow logs --csv"));
+    for text in ["id\n1\n", "id\n2\n", "id\n3\n"] {
+        fs::write(dir.path("logs/a.csv"), text).unwrap();
+        wait_for_copy(&sender, text);
+    }
+    let _node = dir.spawn(&serve);
+    let ids = dir.run(&format!("recv {address}/x --from earliest --count 3 --format %j{{id}}")).success();
+    assert_eq!(ids.lines(), ["1", "2", "3"]);
+}
+
+/// Waits until the sender has an unnamed file with this text.
+#[cfg(target_os = "linux")]
+fn wait_for_copy(sender: &Process, text: &str) {
+    wait_until("a copy", || {
+        let mut open =
+            fs::read_dir(format!("/proc/{}/fd", sender.child.id())).ok()?.flatten().map(|fd| fd.path());
+        open.find(|fd| {
+            fs::read_link(fd).is_ok_and(|to| to.to_string_lossy().contains(".copy"))
+                && fs::read_to_string(fd).is_ok_and(|copy| copy == text)
+        })
+    });
 }

@@ -444,3 +444,19 @@ fn the_same_command_waits_until_the_first_one_ends() {
     wait_for(&dir, "x", "1 2 3");
     assert_eq!(second.kill().stderr.lines().count(), 1);
 }
+
+#[test]
+fn resume_refuses_a_rotation_in_xz_that_follow_has_left_out() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("app.log.1.xz"), b"\xfd7zXZ\0\0\x04\njunk\n").unwrap();
+    std::fs::write(dir.path("app.log"), "1\n").unwrap();
+    let sender = dir.spawn("send x --follow app.log --acks --listen none");
+    sender.wait_for_stdout(2);
+    sender.signal("TERM");
+    sender.wait();
+    for files in ["app.log app.log.1.xz", "app.log.1.xz"] {
+        let refused = dir.run(&format!("send x {files} --resume --listen none")).code(1).stderr;
+        assert!(refused.contains("xz -d"), "{refused}");
+    }
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1"]);
+}

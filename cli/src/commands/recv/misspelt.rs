@@ -1,7 +1,7 @@
 //! Finds JSON fields and headers in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netchan::{Node, Pattern, Record, Start, Timestamp};
@@ -45,12 +45,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         pause = MAX_PAUSE.min(pause * 2);
     }
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
-    let effect = match (filter.trim_start().starts_with("not "), saves) {
-        (true, _) => " Such a comparison is false, so with `not` the record matches",
-        (false, true) => " The saved position moves past records that do not match",
-        (false, false) => "",
-    };
-    let mut told = BTreeSet::new();
+    let mut channels_of = BTreeMap::<String, Vec<String>>::new();
     for (channel, record) in latest {
         let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
         if let Some(at) =
@@ -64,11 +59,21 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         }
         let json = serde_json::from_slice(&record.payload);
         let in_json = json.map(|json| hints(&json, filter, &paths)).unwrap_or_default();
-        for hint in
-            in_json.into_iter().chain(header_hint(&record, filter)).filter(|hint| told.insert(hint.clone()))
-        {
-            status.tell(format_args!("{channel}: {hint}{effect}"));
+        let in_json = in_json
+            .into_iter()
+            .map(|hint| (hint, filter.contains("not json") || filter.contains("not payload")));
+        let in_header = header_hint(&record, filter).map(|hint| (hint, filter.contains("not header")));
+        for (hint, is_negated) in in_json.chain(in_header) {
+            let effect = match (is_negated, saves) {
+                (true, _) => " Such a comparison is false, so with `not` the record matches",
+                (false, true) => " The saved position moves past records that do not match",
+                (false, false) => "",
+            };
+            channels_of.entry(hint + effect).or_default().push(channel.clone());
         }
+    }
+    for (hint, channels) in channels_of {
+        status.tell(format_args!("{}: {hint}", channels.join(", ")));
     }
 }
 
@@ -98,7 +103,7 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
         if let Some((field, number)) = quoted_number(json, filter) {
             hints.push(format!("{field} is a number in the latest record, and never matches the text '{number}': leave out the quotes."));
         }
-        if let Some(field) = quoted_time(filter) {
+        if let Some(field) = quoted_time(json, filter) {
             hints.push(format!(
                 "{field} is compared with text, letter by letter: to compare times, leave out the quotes."
             ));
@@ -173,10 +178,12 @@ fn quoted_number<'a>(json: &Value, filter: &'a str) -> Option<(&'a str, &'a str)
     found.find(|(field, _)| value_of(json, field).is_number())
 }
 
-/// A field that the filter compares with a date and a time of day in quotes.
-fn quoted_time(filter: &str) -> Option<&str> {
-    let comparison = Regex::new(r#"\b(json\.[\w.]+)\s*[<>]=?\s*['"]\d{4}-\d\d-\d\d[ T]\d"#).ok()?;
-    Some(comparison.captures(filter)?.get(1)?.as_str())
+/// A field that the filter compares with a time in quotes, which has another form than the field has in `json`.
+fn quoted_time<'a>(json: &Value, filter: &'a str) -> Option<&'a str> {
+    let comparison = Regex::new(r#"\b(json\.[\w.]+)\s*[<>]=?\s*['"]\d{4}-\d\d-\d\d([ T])([^'"]+)"#).ok()?;
+    let (_, [field, separator, time]) = comparison.captures(filter)?.extract();
+    (value_of(json, field).as_str()?.get(10..11) != Some(separator) || time.contains(['+', '-']))
+        .then_some(field)
 }
 
 /// A field that the filter compares with a number, and its text in `json`, if that has digits and more: `33,5`, `46 C`.

@@ -226,9 +226,10 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             how_to_start_again(args)
         ));
     }
-    if let Some(since) = args.wanted_from.filter(|_| !continues) {
-        notices::mention_deleted(&node, args, since, status).await;
-    }
+    let is_explained = match args.wanted_from.filter(|_| !continues) {
+        Some(since) => notices::mention_deleted(&node, args, since, status).await,
+        None => false,
+    };
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
@@ -288,7 +289,12 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if ended.is_ok() {
         receiving.explain_nothing();
     }
-    if receiving.is_empty() && ended.is_ok() && args.position.is_none() && args.cursor.is_none() {
+    if receiving.is_empty()
+        && ended.is_ok()
+        && !is_explained
+        && args.position.is_none()
+        && args.cursor.is_none()
+    {
         misspelt::mention_event_times(&node, args, status).await;
     }
     let exit = receiving.exit();

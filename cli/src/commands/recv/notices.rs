@@ -100,10 +100,16 @@ pub(super) fn wanted_from(args: &args::Recv) -> Option<Timestamp> {
     args.start.since.map(|since| since.at(now)).or(until.filter(|_| !has_other_start)).or(last)
 }
 
-/// Names the channels whose records from this time on may have been deleted. A gap cannot tell that: a deleted record has no time.
-pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Timestamp, status: Status) {
+/// Names the channels whose records from this time on may have been deleted. A gap cannot tell that: a deleted record has no time. Returns
+/// whether it has pointed to event times.
+pub(super) async fn mention_deleted(
+    node: &Node,
+    args: &args::Recv,
+    since: Timestamp,
+    status: Status,
+) -> bool {
     if args.via.is_some() || status.is_quiet() {
-        return;
+        return false;
     }
     let channels = async {
         match Pattern::is_meant(&args.target) {
@@ -111,7 +117,7 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
             false => node.info(&args.target).await.map(|info| vec![info]),
         }
     };
-    let Ok(Ok(channels)) = timeout(ANSWER_TIME, channels).await else { return };
+    let Ok(Ok(channels)) = timeout(ANSWER_TIME, channels).await else { return false };
     if args.current {
         for info in channels.iter().filter(|info| info.first == info.next) {
             let why = if info.next == Offset::ZERO {
@@ -121,7 +127,7 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
             };
             status.tell(format_args!("{} has no current value: {why}", info.name));
         }
-        return;
+        return false;
     }
     let is_cut =
         |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);
@@ -141,18 +147,19 @@ pub(super) async fn mention_deleted(node: &Node, args: &args::Recv, since: Times
         ),
     };
     status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
+    false
 }
 
 /// Says so if all records were stored after `--until`, as those of a copy or of an old file are.
-fn mention_later(channels: &[LogInfo], args: &args::Recv, status: Status) {
+fn mention_later(channels: &[LogInfo], args: &args::Recv, status: Status) -> bool {
     let first = channels.iter().filter(|info| info.first < info.next).map(|info| info.first_time).min();
-    if let Some((first, until)) = first.zip(args.until)
-        && until.at(time::now()) < first
-    {
+    let first = first.filter(|first| args.until.is_some_and(|until| until.at(time::now()) < *first));
+    if let Some(first) = first {
         status.tell(format_args!(
             "{}: the first record was stored at {}, after --until; --by event-time goes by the times of the events, if `send --event-time` has stored them",
             args.target,
             time::rfc3339(first)
         ));
     }
+    first.is_some()
 }

@@ -115,6 +115,9 @@ impl Continuing<'_> {
             let (tail, start) = if from_start {
                 (Tail::from_start(path, options, beginning), Start::default())
             } else {
+                beginning.versions.drop_sent(&known, || {
+                    sent.iter().flat_map(|sent| sent.others().into_iter().chain([sent.clone()])).collect()
+                });
                 if let Some(sent) = &sent {
                     let has_place = known.is_in(&path);
                     known.is_replaced = !has_place && sent.is_replaced(&options);

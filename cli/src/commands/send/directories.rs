@@ -219,7 +219,7 @@ impl Scanner {
         let mut input = TailInput::new(log, known_as, others, &self.args, &self.target, self.status)?;
         let may_be_export = self.args.csv || self.args.complete || has_table_name(&input.log.path);
         if let Some(saved) = input.saved.clone().filter(|_| may_be_export) {
-            input.beginning.versions = Versions::keep(saved, input.place.clone());
+            input.beginning.versions = Versions::keep(saved, input.place.clone(), self.status);
         }
         self.watcher.add(&input.log.path, &input.beginning);
         Ok(input)

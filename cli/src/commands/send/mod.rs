@@ -160,7 +160,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 let _ = timeout(SHUTDOWN, sending.close()).await;
             }
             let next = match (args.follow || args.resume, is_piped) {
-                (true, _) => "; the next run sends whatever is left",
+                (true, _) => "; the next run sends whatever is left in the files",
                 (false, true) => {
                     "; later ones were not read. To send all, stop the program that writes them first"
                 }

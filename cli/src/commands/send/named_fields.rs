@@ -1,6 +1,7 @@
 //! Warns when the input does not have the keys that the command line says it has.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use netchan_proto::AsRecord;
 
@@ -17,11 +18,13 @@ const MAX_NAMED: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct NamedFields {
     /// For messages: `field user.id`.
-    key: Option<String>,
+    key: Option<Arc<str>>,
+    /// It is that of `--key-field`, which is not meant to be empty.
+    is_field: bool,
     records: u64,
     missing: u64,
-    /// The followed files in which a record without it was reported.
-    named: BTreeSet<String>,
+    /// The files in which a record was reported, with whether its key is empty or missing.
+    named: BTreeSet<(String, bool)>,
     /// The input has no end at which to report.
     follows: bool,
     /// What the input calls a record.
@@ -41,7 +44,8 @@ impl NamedFields {
             (None, None) => None,
         };
         NamedFields {
-            key,
+            key: key.map(Arc::from),
+            is_field: args.key_field.is_some(),
             records: 0,
             missing: 0,
             named: BTreeSet::new(),
@@ -53,12 +57,18 @@ impl NamedFields {
 
     /// Counts a record that is sent, of this file and line.
     pub(super) fn count(&mut self, record: &impl AsRecord, file: &str, line: u64) {
-        let Some(name) = &self.key else { return };
+        let Some(name) = self.key.clone() else { return };
         self.records += 1;
-        let is_missing = record.as_record().key.is_none();
+        let key = record.as_record().key;
+        if self.is_field && key.is_some_and(<[u8]>::is_empty) && self.is_first(file, true) {
+            self.status.warn(format_args!(
+                "{file}, {} {line}: the {name} is empty: such records are sent with an empty key",
+                self.word
+            ));
+        }
+        let is_missing = key.is_none();
         self.missing += u64::from(is_missing);
-        if self.follows && is_missing && self.named.len() < MAX_NAMED && !self.named.contains(file) {
-            self.named.insert(file.to_owned());
+        if self.follows && is_missing && self.is_first(file, false) {
             self.status.warn(format_args!(
                 "{file}, {} {line}: no {name}: such records are sent without a key",
                 self.word
@@ -69,6 +79,10 @@ impl NamedFields {
             self.status
                 .warn(format_args!("none of the first {first} has the {name}: they are sent without a key"));
         }
+    }
+
+    fn is_first(&mut self, file: &str, is_empty: bool) -> bool {
+        self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), is_empty))
     }
 
     /// Warns how many records had no key.

@@ -64,6 +64,15 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
     let logs: Vec<Log> = older.chain(logs).collect();
     let paths: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
     check_count(paths.len(), args)?;
+    for file in paths.iter().filter(|_| !args.whole) {
+        let list_of = |log: PathBuf| SentLog::load(saved_place(&log, args, target)?);
+        // It would be sent on its own, as lines.
+        if let Some(advice) =
+            Log::of_rotated(file).and_then(list_of).and_then(|_| follow::unpacking_advice(file))
+        {
+            bail!(advice);
+        }
+    }
     let with_backlog: BTreeSet<PathBuf> =
         backlog.iter().filter_map(|(file, _)| Log::of_rotated(file)).collect();
     renamed.extend(backlog);

@@ -24,7 +24,7 @@ impl KeyColumn {
     pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
         match &self.0 {
             None if is_title(row) => Err("it is a title above the header".into()),
-            Some(key) if !self.is_in(&Columns::parse(row)?) => Err(format!(
+            Some(key) if !self.is_of_header(&Columns::parse(row)?) => Err(format!(
                 "a header with the column {key} (--key-field) must come first. Unless this is a title, add or correct the header, or give --columns"
             )),
             _ => Ok(()),
@@ -36,9 +36,11 @@ impl KeyColumn {
         self.0.as_ref().is_none_or(|key| columns.names.iter().any(|name| name.eq_ignore_ascii_case(key)))
     }
 
-    /// Returns whether a header has the key as it is spelt, so that it is surely one.
-    pub(super) fn is_spelt_in(&self, columns: &Columns) -> bool {
-        self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key))
+    /// Returns whether a row with these names has the key, and is no part of a title such as `ID,4711`.
+    fn is_of_header(&self, columns: &Columns) -> bool {
+        let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
+        self.is_in(columns)
+            && (is_spelt_so && columns.names.len() != 2 || !columns.names.iter().any(|name| is_value(name)))
     }
 
     /// Reads a header.

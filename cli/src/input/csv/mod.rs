@@ -184,7 +184,7 @@ impl Table {
             if let Some(columns) = &self.columns {
                 let columns = columns.as_ref().map_err(Clone::clone)?;
                 match columns.names.iter().find(|name| is_value(name)) {
-                    _ if self.key.is_spelt_in(columns) => {}
+                    _ if self.key.0.is_some() => {}
                     Some(name) => self.doubt = Some(Doubt { row: row.to_vec(), name: name.clone() }),
                     None => self.header = Some(row.to_vec()),
                 }

@@ -56,8 +56,14 @@ pub(super) fn unfinished(path: &Path, current: &Current) -> String {
     }
 }
 
-/// For an export that is there, but not as the last run left it.
-pub(super) fn rewritten(path: &Path) -> String {
+/// For an export that is there, but not as the last run left it after so many `lines`.
+pub(super) fn rewritten(path: &Path, lines: u64) -> String {
+    if lines == 0 {
+        return format!(
+            "{} was replaced before any of it was sent: rows that only an earlier version had are lost",
+            path.display()
+        );
+    }
     format!(
         "{} was edited or replaced since the last run, and is sent from its first line: any rows that were sent already are in the channel \
          twice, and unsent ones that it no longer has are lost",

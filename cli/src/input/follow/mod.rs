@@ -71,6 +71,7 @@ pub(crate) use self::link::EarlierTarget;
 pub(crate) use self::logs::Log;
 pub(crate) use self::measured::{Measured, ReadFile};
 use self::next::Next;
+pub(crate) use self::packed::unpacking_advice;
 pub(crate) use self::past::Beginning;
 use self::past::Past;
 use self::place::{Note, Relation};

@@ -23,6 +23,11 @@ pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<St
     ))
 }
 
+/// The [`advice`] for `--resume`, of a file that is not open.
+pub(crate) fn unpacking_advice(path: &Path) -> Option<String> {
+    advice(&Content::open(path, true).ok()?, path, false)
+}
+
 /// If a gzip file cannot be unpacked to its end, says so. An error in the middle of it would stop all later runs too.
 pub(super) fn damage(content: &Content, path: &Path) -> Option<String> {
     let error = content.is_gzip.then(|| content.from(u64::MAX))?.err()?;

@@ -397,7 +397,7 @@ impl Tail {
             let is_same_file = fs::metadata(&self.path)
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
             if rows::is_export(&self.path, &self.options) && self.path.exists() && !is_rotated {
-                self.options.status.warn(rewritten(&self.path));
+                self.options.status.warn(rewritten(&self.path, lines));
             } else if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.warn(emptied(&self.path, lines));
             } else {

@@ -15,7 +15,7 @@ use netchan_proto::ProducerId;
 use super::measured::ReadFile;
 use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with};
 use super::rows::Rows;
-use super::{Known, Options, SavedPlace, is_copy_of, rotation};
+use super::{Known, Options, SavedPlace, is_copy_of, packed, rotation};
 use crate::input::content::Content;
 use crate::input::split::Split;
 
@@ -249,6 +249,7 @@ impl SentLog {
         };
         self.is_whole
             && content.len().is_ok_and(|len| len > 0)
+            && packed::advice(&content, file, false).is_none()
             && !self.files.is_empty()
             && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
             && !rotation::rotated(&self.path, &[])

@@ -13,8 +13,11 @@ use anyhow::Result;
 
 use super::backup::is_start_of;
 use super::current::{Current, End};
-use super::{Out, Place, SavedPlace, Tail, packed, rotation, rows};
+use super::place::Note;
+use super::{Known, Out, Place, SavedPlace, SentLog, Tail, packed, rotation, rows};
+use crate::input::Step;
 use crate::input::content::{Content, Version};
+use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
 /// A channel that is within reach has answered by then.
@@ -22,8 +25,8 @@ const WAIT: Duration = Duration::from_secs(1);
 /// Bytes of one copy, and of those of all exports.
 const MAX_LEN: u64 = 16 << 20;
 pub(super) const MAX_TOTAL: u64 = 256 << 20;
-/// Copies of one export. Each has a file descriptor.
-const MAX_COPIES: usize = 64;
+/// Each copy has a file descriptor, and counts as so many bytes at least.
+const MIN_LEN: u64 = 2 << 20;
 
 /// The copies of one export. By default none are made.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +38,7 @@ struct Copies {
     /// A file with this place was sent, at least in part.
     sent: Option<Place>,
     since: Instant,
+    status: Status,
     /// The export at the last look, and whether that version was dealt with.
     last: Option<(Version, bool)>,
     /// The oldest first.
@@ -43,24 +47,47 @@ struct Copies {
 
 impl Versions {
     /// For the export whose place is saved in `dir`, and was `sent` when the command began.
-    pub(crate) fn keep(dir: SavedPlace, sent: Option<Place>) -> Versions {
+    pub(crate) fn keep(dir: SavedPlace, sent: Option<Place>, status: Status) -> Versions {
         let sent = sent.filter(|place| place.offset > 0);
         Versions(Arc::new(Mutex::new(Some(Copies {
             dir,
             sent,
             since: Instant::now(),
+            status,
             last: None,
             all: Vec::new(),
         }))))
     }
 
-    /// Bytes of the copies.
+    /// Drops the copies of which the channel has rows, as it knows or one of this machine's `lists` does. Blocks.
+    pub(crate) fn drop_sent(&self, known: &Known, lists: impl FnOnce() -> Vec<SentLog>) {
+        let mut copies = self.copies();
+        let Some(Copies { all, .. }) = copies.as_mut().filter(|copies| !copies.all.is_empty()) else {
+            return;
+        };
+        let lists = lists();
+        let is_noted = |copy: &Content| match known.note.parse() {
+            Ok(Note::Place { sequence, place }) => {
+                (place.offset > 0 || known.sequence > sequence) && place.is_in(copy).unwrap_or(false)
+            }
+            _ => false,
+        };
+        let is_listed = |copy: &Content| {
+            lists
+                .iter()
+                .flat_map(|list| &list.files)
+                .any(|sent| sent.place.line + sent.more > 1 && sent.is_start_of(copy))
+        };
+        all.retain(|copy| !is_noted(copy) && !is_listed(copy));
+    }
+
+    /// Bytes that the copies count as.
     pub(super) fn len(&self) -> u64 {
         self.copies()
             .iter()
             .flat_map(|copies| &copies.all)
             .flat_map(Content::version)
-            .map(|copy| copy.len)
+            .map(|copy| copy.len.max(MIN_LEN))
             .sum()
     }
 
@@ -77,7 +104,7 @@ impl Versions {
             copies.last = Some((version, false));
         } else if copies.last == Some((version, false)) && copies.since.elapsed() >= WAIT {
             copies.last = Some((version, true));
-            if (1..=MAX_LEN.min(room)).contains(&version.len) {
+            if room >= MIN_LEN && (1..=MAX_LEN.min(room)).contains(&version.len) {
                 // Without the copy, the history reports the loss.
                 let _ = copies.add(log, version);
             }
@@ -97,7 +124,13 @@ impl Copies {
         let is_whole = Version::of(&file.metadata()?) == version && packed::damage(&copy, log).is_none();
         if is_whole && !self.sent.as_ref().map_or(Ok(false), |place| place.is_in(&copy))? {
             self.all.pop_if(|last| is_start_of(last, &copy));
-            self.all.extend((self.all.len() < MAX_COPIES).then_some(copy));
+            self.all.push(copy);
+            if self.all.len() == 2 {
+                self.status.warn(format_args!(
+                    "{} was replaced while the channel is out of reach: its earlier versions are kept for it, but only while this command runs",
+                    log.display()
+                ));
+            }
         }
         Ok(())
     }
@@ -106,9 +139,8 @@ impl Copies {
 impl Tail {
     /// Ends the copying, and hands over the rows of the copies that no file has any more. To be called before the log is read.
     pub(super) fn read_versions(&mut self, out: Out<'_>) -> Result<()> {
-        let Some(Copies { mut all, .. }) = self.versions.copies().take() else { return Ok(()) };
-        if all.is_empty()
-            || self.current.is_some()
+        let Some(Copies { all: mut rest, .. }) = self.versions.copies().take() else { return Ok(()) };
+        if rest.is_empty()
             || self.is_left.load(Ordering::Relaxed)
             || !rows::is_export(&self.path, &self.options)
             || !rotation::rotated(&self.path, &self.options.files)?.is_empty()
@@ -116,19 +148,33 @@ impl Tail {
             return Ok(());
         }
         let log = self.open_log()?.map(|(content, _)| content).or(self.first_file.take());
-        all.pop_if(|last| log.as_ref().is_some_and(|log| is_start_of(last, log)));
+        // An export may be caught while it is written, or come again with more rows.
+        let mut all = Vec::new();
+        while let Some(copy) = rest.pop() {
+            match log.iter().chain(&all).any(|later| is_start_of(&copy, later)) {
+                true => self.history.pass(&copy),
+                false => all.insert(0, copy),
+            }
+        }
         // A file that was removed is still open.
         self.first_file = log.filter(|log| !all.iter().any(|copy| is_start_of(log, copy)));
-        if !all.is_empty() {
-            self.options.status.tell(format_args!(
-                "{}: sending {} from while the channel was out of reach",
-                self.path.display(),
-                counted(all.len() as u64, "earlier version")
-            ));
+        let (path, count) = (self.path.display(), counted(all.len() as u64, "earlier version"));
+        match (all.is_empty(), &self.current) {
+            (true, _) => {}
+            (false, Some(_)) => {
+                return out(Step::Lost(format!(
+                    "{path} has the sent rows again: the channel lacks {count} from while it was out of reach"
+                )));
+            }
+            (false, None) => self.options.status.tell(format_args!(
+                "{path}: sending {count} from while the channel was out of reach, each whole"
+            )),
         }
+        let mut name = self.path.clone();
+        name.as_mut_os_string().push(" (earlier version)");
         for copy in all {
             self.history.pass(&copy);
-            Current::after(i64::MAX, copy, self.path.clone(), false)?.read(&self.options, End::Last, out)?;
+            Current::after(i64::MAX, copy, name.clone(), false)?.read(&self.options, End::Last, out)?;
         }
         Ok(())
     }
