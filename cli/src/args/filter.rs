@@ -49,6 +49,12 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
             &error,
             &format!("{error}; `not` comes before the field, as in: not payload contains 'x'"),
         ),
+        _ if text
+            .get(error.at..)
+            .is_some_and(|rest| ["AND ", "OR ", "NOT "].iter().any(|word| rest.starts_with(word))) =>
+        {
+            marked(text, &error, &format!("{error}; write and, or and not in lower case"))
+        }
         _ if error.at == 0 && is_plain_text(text) => marked(
             text,
             &error,

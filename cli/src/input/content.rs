@@ -92,6 +92,12 @@ impl Content {
         Content::new(self.file.try_clone()?, self.is_gzip)
     }
 
+    /// When the file was last changed in any way, in nanoseconds since 1970. No program can set this time.
+    pub(crate) fn changed(&self) -> io::Result<i128> {
+        let metadata = self.file.metadata()?;
+        Ok(i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec()))
+    }
+
     /// Whether the file has no name any more.
     pub(crate) fn is_deleted(&self) -> bool {
         self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
@@ -99,10 +105,9 @@ impl Content {
 
     /// Whether the file was deleted when `other` existed already, as by a rename of that one over it.
     pub(crate) fn was_deleted_after(&self, other: &Content) -> bool {
-        let Some((metadata, created)) = self.file.metadata().ok().zip(other.created) else { return false };
-        let changed = i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec());
+        let Some((changed, created)) = self.changed().ok().zip(other.created) else { return false };
         let created = created.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-        metadata.nlink() == 0 && u128::try_from(changed).is_ok_and(|changed| created <= changed)
+        self.is_deleted() && u128::try_from(changed).is_ok_and(|changed| created <= changed)
     }
 
     pub(crate) fn version(&self) -> io::Result<Version> {

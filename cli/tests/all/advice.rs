@@ -561,6 +561,17 @@ fn a_time_in_quotes_is_not_compared_as_text_in_silence() {
 }
 
 #[test]
+fn a_current_value_that_was_sent_late_is_named_among_many() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/old --event-time 1h", b"1\n").success();
+    for number in 0..9 {
+        dir.run_with_stdin(&format!("send s/{number} --event-time now"), b"1\n").success();
+    }
+    let said = dir.run("recv s/* --current --no-follow --filter time<10m").success().stderr;
+    assert_says(&said, &["s/old: the current value was sent late"]);
+}
+
+#[test]
 fn a_command_that_succeeds_after_failures_is_reported() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x", b"a\n").success();

@@ -335,3 +335,15 @@ fn an_export_without_rows_is_not_called_a_copy() {
     let said = sender.kill().stderr;
     assert!(said.contains("b.csv") && !said.contains("keep copies"), "{said}");
 }
+
+#[test]
+fn an_export_that_is_overwritten_with_the_same_length_and_time_is_sent() {
+    let dir = TestDir::new();
+    let files =
+        r"printf 'id\n1\n' >one; printf 'id\n2\n' >two; touch -t 202601010000 one two; cp -p one a.csv";
+    shell(&dir, files).success();
+    let _sender = dir.spawn("send x a.csv --follow --csv --listen none");
+    dir.run("recv x --from earliest --count 1").success();
+    shell(&dir, "cp -p two a.csv").success();
+    assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
+}

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::disks::shell;
 use crate::program::{Output, Process, TestDir, wait_until};
 use crate::sigkill::free_port;
 
@@ -459,4 +460,18 @@ fn resume_refuses_a_rotation_in_xz_that_follow_has_left_out() {
         assert!(refused.contains("xz -d"), "{refused}");
     }
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1"]);
+}
+
+#[test]
+fn a_short_file_that_gets_late_lines_and_is_compressed_is_not_sent_again() {
+    let dir = TestDir::new();
+    let send = "$NC send x app.log --resume --listen none";
+    let runs = format!(
+        "echo 1 >app.log; {send}; mv app.log app.log.1; echo 2 >app.log; {send}; sleep 0.1; echo late >>app.log.1; \
+         mv app.log.1 app.log.2; gzip app.log.2; mv app.log app.log.1; echo 3 >app.log; {send}; {send}"
+    );
+    shell(&dir, &runs).success();
+    let mut lines = dir.run("recv x --from earliest --no-follow").success().lines();
+    lines.sort();
+    assert_eq!(lines, ["1", "2", "3", "late"]);
 }

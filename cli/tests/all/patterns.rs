@@ -312,7 +312,7 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     dir.run("recv hot --current --since 1h").code(2);
     dir.run("create new").success();
     assert!(dir.run("recv * --current --no-follow").success().stderr.contains("new has no current value"));
-    dir.spawn("recv * --current --filter time<10m").wait_for_line("at intervals");
+    dir.spawn("recv * --filter time<10m").wait_for_line("at intervals");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netchan::{Node, Pattern, Record, Start, Timestamp};
+use netchan::{Node, Pattern, Received, Record, Start, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use regex::Regex;
 use serde_json::Value;
@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 use super::notices::ANSWER_TIME;
 use crate::args::format::{Field, Part};
-use crate::args::{self, By, time};
+use crate::args::{self, By};
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
-/// Channels of a pattern that are looked at.
+/// Channels of a pattern that are looked at without `--current`, and that a message names.
 const MAX_CHANNELS: usize = 8;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
     loop {
-        let _ = timeout(ANSWER_TIME, add_latest(&node, &args.target, &mut latest)).await;
+        let _ = timeout(ANSWER_TIME, add_latest(&node, &args, &mut latest)).await;
         if !latest.is_empty() {
             break;
         }
@@ -48,14 +48,9 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
     for (channel, record) in latest {
         let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
-        if let Some(at) =
-            record.event_time().filter(is_late).filter(|_| args.current && !filter.contains(EVENT_TIME))
-        {
-            status.tell(format_args!(
-                "{channel}: the current value was sent late, and is of {}. `time` is the time of sending: to find old values, filter by \
-                 header.event-time",
-                time::in_message(at)
-            ));
+        if args.current && !filter.contains(EVENT_TIME) && record.event_time().as_ref().is_some_and(is_late) {
+            let hint = "the current value was sent late. `time` is the time of sending: to find old values, filter by header.event-time";
+            channels_of.entry(hint.into()).or_default().push(channel.clone());
         }
         let json = serde_json::from_slice(&record.payload);
         let in_json = json.map(|json| hints(&json, filter, &paths)).unwrap_or_default();
@@ -73,7 +68,9 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         }
     }
     for (hint, channels) in channels_of {
-        status.tell(format_args!("{}: {hint}", channels.join(", ")));
+        let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        status.tell(format_args!("{}{more}: {hint}", named.join(", ")));
     }
 }
 
@@ -83,7 +80,7 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, status: 
         return;
     }
     let mut latest = Vec::new();
-    let _ = timeout(ANSWER_TIME, add_latest(node, &args.target, &mut latest)).await;
+    let _ = timeout(ANSWER_TIME, add_latest(node, args, &mut latest)).await;
     if latest.iter().any(|(_, record)| record.event_time().is_some()) {
         status.tell(
             "nothing was found by the time of sending; --by event-time goes by the times in the records",
@@ -203,8 +200,17 @@ fn value_of<'a>(json: &'a Value, field: &str) -> &'a Value {
     field.split('.').skip(1).fold(json, |json, name| &json[name])
 }
 
-/// Adds the last record of the channel, or of those that match and got one most recently.
-async fn add_latest(node: &Node, target: &str, latest: &mut Vec<(String, Record)>) -> Option<()> {
+/// Adds the last record of the channel, or of those that match and got one most recently. `--current` asks about each one.
+async fn add_latest(node: &Node, args: &args::Recv, latest: &mut Vec<(String, Record)>) -> Option<()> {
+    let target = args.target.as_str();
+    if args.current && Pattern::is_meant(target) {
+        let mut all = node.receiver_of(target).from(Start::Last(1)).follow(false).open().await.ok()?;
+        while let Some(Received { channel, record }) = all.recv().await.ok()? {
+            latest.retain(|(earlier, _)| earlier != channel.as_str());
+            latest.push((channel.to_string(), record));
+        }
+        return Some(());
+    }
     let mut names = vec![target.to_owned()];
     if Pattern::is_meant(target) {
         let mut channels = node.channels(target).await.ok()?;

@@ -25,13 +25,20 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
 
 /// `time < 10m ago` finds the silent channels once, but no record tells that one falls silent later.
 pub(super) fn mention_silence(args: &args::Recv, status: Status) {
-    let asks = |text: &str| {
-        !text.contains("not time") && Regex::new(r"(^|[\s(])time\s*<").is_ok_and(|it| it.is_match(text))
+    let is_past = |text: &str| {
+        let before = Regex::new(r"(not\s+)?\btime\s*<=?\s*([^\s)]+)").ok()?;
+        let found =
+            before.captures(text).filter(|found| found.get(1).is_none() && !text.contains("not header"))?;
+        Some(time::parse(&found[2]).ok()?.at(time::now()) <= time::now())
     };
-    if args.current && !args.no_follow && args.filter.as_ref().map(Filter::text).is_some_and(asks) {
+    let reads_back = args.start.from.is_some() || args.start.since.is_some() || args.until.is_some();
+    if !args.no_follow
+        && !reads_back
+        && args.filter.as_ref().map(Filter::text).and_then(is_past) == Some(true)
+    {
         status.warn(
-            "`time <` in the filter matches no new record, so a channel that falls silent later is not noticed: run the command with \
-             --no-follow at intervals",
+            "`time <` in the filter matches no new record, so a channel that falls silent is not noticed: for that, run recv with \
+             --current --no-follow at intervals",
         );
     }
 }

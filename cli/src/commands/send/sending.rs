@@ -494,11 +494,13 @@ impl Sending {
     }
 
     fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
-        let why = format!("{} {}: {why}", self.word, self.sources[at].lines);
-        let refused = self.refuse(at, &why, line);
-        if refused.is_err() && self.sent == 0 && self.sources[at].builder.expects_payload_field(line) {
-            self.advice = Some("For plain JSON Lines, leave out --json (or use --key-field)".into());
-        }
+        let Source { lines, builder, .. } = &self.sources[at];
+        let advice = match self.sent == 0 && builder.expects_payload_field(line) {
+            true => ". For plain JSON Lines, leave out --json (or use --key-field)",
+            false => "",
+        };
+        let refused = self.refuse(at, &format!("{} {lines}: {why}{advice}", self.word), line);
+        self.advice.take_if(|_| !advice.is_empty());
         refused
     }
 

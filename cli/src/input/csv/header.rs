@@ -183,7 +183,7 @@ impl Columns {
         fields.len() > 1 && key.is_some_and(|(field, name)| field.trim().eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether a row is the header of other columns. It has the names in another order or case. Or it has nothing like a value, and the name of the
+    /// Returns whether a row is the header of other columns. It has only their names, but fewer, or in another order or case. Or it has nothing like a value, and the name of the
     /// key in its place with another number of fields, all names, or the first one in its place and half of them. Names that are `given` on the command line may only come in another order.
     pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
@@ -197,7 +197,7 @@ impl Columns {
             return false;
         }
         let found = self.names.iter().filter(|name| has(name)).count();
-        let is_reordered = found == self.names.len() && found == fields.len();
+        let is_reordered = found == fields.len() && (found == self.names.len() || !are_given);
         let is_changed = || {
             (found == self.names.len()
                 || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))

@@ -42,6 +42,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
         ("a,b\n1,2\nb, a\n3,4\n", r#"{"a":"1","b":"2"}|{"b":"3","a":"4"}"#),
         ("Orders;;\na;b;c\n1;;\n", r#"it is a title above the header|{"a":"1","b":"","c":""}"#),
+        ("a,b,c\nb,a\n1,2\n", r#"{"b":"1","a":"2"}"#),
         ("a,b\nB,A\n1,2\n", r#"{"B":"1","A":"2"}"#),
         ("id,yes,no\nx,yes,no\n", r#"{"id":"x","yes":"yes","no":"no"}"#),
         (

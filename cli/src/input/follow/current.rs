@@ -50,6 +50,8 @@ pub(super) struct Current {
     pub(super) tail: Vec<u8>,
     /// The file when it was read last.
     pub(super) seen: Option<Version>,
+    /// See [`Content::changed`].
+    pub(super) changed: i128,
     /// When it was modified while it was the log: older files were modified before, and newer ones later. A rotated file may get any time.
     pub(super) modified: i64,
     /// It is the log, under its own name.
@@ -110,6 +112,7 @@ impl Current {
             head,
             tail,
             seen: None,
+            changed: 0,
             modified,
             is_log: false,
             placed: None,

@@ -48,6 +48,19 @@ impl Current {
         }
     }
 
+    /// Has an export compared with what was read, if it was changed but has kept its length and its time, as `cp -p` can make it.
+    pub(super) fn notice_change(&mut self, options: &Options) -> io::Result<()> {
+        if self.is_log && rows::is_export(&self.path, options) {
+            let changed = self.content.changed()?;
+            if std::mem::replace(&mut self.changed, changed) != changed
+                && self.seen == Some(self.content.version()?)
+            {
+                self.seen.iter_mut().for_each(|seen| seen.modified = seen.modified.saturating_sub(1));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the log is compressed, and is being written anew: it cannot be read before it is whole. Says so if that lasts.
     pub(super) fn waits_for_packing(&mut self, options: &Options) -> io::Result<bool> {
         if !self.is_log || !self.content.is_gzip {

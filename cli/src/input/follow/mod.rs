@@ -390,8 +390,11 @@ impl Tail {
             }
             // Looked for before reading: what was written before the writer went on is read then.
             let next = self.next(out)?;
-            if self.current.as_mut().map_or(Ok(false), |current| current.waits_for_packing(&self.options))? {
-                return Ok(Reached::End);
+            if let Some(current) = &mut self.current {
+                current.notice_change(&self.options)?;
+                if current.waits_for_packing(&self.options)? {
+                    return Ok(Reached::End);
+                }
             }
             if self.is_truncated()? {
                 self.recover(out)?;

@@ -155,7 +155,27 @@ impl Tail {
                 return Ok(Some(found));
             }
         }
-        find(&may_be_it)
+        Ok(find(&may_be_it)?.or_else(|| self.find_grown(beside)))
+    }
+
+    /// The short file before the current one, if it has got more lines and was then compressed. Short files may begin alike, so its name
+    /// must say that it is the older one.
+    fn find_grown(&self, beside: &Beside) -> Option<(Content, PathBuf)> {
+        let current =
+            self.current.as_ref().filter(|_| beside.relation == Relation::Older && beside.line > 0)?;
+        let log = rotation::real(&self.path);
+        let own = Name::of(&current.path, &log)?;
+        let is_before = |file: &&Neighbour| match (Name::of(&file.path, &log), &own) {
+            (Some(Name::Number(number)), Name::Number(own)) => number.checked_sub(1) == Some(*own),
+            (Some(Name::Date(date)), Name::Date(own)) => date < *own,
+            _ => false,
+        };
+        let files = rotation::rotated(&self.path, &self.options.files).ok()?;
+        let file = files.iter().filter(is_before).max_by_key(|file| Name::of(&file.path, &log))?;
+        let is_it = |(content, _): &(Content, PathBuf)| {
+            content.is_gzip && beside.place(0, Hash::of(b"")).is_in(content).unwrap_or(false)
+        };
+        file.open(self.unpacks()).ok().filter(is_it)
     }
 
     pub(super) fn go_to(&mut self, note: Note, known: &Known) -> Result<Start> {
