@@ -70,11 +70,16 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
 /// Puts spaces in place of the quotes of times that the time or the event time is compared with: as text, they would compare wrongly.
 fn without_quotes_of_times(text: &str) -> Cow<'_, str> {
     let quoted = r#"'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*""#;
-    let compared = format!(r"((?:^|[\s(])(?:time|header\.event-time)\s*[<>]=?\s*)({quoted})|{quoted}");
+    let compared =
+        format!(r"((?:^|[\s(])(?:time|header\.event-time)\s*(?:[<>]=?|[=!]=)\s*)({quoted})|{quoted}");
     let Ok(compared) = Regex::new(&compared) else { return Cow::Borrowed(text) };
     compared.replace_all(text, |found: &Captures<'_>| {
         let inner = found.get(2).and_then(|value| value.as_str().get(1..value.len() - 1));
-        match inner.filter(|inner| time::parse(inner).is_ok()) {
+        let is_time = |inner: &&str| match found[1].contains(['<', '>']) {
+            true => time::parse(inner).is_ok(),
+            false => inner.parse::<jiff::Timestamp>().is_ok(),
+        };
+        match inner.filter(is_time) {
             Some(time) => format!("{} {time} ", &found[1]),
             None => found[0].to_owned(),
         }

@@ -85,8 +85,8 @@ pub(crate) struct Send {
     /// Files to send; - or nothing for stdin
     ///
     /// They are sent in this order, and gzip files are decompressed. Of a directory, the files that it has at the start are sent, in
-    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp or
-    /// .part wait for their final names.
+    /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp,
+    /// .part or the like wait for their final names.
     ///
     /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that

@@ -260,6 +260,7 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
     assert_eq!(rows[3], r#"4{"id":"4","item":"c\nd"}"#);
     let refused = dir.run("send y in/b.csv --csv --columns a,b --key-field id --listen none").code(1);
     assert!(refused.stderr.contains("--columns: it lacks"), "{}", refused.stderr);
+    dir.run_with_stdin("send y --csv --key-field station --listen none", b"station,PM2.5\nA,12\n").success();
     assert!(dir.run("send y in/b.csv --key-field id --listen none").code(1).stderr.contains("add --csv"));
 }
 

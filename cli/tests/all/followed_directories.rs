@@ -482,7 +482,7 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn no_copy_of_an_export_is_sent_that_the_channel_has() {
+fn a_copy_of_an_export_is_sent_after_the_rows_that_the_channel_has() {
     let dir = with_directory();
     let address = format!("127.0.0.1:{}", free_port());
     let serve = format!("serve --listen {address} --data-dir node");
@@ -491,7 +491,7 @@ fn no_copy_of_an_export_is_sent_that_the_channel_has() {
     dir.run(&format!("send {address}/x logs/a.csv --csv")).success();
     node.kill();
     let sender = dir.spawn(&format!("send {address}/x --follow logs --csv"));
-    for text in ["id\n1\n", "id\n2\n", "id\n3\n"] {
+    for text in ["id\n1\n", "id\n1\n2\n", "id\n3\n"] {
         fs::write(dir.path("logs/a.csv"), text).unwrap();
         wait_for_copy(&sender, text);
     }

@@ -1,7 +1,7 @@
 //! Finds JSON fields and headers in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netchan::{Node, Pattern, Received, Record, Start, Timestamp};
@@ -205,9 +205,11 @@ async fn add_latest(node: &Node, args: &args::Recv, latest: &mut Vec<(String, Re
     let target = args.target.as_str();
     if args.current && Pattern::is_meant(target) {
         let mut all = node.receiver_of(target).from(Start::Last(1)).follow(false).open().await.ok()?;
+        let mut seen = BTreeSet::new();
         while let Some(Received { channel, record }) = all.recv().await.ok()? {
-            latest.retain(|(earlier, _)| earlier != channel.as_str());
-            latest.push((channel.to_string(), record));
+            if seen.insert(channel.clone()) {
+                latest.push((channel.to_string(), record));
+            }
         }
         return Some(());
     }

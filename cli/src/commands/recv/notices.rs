@@ -26,9 +26,9 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
 /// `time < 10m ago` finds the silent channels once, but no record tells that one falls silent later.
 pub(super) fn mention_silence(args: &args::Recv, status: Status) {
     let is_past = |text: &str| {
-        let before = Regex::new(r"(not\s+)?\btime\s*<=?\s*([^\s)]+)").ok()?;
+        let before = Regex::new(r#"'[^']*'|"[^"]*"|(?:^|[\s(])(not\s+)?time\s*<=?\s*([^\s)]+)"#).ok()?;
         let found =
-            before.captures(text).filter(|found| found.get(1).is_none() && !text.contains("not header"))?;
+            before.captures_iter(text).find(|found| found.get(1).is_none() && found.get(2).is_some())?;
         Some(time::parse(&found[2]).ok()?.at(time::now()) <= time::now())
     };
     let reads_back = args.start.from.is_some() || args.start.since.is_some() || args.until.is_some();

@@ -115,7 +115,7 @@ impl Continuing<'_> {
             let (tail, start) = if from_start {
                 (Tail::from_start(path, options, beginning), Start::default())
             } else {
-                beginning.versions.drop_sent(&known, || {
+                beginning.versions.set_reached(&known, || {
                     sent.iter().flat_map(|sent| sent.others().into_iter().chain([sent.clone()])).collect()
                 });
                 if let Some(sent) = &sent {

@@ -38,9 +38,12 @@ impl KeyColumn {
 
     /// Returns whether a row with these names has the key, and is no part of a title such as `ID,4711`.
     fn is_of_header(&self, columns: &Columns) -> bool {
-        let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
         self.is_in(columns)
-            && (is_spelt_so && columns.names.len() != 2 || !columns.names.iter().any(|name| is_value(name)))
+            && (columns.names.len() != 2
+                || !columns
+                    .names
+                    .iter()
+                    .any(|name| is_figure(name) && !name.starts_with(char::is_alphabetic)))
     }
 
     /// Reads a header.
@@ -96,12 +99,14 @@ pub(super) fn has_digits_as(name: &str, field: &str) -> bool {
     runs(name).contains(&'0') && runs(name) == runs(field)
 }
 
+/// Returns whether a text is a number, a date or a time.
+fn is_figure(text: &str) -> bool {
+    text.contains(|c: char| c.is_ascii_digit())
+        && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
+}
+
 /// Returns whether a name of a column is a number, a date, a time, or an ID such as `ORD-1001` or a UUID.
 pub(super) fn is_value(name: &str) -> bool {
-    let is_figure = |text: &str| {
-        text.contains(|c: char| c.is_ascii_digit())
-            && text.chars().all(|c| c.is_ascii_digit() || " +-.,:/TZ".contains(c))
-    };
     let number = name.trim_start_matches(|c: char| c.is_ascii_uppercase());
     let is_hex = name.len() >= MIN_HEX
         && name.contains(|c: char| c.is_ascii_digit())

@@ -48,15 +48,17 @@ impl Current {
         }
     }
 
-    /// Has an export compared with what was read, if it was changed but has kept its length and its time, as `cp -p` can make it.
+    /// Compares an export with what was read, if it was changed but has kept its length and its time, as `cp -p` can make it.
     pub(super) fn notice_change(&mut self, options: &Options) -> io::Result<()> {
-        if self.is_log && rows::is_export(&self.path, options) {
-            let changed = self.content.changed()?;
-            if std::mem::replace(&mut self.changed, changed) != changed
-                && self.seen == Some(self.content.version()?)
-            {
-                self.seen.iter_mut().for_each(|seen| seen.modified = seen.modified.saturating_sub(1));
-            }
+        if !self.is_log || !rows::is_export(&self.path, options) {
+            return Ok(());
+        }
+        let changed = self.content.changed()?;
+        if std::mem::replace(&mut self.changed, changed) != changed
+            && self.seen == Some(self.content.version()?)
+        {
+            self.is_edited |= window_before(&self.content, self.offset).is_ok_and(|tail| tail != self.tail)
+                || self.rows.differ_in(&self.content);
         }
         Ok(())
     }

@@ -171,6 +171,11 @@ impl Tail {
             _ => false,
         };
         let files = rotation::rotated(&self.path, &self.options.files).ok()?;
+        // Numbers that count up with age begin at 0 or 1.
+        let has = |number| files.iter().any(|file| Name::of(&file.path, &log) == Some(Name::Number(number)));
+        if matches!(own, Name::Number(own) if own > 1 && !has(own - 1)) {
+            return None;
+        }
         let file = files.iter().filter(is_before).max_by_key(|file| Name::of(&file.path, &log))?;
         let is_it = |(content, _): &(Content, PathBuf)| {
             content.is_gzip && beside.place(0, Hash::of(b"")).is_in(content).unwrap_or(false)

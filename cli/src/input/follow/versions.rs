@@ -35,8 +35,11 @@ pub(crate) struct Versions(Arc<Mutex<Option<Copies>>>);
 #[derive(Debug)]
 struct Copies {
     dir: SavedPlace,
-    /// A file with this place was sent, at least in part.
+    /// A file that ends at this place was sent, and needs no copy.
     sent: Option<Place>,
+    /// The places in any file up to which the channel has its rows.
+    reached: Vec<Place>,
+    has_warned: bool,
     since: Instant,
     status: Status,
     /// The export at the last look, and whether that version was dealt with.
@@ -48,10 +51,11 @@ struct Copies {
 impl Versions {
     /// For the export whose place is saved in `dir`, and was `sent` when the command began.
     pub(crate) fn keep(dir: SavedPlace, sent: Option<Place>, status: Status) -> Versions {
-        let sent = sent.filter(|place| place.offset > 0);
         Versions(Arc::new(Mutex::new(Some(Copies {
             dir,
             sent,
+            reached: Vec::new(),
+            has_warned: false,
             since: Instant::now(),
             status,
             last: None,
@@ -59,26 +63,19 @@ impl Versions {
         }))))
     }
 
-    /// Drops the copies of which the channel has rows, as it knows or one of this machine's `lists` does. Blocks.
-    pub(crate) fn drop_sent(&self, known: &Known, lists: impl FnOnce() -> Vec<SentLog>) {
+    /// Notes which rows the channel has, as it knows or one of this machine's `lists` does. Blocks.
+    pub(crate) fn set_reached(&self, known: &Known, lists: impl FnOnce() -> Vec<SentLog>) {
         let mut copies = self.copies();
-        let Some(Copies { all, .. }) = copies.as_mut().filter(|copies| !copies.all.is_empty()) else {
-            return;
-        };
-        let lists = lists();
-        let is_noted = |copy: &Content| match known.note.parse() {
-            Ok(Note::Place { sequence, place }) => {
-                (place.offset > 0 || known.sequence > sequence) && place.is_in(copy).unwrap_or(false)
-            }
-            _ => false,
-        };
-        let is_listed = |copy: &Content| {
-            lists
-                .iter()
-                .flat_map(|list| &list.files)
-                .any(|sent| sent.place.line + sent.more > 1 && sent.is_start_of(copy))
-        };
-        all.retain(|copy| !is_noted(copy) && !is_listed(copy));
+        let Some(copies) = copies.as_mut().filter(|copies| !copies.all.is_empty()) else { return };
+        let mut places: Vec<_> =
+            lists().into_iter().flat_map(|list| list.files).map(|sent| (sent.place, sent.more)).collect();
+        if let Ok(Note::Place { sequence, place }) = known.note.parse() {
+            places.push((place, known.sequence.saturating_sub(sequence)));
+        }
+        // After a kill, the channel has an unknown number of lines after the place. The history reports such a copy as lost.
+        let is_doubtful = |copy: &Content| places.iter().any(|(place, more)| *more > 0 && has(copy, place));
+        copies.all.retain(|copy| !is_doubtful(copy));
+        copies.reached = places.into_iter().map(|(place, _)| place).filter(|place| place.line > 1).collect();
     }
 
     /// Bytes that the copies count as.
@@ -122,10 +119,10 @@ impl Copies {
         io::copy(&mut (&file).take(version.len), &mut copy)?;
         let copy = Content::new(copy, true)?;
         let is_whole = Version::of(&file.metadata()?) == version && packed::damage(&copy, log).is_none();
-        if is_whole && !self.sent.as_ref().map_or(Ok(false), |place| place.is_in(&copy))? {
+        if is_whole && !self.sent.as_ref().is_some_and(|place| ends_at(&copy, place)) {
             self.all.pop_if(|last| is_start_of(last, &copy));
             self.all.push(copy);
-            if self.all.len() == 2 {
+            if self.all.len() > 1 && !std::mem::replace(&mut self.has_warned, true) {
                 self.status.warn(format_args!(
                     "{} was replaced while the channel is out of reach: its earlier versions are kept for it, but only while this command runs",
                     log.display()
@@ -139,7 +136,9 @@ impl Copies {
 impl Tail {
     /// Ends the copying, and hands over the rows of the copies that no file has any more. To be called before the log is read.
     pub(super) fn read_versions(&mut self, out: Out<'_>) -> Result<()> {
-        let Some(Copies { all: mut rest, .. }) = self.versions.copies().take() else { return Ok(()) };
+        let Some(Copies { all: mut rest, reached, .. }) = self.versions.copies().take() else {
+            return Ok(());
+        };
         if rest.is_empty()
             || self.is_left.load(Ordering::Relaxed)
             || !rows::is_export(&self.path, &self.options)
@@ -151,7 +150,8 @@ impl Tail {
         // An export may be caught while it is written, or come again with more rows.
         let mut all = Vec::new();
         while let Some(copy) = rest.pop() {
-            match log.iter().chain(&all).any(|later| is_start_of(&copy, later)) {
+            let is_sent = reached.iter().any(|place| ends_at(&copy, place));
+            match is_sent || log.iter().chain(&all).any(|later| is_start_of(&copy, later)) {
                 true => self.history.pass(&copy),
                 false => all.insert(0, copy),
             }
@@ -174,8 +174,22 @@ impl Tail {
         name.as_mut_os_string().push(" (earlier version)");
         for copy in all {
             self.history.pass(&copy);
-            Current::after(i64::MAX, copy, name.clone(), false)?.read(&self.options, End::Last, out)?;
+            let start = reached
+                .iter()
+                .filter(|place| has(&copy, place))
+                .map(|place| (place.offset, place.line))
+                .max();
+            let (offset, line) = start.unwrap_or_default();
+            Current::new(copy, name.clone(), offset, line)?.read(&self.options, End::Last, out)?;
         }
         Ok(())
     }
+}
+
+fn has(copy: &Content, place: &Place) -> bool {
+    place.is_in(copy).unwrap_or(false)
+}
+
+fn ends_at(copy: &Content, place: &Place) -> bool {
+    copy.len().is_ok_and(|len| len == place.offset) && has(copy, place)
 }
