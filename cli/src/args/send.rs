@@ -90,7 +90,7 @@ pub(crate) struct Send {
     ///
     /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
-    /// is moved within the given directories goes on where it was.
+    /// is moved within the given directories goes on where it was. If a link to a directory in FILE's path is pointed elsewhere, the files there are followed too.
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
@@ -211,7 +211,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other

@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::args;
+use crate::args::time::{self, When};
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::partitions::{has_partitions, partitions};
@@ -30,6 +31,9 @@ use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+
+/// The copy of a record of this age has a time that may mislead.
+const OLD: Duration = Duration::from_secs(60);
 
 /// Records that are taken from the receiver at a time.
 const BATCH: usize = 1024;
@@ -150,6 +154,14 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
         if let Some(oldest) = oldest.filter(|oldest| is_new && *oldest > Offset(0)) {
             status.warn(format_args!(
                 "{from} has no records before offset {oldest}: the record there gets the next offset of {to}, and so on"
+            ));
+        }
+        let is_old = |record: &Record| {
+            record.event_time().is_none() && record.timestamp < When::Ago(OLD).at(time::now())
+        };
+        if is_new && first.iter().flatten().take(1).any(is_old) {
+            status.tell(format_args!(
+                "the records of {to} get the time of copying. To keep earlier times in copies, send with --event-time now"
             ));
         }
         if !args.keeping.given.is_empty() {

@@ -9,6 +9,8 @@ use crate::args::time::{self, Clock, TimeUnit};
 use crate::args::time_format::{Known, TimeFormat};
 use crate::input::json;
 
+/// Nanoseconds by which the clock of a writer may be ahead.
+const AHEAD: i64 = 300_000_000_000;
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
 /// Where a number of seconds ends up that is read as a smaller unit, in nanoseconds.
@@ -32,6 +34,8 @@ pub(crate) struct LineTimes {
     run: u64,
     /// A warning was given that a time may be wrong.
     has_doubted: bool,
+    /// No earlier time is in the future, or one was reported.
+    latest: Timestamp,
     warning: Option<String>,
 }
 
@@ -75,6 +79,7 @@ impl LineTimes {
             counts: Counts::default(),
             run: 0,
             has_doubted: false,
+            latest: Timestamp::MIN,
             warning: None,
         }
     }
@@ -112,6 +117,16 @@ impl LineTimes {
                     time::rfc3339(time),
                     path.join(".")
                 ));
+            }
+            if time > self.latest {
+                self.latest = time::now().plus_nanos(AHEAD);
+                if time > self.latest {
+                    self.latest = Timestamp(i64::MAX);
+                    self.warning = Some(format!(
+                        "the event time {} is in the future: if that is wrong, check the clock and the time zone of its writer",
+                        time::rfc3339(time)
+                    ));
+                }
             }
             if let Place::InText { known, .. } = &self.place
                 && let Some(zone) = known.unclear_zone()

@@ -3,6 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 
+use crate::disks::shell;
 use crate::program::{Process, TestDir, wait_until};
 use crate::sigkill::free_port;
 
@@ -511,4 +512,39 @@ fn wait_for_copy(sender: &Process, text: &str) {
                 && fs::read_to_string(fd).is_ok_and(|copy| copy == text)
         })
     });
+}
+
+#[test]
+fn logs_behind_a_link_are_followed_when_it_points_to_the_next_release() {
+    for given in ["live/app.log", "live/*.log", "live/"] {
+        let dir = TestDir::new();
+        let deploy = |to: u32| {
+            shell(&dir, &format!("mkdir r{to}; echo new{to} >r{to}/app.log; echo last{to} >>live/app.log; ln -sfn r{to} live")).success();
+        };
+        shell(&dir, "mkdir r1; ln -s r1 live; echo first >live/app.log").success();
+        let sender = follow(&dir, given);
+        wait_for(&dir, "x", "first");
+        deploy(2);
+        wait_for(&dir, "x", "first last2 new2");
+        sender.kill();
+        deploy(3);
+        let _sender = follow(&dir, given);
+        wait_for(&dir, "x", "first last2 last3 new2 new3");
+    }
+}
+
+#[test]
+fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    append(&dir, "a.log", "1\n");
+    let mut sender = dir.spawn(&format!("send {address}/x --follow logs --acks"));
+    sender.wait_for_stdout(2);
+    node.kill();
+    append(&dir, "b.log", "2\n");
+    wait_until("the file is seen", || has_saved(&dir, "b.log"));
+    fs::remove_file(dir.path("logs/b.log")).unwrap();
+    sender.signal("TERM");
+    sender.wait_for_line("b.log is gone, and not sent yet");
 }

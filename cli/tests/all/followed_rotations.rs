@@ -475,3 +475,18 @@ fn a_short_file_that_gets_late_lines_and_is_compressed_is_not_sent_again() {
     lines.sort();
     assert_eq!(lines, ["1", "2", "3", "late"]);
 }
+
+#[test]
+fn resume_knows_rotated_files_of_a_plain_send_after_the_next_rotation() {
+    let dir = TestDir::new();
+    let script = "rotate() { for n in 3 2; do mv app.log.$n.gz app.log.$((n + 1)).gz; done; mv app.log.1 app.log.2; gzip app.log.2; \
+                  mv app.log app.log.1; sleep 0.1; echo $1 >app.log; }; send() { $NC send $@ --listen none; }; set +e; \
+                  echo 1 >app.log; rotate 2; rotate 3; rotate 4; send all app.log*; send other app.log* --resume; rotate 5; \
+                  send one app.log.1; send all app.log* --resume && send one app.log* --resume";
+    shell(&dir, script).success();
+    for channel in ["all", "one"] {
+        let mut lines = dir.run(&format!("recv {channel} --from earliest --no-follow")).success().lines();
+        lines.sort();
+        assert_eq!(lines, ["1", "2", "3", "4", "5"], "{channel}");
+    }
+}

@@ -12,8 +12,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::notices::ANSWER_TIME;
+use super::source::is_future;
 use crate::args::format::{Field, Part};
-use crate::args::{self, By};
+use crate::args::{self, By, time};
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
@@ -50,6 +51,10 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
         if args.current && !filter.contains(EVENT_TIME) && record.event_time().as_ref().is_some_and(is_late) {
             let hint = "the current value was sent late. `time` is the time of sending: to find old values, filter by header.event-time";
+            channels_of.entry(hint.into()).or_default().push(channel.clone());
+        }
+        if args.current && record.event_time().is_some_and(|at| is_future(at, time::now())) {
+            let hint = "the event time of the current value is in the future, so that it does not look old when it is";
             channels_of.entry(hint.into()).or_default().push(channel.clone());
         }
         let json = serde_json::from_slice(&record.payload);

@@ -229,7 +229,7 @@ impl Continuing<'_> {
         let log = Log { rotated: files.paths(), ..log };
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. To add such files at any time, each line once, run `netchan send {target} {} \
+                "{files} older than this first run, and left out. To add such files, each line once but after the newer ones (recv --last and --current then show them), run `netchan send {target} {} \
                  --resume{}`",
                 log.pattern(),
                 repeated_options(std::env::args_os())

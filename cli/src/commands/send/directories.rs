@@ -3,19 +3,20 @@
 //! A thread reads the directories, so that a log's first place is saved also while the channel is out of reach. [`Opener`] then asks the
 //! channel about the log, and gives it to the thread that reads all logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::future::pending;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc as thread_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc as thread_channel};
 
 use anyhow::{Result, anyhow, ensure};
 use netchan::Target;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::continuing::Continuing;
+use super::links::Links;
 use super::logs::{
     Given, MAX_TAILS, TailInput, command_place, group, registered_as, resolved, saved_place, written,
 };
@@ -41,11 +42,22 @@ pub(super) enum Found {
 /// The paths of all logs that are followed, or will be.
 pub(super) type Paths = watch::Receiver<Arc<[PathBuf]>>;
 
+/// The logs that have appeared, and for which the channel has not answered yet.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unopened(Arc<Mutex<BTreeSet<PathBuf>>>);
+
+impl Unopened {
+    pub(super) fn paths(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// The logs that appear and disappear in followed directories.
 #[derive(Debug)]
 pub(super) struct Changes {
     pub(super) found: mpsc::Receiver<Result<Found>>,
     pub(super) paths: Paths,
+    pub(super) unopened: Unopened,
 }
 
 /// What the reading thread is to do with the file of a sender.
@@ -55,13 +67,13 @@ pub(super) enum Order {
     Close(usize, oneshot::Sender<()>),
 }
 
-/// The directory or the pattern that a FILE of `--follow` stands for, if it is no file.
+/// The directory or the pattern that a FILE of `--follow` stands for, if it is no file, with the links in its path.
 ///
 /// # Errors
 /// It cannot be followed.
 fn directory(file: &Path) -> Result<Option<Directory>> {
     if file.is_dir() {
-        return Ok(Some(Directory { path: resolved(file)?, pattern: PathBuf::new() }));
+        return Ok(Some(Directory { path: file.to_owned(), pattern: PathBuf::new() }));
     }
     let star = file.iter().position(|name| name.as_bytes().contains(&b'*'));
     let Some(star) = star.filter(|_| !file.exists()) else { return Ok(None) };
@@ -76,7 +88,7 @@ fn directory(file: &Path) -> Result<Option<Directory>> {
     if let (Ok(below), Some(home)) = (dir.strip_prefix("~"), std::env::home_dir()) {
         dir = home.join(below);
     }
-    Ok(Some(Directory { path: resolved(&dir)?, pattern }))
+    Ok(Some(Directory { path: dir, pattern }))
 }
 
 /// The logs of `--follow` that there are now, and what will change if it is given directories or patterns.
@@ -90,13 +102,25 @@ pub(super) fn followed(
     status: Status,
 ) -> Result<(Vec<TailInput>, Option<Changes>)> {
     wait_for_other_sender(args, target, status);
-    let (mut all, mut files) = (Vec::new(), Vec::new());
+    let (mut all, mut files, mut given) = (Vec::new(), Vec::new(), Vec::new());
     for file in &args.files {
         match directory(file)? {
-            Some(directory) => all.push(directory),
-            None => files.push(file.clone()),
+            Some(dir) => {
+                all.push(Directory { path: resolved(&dir.path)?, ..dir.clone() });
+                given.push(dir);
+            }
+            None => {
+                let names = file.parent().zip(file.file_name());
+                given.extend(
+                    names.map(|(dir, name)| Directory { path: dir.to_owned(), pattern: name.into() }),
+                );
+                files.push(file.clone());
+            }
         }
     }
+    let (links, earlier) = Links::new(given, command_place(args, target));
+    all.extend(earlier);
+    let is_fixed = all.is_empty() && links.is_empty();
     let Given { paths, named, .. } = Given::new(&files, args, status)?;
     let (logs, named) = group(paths, &named, args)?;
     logs.iter()
@@ -113,9 +137,11 @@ pub(super) fn followed(
             Box::new(move |path| saved_place(path, &args, &target))
         },
     };
-    let directories = Directories::new(all.clone(), rules, status);
+    let directories = Directories::new(all, rules, status);
     let mut scanner = Scanner {
         directories,
+        links,
+        unopened: Unopened::default(),
         watcher: Watcher::start()?,
         paths: watch::Sender::new(Arc::default()),
         is_left: BTreeMap::new(),
@@ -146,12 +172,12 @@ pub(super) fn followed(
         ));
     }
     scanner.args.from_start = false;
-    if all.is_empty() {
+    if is_fixed {
         return Ok((tails, None));
     }
-    let paths = scanner.paths.subscribe();
+    let (paths, unopened) = (scanner.paths.subscribe(), scanner.unopened.clone());
     let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(missing, &out))?;
-    Ok((tails, Some(Changes { found, paths })))
+    Ok((tails, Some(Changes { found, paths, unopened })))
 }
 
 /// Blocks while the same command runs already: the two would take the files from each other.
@@ -168,6 +194,8 @@ fn wait_for_other_sender(args: &args::Send, target: &Target, status: Status) {
 /// Reads the directories, and looks at their new logs. Blocks.
 struct Scanner {
     directories: Directories,
+    links: Links,
+    unopened: Unopened,
     watcher: Watcher,
     paths: watch::Sender<Arc<[PathBuf]>>,
     /// The flag of each log, which reaches its reader also while the channel holds up all messages.
@@ -181,8 +209,20 @@ impl Scanner {
     /// `found` is what the first scan has left to do.
     fn run(mut self, mut found: Vec<Found>, out: &mpsc::Sender<Result<Found>>) {
         while !out.is_closed() {
-            found.into_iter().for_each(|found| drop(out.blocking_send(Ok(found))));
+            for found in found {
+                if let Found::New(input) = &found {
+                    self.unopened.paths().insert(input.log.path.clone());
+                }
+                let _ = out.blocking_send(Ok(found));
+            }
             std::thread::sleep(SCAN_INTERVAL);
+            for dir in self.links.take_new() {
+                self.status.tell(format_args!(
+                    "a link points to {} now: following the files there too",
+                    dir.path.display()
+                ));
+                self.directories.add(dir);
+            }
             found = match self.scan() {
                 Ok(found) => found,
                 Err(error) => return drop(out.blocking_send(Err(error))),
@@ -199,6 +239,9 @@ impl Scanner {
             let is_left = matches!(change, Change::Left(_));
             found.push(match change {
                 Change::Gone(log) | Change::Left(log) => {
+                    if is_left {
+                        self.unopened.paths().remove(&log);
+                    }
                     self.is_left.remove(&log).inspect(|flag| flag.store(is_left, Ordering::Relaxed));
                     Found::Gone(log)
                 }
@@ -243,7 +286,11 @@ impl Opener<'_> {
         let Some(mut opener) = opener else { return pending().await };
         while let Some(found) = opener.changes.found.recv().await {
             match found? {
-                Found::New(input) => opener.open(*input).await?,
+                Found::New(input) => {
+                    let log = input.log.path.clone();
+                    opener.open(*input).await?;
+                    opener.changes.unopened.paths().remove(&log);
+                }
                 Found::Missing(missing) => opener.report_unsent(&missing).await?,
                 Found::Gone(log) => {
                     let Some(at) = opener.numbers.remove(&log) else { continue };

@@ -8,7 +8,7 @@ use netchan::Target;
 use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
-use super::directories::{Changes, Opener, Order, Paths, followed};
+use super::directories::{Changes, Opener, Order, Paths, Unopened, followed};
 use super::logs::{TailInput, mention_sent, split, written};
 use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
@@ -85,6 +85,12 @@ impl Input {
     pub(super) fn paths(&self) -> Option<Paths> {
         let Input::Tails(_, Some(changes)) = self else { return None };
         Some(changes.paths.clone())
+    }
+
+    /// Those of them that wait for the channel.
+    pub(super) fn unopened(&self) -> Unopened {
+        let Input::Tails(_, Some(changes)) = self else { return Unopened::default() };
+        changes.unopened.clone()
     }
 
     /// A progress bar over the files, if a person watches and their length is known.

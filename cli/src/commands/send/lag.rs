@@ -13,18 +13,21 @@ use netchan::AckFuture;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::continuing::Begin;
-use super::directories::Paths;
+use super::directories::{Paths, Unopened};
 use super::logs::TailInput;
 use crate::input::follow::Place;
 use crate::terminal::status::Status;
-use crate::terminal::units::{bytes, counted};
+use crate::terminal::units::{bytes, counted, files_are};
 
 /// Places of a file that are remembered until the records before them are durable.
 const MAX_PLACES: usize = 1024;
 
 /// How far each file is sent.
 #[derive(Clone)]
-pub(super) struct Lag(Arc<Mutex<BTreeMap<usize, File>>>);
+pub(super) struct Lag {
+    files: Arc<Mutex<BTreeMap<usize, File>>>,
+    unopened: Unopened,
+}
 
 struct File {
     path: PathBuf,
@@ -50,12 +53,13 @@ impl Lag {
     pub(super) fn report_on_signal(
         tails: Option<&[TailInput]>,
         all: Option<Paths>,
+        unopened: Unopened,
         skips_invalid: bool,
         status: Status,
     ) -> Result<Lag> {
-        let Some(tails) = tails else { return Ok(Lag(Arc::default())) };
+        let Some(tails) = tails else { return Ok(Lag { files: Arc::default(), unopened }) };
         let files = tails.iter().map(|tail| File::new(tail.log.path.clone(), tail.place.clone()));
-        let lag = Lag(Arc::new(Mutex::new(files.enumerate().collect())));
+        let lag = Lag { files: Arc::new(Mutex::new(files.enumerate().collect())), unopened };
         let mut asked = signal(SignalKind::user_defined1())?;
         let reported = lag.clone();
         tokio::spawn(async move {
@@ -112,14 +116,37 @@ impl Lag {
         file.pending.push_back((durable, sent, count as u64 + merged.map_or(0, |(.., count)| count)));
     }
 
+    /// Names the logs that have appeared while the channel did not answer.
+    pub(super) fn mention_unopened(&self, status: Status) {
+        if let Some(files) = files_are(&self.unopened_logs(true)) {
+            status.warn(format_args!(
+                "{files} not sent yet, since the channel has not answered: keep such files"
+            ));
+        }
+        self.mention_gone(status);
+    }
+
+    fn mention_gone(&self, status: Status) {
+        if let Some(files) = files_are(&self.unopened_logs(false)) {
+            status.warn(format_args!(
+                "{files} gone, and not sent yet: when this command ends, such files are lost"
+            ));
+        }
+    }
+
+    fn unopened_logs(&self, exist: bool) -> Vec<PathBuf> {
+        self.unopened.paths().iter().filter(|log| log.exists() == exist).cloned().collect()
+    }
+
     /// `all` are the logs of followed directories, of which some may have no sender yet.
     fn report(&self, all: &[PathBuf], skips_invalid: bool, status: Status) {
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
-        for log in all.iter().filter(|log| !paths.contains(log)) {
+        self.mention_gone(status);
+        for log in all.iter().filter(|log| !paths.contains(log) && log.exists()) {
             if let Ok(left) = Place::bytes_after(None, log, all) {
                 status.warn(format_args!(
-                    "{}: up to {} are not in the channel: it has just appeared, or an earlier message says why it is left out",
+                    "{}: up to {} are not in the channel: it has just appeared, the channel has not answered, or an earlier message says why it is left out",
                     log.display(),
                     bytes(left)
                 ));
@@ -161,7 +188,7 @@ impl Lag {
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<usize, File>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

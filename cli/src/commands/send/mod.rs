@@ -5,7 +5,7 @@
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that. [`namesake`] looks for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
-//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs. The [`stand_in`] serves while `serve` is down.
+//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
 mod acks;
 mod command_line;
@@ -18,6 +18,7 @@ mod full;
 mod input;
 mod invalid;
 mod lag;
+mod links;
 mod logs;
 mod message;
 mod named_fields;
@@ -89,7 +90,13 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let input = Input::open(&args, &target, status)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
-    let lag = Lag::report_on_signal(input.tails(), input.paths(), args.skip_invalid.is_some(), status)?;
+    let lag = Lag::report_on_signal(
+        input.tails(),
+        input.paths(),
+        input.unopened(),
+        args.skip_invalid.is_some(),
+        status,
+    )?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
@@ -128,7 +135,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         status.say(format_args!("the channel already has {known} of the input: continuing from there"));
     }
 
-    let mut sending = Sending::new(senders, &begins, &builder, &args, lag, progress, status)?;
+    let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
@@ -139,6 +146,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
+    lag.mention_unopened(status);
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
     }

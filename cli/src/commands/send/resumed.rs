@@ -9,7 +9,7 @@ use netchan::Target;
 use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place, split};
 use crate::args;
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Log, Registered, SentLog, modified};
+use crate::input::follow::{self, Backlog, Log, Registered, SavedPlace, SentLog, modified};
 use crate::terminal::status::Status;
 use crate::terminal::units::files_are;
 
@@ -138,7 +138,11 @@ fn take_backlog(
     let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
     for (log, mut files) in by_log {
         if let Some(saved) = saved_place(&log, args, target) {
-            let lists = || SentLog::all(&saved).filter(|_| args.source.is_none() && paths.contains(&log));
+            let lists = || {
+                lists_of(&saved, args, target)
+                    .into_iter()
+                    .filter(|_| args.source.is_none() && paths.contains(&log))
+            };
             match SentLog::load(saved.clone()) {
                 Some(own) => ensure!(
                     own.has_split(&split(args))
@@ -192,6 +196,17 @@ fn take_backlog(
         }
     }
     Ok(found)
+}
+
+/// This machine's lists for the channel. If none was made under this address of it, those of all channels: it may have had another.
+fn lists_of(saved: &SavedPlace, args: &args::Send, target: &Target) -> Vec<SentLog> {
+    let mut lists: Vec<SentLog> = SentLog::all(saved).collect();
+    let is_own = |list: &&SentLog| {
+        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
+    };
+    let channels: Vec<_> = lists.iter().filter(is_own).map(|list| list.channel).collect();
+    lists.retain(|list| channels.is_empty() || channels.contains(&list.channel));
+    lists
 }
 
 /// Has this machine remember `logs`, and returns what it knew of them.

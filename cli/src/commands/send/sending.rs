@@ -238,7 +238,9 @@ impl Sending {
         let count = durable
             .map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)))
             .filter(|count| *count > 0)
-            .map(|count| format!(" (at least {count} were acknowledged)"));
+            .map(|count| {
+                format!(" (at least {count} {} acknowledged)", if count == 1 { "was" } else { "were" })
+            });
         let next = if self.has_tails {
             "; the next run sends the rest, as far as the files still have it"
         } else {

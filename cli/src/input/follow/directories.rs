@@ -143,22 +143,9 @@ pub(crate) struct Directories {
 impl Directories {
     /// Nothing is followed before the first scan.
     pub(crate) fn new(all: Vec<Directory>, rules: Rules, status: Status) -> Directories {
-        let load = |dir: Directory| {
-            let place = (rules.place_of)(&dir.path.join(&dir.pattern));
-            let (saved, last_change) = place.as_ref().and_then(SavedPlace::read).unzip();
-            Watched { dir, place, saved, last_change: last_change.unwrap_or(i64::MAX), skipped: Vec::new() }
-        };
-        let all: Vec<_> = all.into_iter().map(load).collect();
-        let mut logs = BTreeMap::new();
-        for (of, Watched { saved, .. }) in all.iter().enumerate() {
-            let followed =
-                |(path, entry)| (path, Followed { of, entry, is_open: false, missing_since: None });
-            logs.extend(registry::decode(saved.as_deref().unwrap_or_default()).into_iter().map(followed));
-        }
-        logs.retain(|path, _| !rules.named.contains(path));
-        let (left_out, waiting, candidates, unread) = Default::default();
-        Directories {
-            all,
+        let (logs, left_out, waiting, candidates, unread) = Default::default();
+        let mut directories = Directories {
+            all: Vec::new(),
             written: vec![None; rules.written.len()],
             rules,
             logs,
@@ -170,7 +157,28 @@ impl Directories {
             is_first_scan: true,
             gone_time: GONE_TIME,
             status,
+        };
+        all.into_iter().for_each(|dir| directories.add(dir));
+        directories
+    }
+
+    /// Follows another directory from the next scan on. Blocks.
+    pub(crate) fn add(&mut self, dir: Directory) {
+        let place = (self.rules.place_of)(&dir.path.join(&dir.pattern));
+        let (saved, last_change) = place.as_ref().and_then(SavedPlace::read).unzip();
+        let of = self.all.len();
+        for (path, entry) in registry::decode(saved.as_deref().unwrap_or_default()) {
+            if !self.rules.named.contains(&path) && self.logs.get(&path).is_none_or(|log| !log.is_open) {
+                self.logs.insert(path, Followed { of, entry, is_open: false, missing_since: None });
+            }
         }
+        self.all.push(Watched {
+            dir,
+            place,
+            saved,
+            last_change: last_change.unwrap_or(i64::MAX),
+            skipped: Vec::new(),
+        });
     }
 
     /// The logs that are followed, or will be, with the named ones.

@@ -40,6 +40,13 @@ impl SentLog {
         let is_it =
             |content: &Content| Ok((is_here || self.has_moved(last, content)) && last.is_start_of(content));
         let found = rotation::find(log, Some(last.place.file), *split != Split::Whole, others, is_it).ok()?;
+        if self.is_once()
+            && Log::of_rotated(log).is_some()
+            && found.as_ref().is_some_and(|(_, path)| path != log)
+        {
+            // The name of a rotated file is that of no log: the next rotation has given it to another file.
+            return None;
+        }
         // What has become of the file behind a new link is found out as after any restart.
         let is_linked = is_here && self.path != log && !self.is_once();
         (found.is_some() || is_linked).then(|| (last, found.map(|(content, _)| content)))
@@ -64,7 +71,12 @@ impl SentLog {
         let (log, modified) = (self.resolved(), content.version().ok()?.modified);
         let is_rotated = rotation::is_rotated(file, &log)
             && (!rotation::may_be_another(file, &log) || Log::alone(log.clone()).has_usual_name(file));
-        let is_named = is_rotated || rotation::unpacked(file).is_some_and(|plain| plain == log);
+        let is_of_same_log = self.is_once()
+            && Log::of_rotated(&log).is_some_and(|log| {
+                Log::of_rotated(file) == Some(log.clone()) && Log::alone(log).has_usual_name(file)
+            });
+        let is_named =
+            is_rotated || is_of_same_log || rotation::unpacked(file).is_some_and(|plain| plain == log);
         let is_it = |(_, sent): &(usize, &SentFile)| {
             let has_moved = self.has_moved(sent, &content);
             sent.place.split == Hash::of_split(split)

@@ -99,6 +99,13 @@ impl SavedPlace {
         SavedPlace { path: self.path.with_extension(extension) }
     }
 
+    /// Returns whether both are files of the same log.
+    pub(crate) fn is_beside(&self, other: &SavedPlace) -> bool {
+        let [own, other] =
+            [self, other].map(|saved| rotation::name(&saved.path).split(|byte| *byte == b'.').next());
+        own == other
+    }
+
     /// The files of all logs that have this extension.
     pub(super) fn all(&self, extension: &str) -> Vec<SavedPlace> {
         let entries = self.path.parent().and_then(|dir| fs::read_dir(dir).ok()).into_iter().flatten();

@@ -34,7 +34,7 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(crate) struct SentLog {
     saved: SavedPlace,
-    pub(super) channel: LogId,
+    pub(crate) channel: LogId,
     /// `None` if the records were written without a connection.
     pub(crate) producer: Option<ProducerId>,
     /// That of all bytes, if the file was sent without `--resume` and `--follow`.
