@@ -259,7 +259,7 @@ pub(crate) struct Recv {
     /// Save the position in this file, and continue there
     ///
     /// A saved position overrides --from, --since, --last and --current. Even a run that receives nothing saves where it started, so
-    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock.
+    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current it saves nothing, and the next run counts back anew.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.

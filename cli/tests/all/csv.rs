@@ -273,6 +273,8 @@ fn a_row_with_the_name_of_the_key_in_its_column_is_another_header_or_is_named() 
     let rows = dir.run("recv x --from earliest --no-follow --format %k%j{city}").success();
     assert_eq!(rows.lines(), ["w1", "w2Rome", "idJava"]);
     assert!(said.contains("row 5: it is sent as values"), "{said}");
+    let titled = dir.run_with_stdin("send y --csv --key-field id --listen none", b"Sorted by,ID\nID,item\n");
+    assert!(titled.stderr.contains("remove the title"), "{}", titled.stderr);
 }
 
 #[test]

@@ -534,6 +534,25 @@ fn logs_behind_a_link_are_followed_when_it_points_to_the_next_release() {
 }
 
 #[test]
+fn a_log_that_two_releases_share_is_sent_once() {
+    let dir = TestDir::new();
+    let files = "mkdir r1 r2; echo 1 >app.log; ln -s ../app.log r1/; ln -s ../app.log r2/; ln -s r1 live";
+    shell(&dir, files).success();
+    let mut sender = follow(&dir, "live/app.log live/other.log");
+    wait_for(&dir, "x", "1");
+    shell(&dir, "ln -sfn r2 live; echo 2 >>app.log; echo 3 >live/other.log").success();
+    wait_for(&dir, "x", "1 2 3");
+    sender.signal("TERM");
+    sender.wait_for_line("stopped after 3 lines");
+    sender.wait();
+    shell(&dir, "echo 4 >>app.log").success();
+    let _sender = follow(&dir, "live/app.log live/other.log");
+    wait_for(&dir, "x", "1 2 3 4");
+    shell(&dir, "echo 5 >>live/other.log").success();
+    wait_for(&dir, "x", "1 2 3 4 5");
+}
+
+#[test]
 fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
     let dir = with_directory();
     let address = format!("127.0.0.1:{}", free_port());
@@ -547,4 +566,32 @@ fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
     fs::remove_file(dir.path("logs/b.log")).unwrap();
     sender.signal("TERM");
     sender.wait_for_line("b.log is gone, and not sent yet");
+}
+
+#[test]
+fn several_exports_are_read_on_during_an_outage_and_the_risk_is_named() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let serve = format!("serve --listen {address} --data-dir node");
+    let replace = |name: &str, id: u32| {
+        append(&dir, "new.tmp", &format!("id\n{id}\n"));
+        rename(&dir, "new.tmp", name);
+    };
+    replace("a.csv", 1);
+    replace("b.csv", 2);
+    let (node, mut sender) = (dir.spawn(&serve), dir.spawn(&format!("send {address}/x --follow logs --csv")));
+    dir.run(&format!("recv {address}/x --from earliest --count 2")).success();
+    node.kill();
+    for (name, id, place) in [("a.csv", 3, "place1 2 "), ("b.csv", 4, "place1 2 "), ("a.csv", 5, "place1 3 ")]
+    {
+        replace(name, id);
+        let count = || saved(&dir).iter().filter(|saved| saved.starts_with(place)).count();
+        wait_until("the rows are read", || (count() == 1 + usize::from(id == 4)).then_some(()));
+    }
+    sender.wait_for_line("a.csv: rows of its earlier versions are not in the channel yet");
+    let _node = dir.spawn(&serve);
+    let mut ids =
+        dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success().lines();
+    ids.sort();
+    assert_eq!(ids, ["1", "2", "3", "4", "5"]);
 }

@@ -35,7 +35,7 @@ fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
 
 #[test]
 fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
-    for words in ["x --position at", "* --position at"] {
+    for words in ["x --position at", "* --position at", "x --position at --since 1ms"] {
         let (dir, far) = (TestDir::new(), TestDir::new());
         let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
         dir.run_with_stdin("send x --listen none", b"before\n").success();

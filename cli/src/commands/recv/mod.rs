@@ -62,7 +62,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
         }
     };
     if let Some(began) =
-        args.position.as_deref().filter(|_| begins_at_end(&args)).and_then(PositionFile::began)
+        args.position.as_deref().filter(|_| moving_start(&args).is_some()).and_then(PositionFile::began)
     {
         args.start.since = Some(time::When::At(began.min(time::now())));
     }
@@ -193,8 +193,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut reader_gone = pin!(reader_gone(watched)?);
 
     let begins_at_end = begins_at_end(args);
-    if begins_at_end && (is_remote || args.via.is_some()) {
-        writer.save_began(time::now())?;
+    if let Some(start) = moving_start(args).filter(|_| is_remote || args.via.is_some()) {
+        writer.save_began(start)?;
     }
     let mut node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
@@ -414,6 +414,14 @@ async fn open(
 /// Returns whether a first run receives only new records, because no option names a start.
 fn begins_at_end(args: &args::Recv) -> bool {
     args.start.place().is_none() && default_start(args) == Start::Latest
+}
+
+/// The time at which a first run begins, if a later one would begin later.
+fn moving_start(args: &args::Recv) -> Option<Timestamp> {
+    match args.start.place() {
+        Some(Start::Ago(ago)) if args.start.last.is_none() => Some(time::When::Ago(ago).at(time::now())),
+        _ => begins_at_end(args).then(time::now),
+    }
 }
 
 /// Where to start without an option for it: with new records, unless `--until` excludes them all.

@@ -119,7 +119,8 @@ pub(super) fn followed(
         }
     }
     let (links, earlier) = Links::new(given, command_place(args, target));
-    all.extend(earlier);
+    // A source knows the old logs and the new ones as the same.
+    all.extend(earlier.into_iter().filter(|_| args.source.is_none() && !args.from_start));
     let is_fixed = all.is_empty() && links.is_empty();
     let Given { paths, named, .. } = Given::new(&files, args, status)?;
     let (logs, named) = group(paths, &named, args)?;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use netchan::AckFuture;
@@ -15,12 +16,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::continuing::Begin;
 use super::directories::{Paths, Unopened};
 use super::logs::TailInput;
-use crate::input::follow::Place;
+use crate::input::follow::{Log, Place};
 use crate::terminal::status::Status;
 use crate::terminal::units::{bytes, counted, files_are};
 
 /// Places of a file that are remembered until the records before them are durable.
 const MAX_PLACES: usize = 1024;
+/// A channel that is within reach acknowledges a record sooner.
+const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// How far each file is sent.
 #[derive(Clone)]
@@ -37,6 +40,8 @@ struct File {
     is_reached: bool,
     /// Lines of it were reported as lost.
     has_lost: bool,
+    /// Since when some of its records have not been durable, until that is reported.
+    waits_since: Option<Instant>,
     /// Invalid lines of this run.
     skipped: u64,
     /// The place after the last record that was sent.
@@ -112,8 +117,26 @@ impl Lag {
         sent.pass(count as u64);
         let sent = sent.clone();
         file.forget_durable();
+        if file.pending.is_empty() {
+            file.waits_since = Some(Instant::now());
+        }
         let merged = if file.pending.len() == MAX_PLACES { file.pending.pop_back() } else { None };
         file.pending.push_back((durable, sent, count as u64 + merged.map_or(0, |(.., count)| count)));
+    }
+
+    /// An export is read from its first row. Warns once if the rows of the one before have been waiting for the channel.
+    pub(super) fn mention_held(&self, at: usize, status: Status) {
+        let mut files = self.files();
+        let Some(file) = files.get_mut(&at) else { return };
+        file.forget_durable();
+        if !file.pending.is_empty()
+            && file.waits_since.take_if(|since| since.elapsed() >= LONG_WAIT).is_some()
+        {
+            status.warn(format_args!(
+                "{}: rows of its earlier versions are not in the channel yet. They are kept for it, but only while this command runs",
+                file.path.display()
+            ));
+        }
     }
 
     /// Names the logs that have appeared while the channel did not answer.
@@ -135,7 +158,9 @@ impl Lag {
     }
 
     fn unopened_logs(&self, exist: bool) -> Vec<PathBuf> {
-        self.unopened.paths().iter().filter(|log| log.exists() == exist).cloned().collect()
+        let has_files =
+            |log: &PathBuf| log.exists() || !Log::alone(log.clone()).with_all_rotated(&[]).rotated.is_empty();
+        self.unopened.paths().iter().filter(|log| has_files(log) == exist).cloned().collect()
     }
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.
@@ -199,6 +224,7 @@ impl File {
             durable,
             is_reached: false,
             has_lost: false,
+            waits_since: None,
             skipped: 0,
             sent: None,
             pending: VecDeque::new(),
@@ -211,6 +237,7 @@ impl File {
             && matches!(Pin::new(durable).poll(&mut context), Poll::Ready(Ok(())))
         {
             self.durable = self.pending.pop_front().map(|(_, place, _)| place);
+            self.waits_since = Some(Instant::now());
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use super::logs::resolved;
 use crate::input::content::FileId;
@@ -13,12 +14,15 @@ use crate::input::follow::{Directory, SavedPlace};
 /// Directories of earlier runs that are remembered.
 const MAX_EARLIER: usize = 8;
 
+/// The inode of a deleted directory is used again.
+type Id = (FileId, Option<SystemTime>);
+
 /// The FILEs that have a link in their directory's path.
 pub(super) struct Links {
     /// Each as its directory is spelt on the command line.
     given: Vec<Directory>,
     /// What they have stood for, the latest last, each with its identity.
-    seen: Vec<(Directory, Option<FileId>)>,
+    seen: Vec<(Directory, Option<Id>)>,
     saved: Option<SavedPlace>,
 }
 
@@ -84,6 +88,6 @@ impl Links {
     }
 }
 
-fn id(dir: &Directory) -> Option<FileId> {
-    dir.path.metadata().ok().map(|metadata| FileId::of(&metadata))
+fn id(dir: &Directory) -> Option<Id> {
+    dir.path.metadata().ok().map(|metadata| (FileId::of(&metadata), metadata.created().ok()))
 }

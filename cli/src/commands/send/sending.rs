@@ -86,8 +86,8 @@ struct Source {
     table: Option<Table>,
     /// The file, for messages.
     name: String,
-    /// This run has read nothing of the file yet.
-    is_new_file: bool,
+    /// This run has read nothing of it yet.
+    is_new: bool,
     /// Lines of the file that were read.
     lines: u64,
     /// The sequence of the next record.
@@ -175,7 +175,7 @@ impl Sending {
             },
             table: self.table.clone(),
             name: String::new(),
-            is_new_file: true,
+            is_new: true,
             lines: 0,
             sequence: begin.sequence,
             skip: begin.start.skip,
@@ -283,8 +283,10 @@ impl Sending {
                 Step::File { name, lines, table } => {
                     let source = &mut self.sources[at];
                     source.table = table.or_else(|| self.table.clone());
-                    (source.name, source.lines, source.is_new_file, source.has_invalid) =
-                        (name, lines, true, false);
+                    (source.name, source.lines, source.has_invalid) = (name, lines, false);
+                    if lines == 0 && source.table.is_some() {
+                        self.lag.mention_held(at, self.status);
+                    }
                     if let (false, Some(times)) = (self.has_tails, &mut self.sources[at].times) {
                         times.begin(b"");
                     }
@@ -407,7 +409,7 @@ impl Sending {
 
     async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
         let len = chunk.bytes().len();
-        let begins = std::mem::take(&mut self.sources[at].is_new_file);
+        let begins = std::mem::take(&mut self.sources[at].is_new);
         self.turn_to(at, begins).await?;
         let is_plain = self.sources[at].builder.is_plain() && self.table.is_none();
         let source = &mut self.sources[at];

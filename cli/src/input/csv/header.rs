@@ -38,12 +38,13 @@ impl KeyColumn {
 
     /// Returns whether a row with these names has the key, and is no part of a title such as `ID,4711`.
     fn is_of_header(&self, columns: &Columns) -> bool {
-        self.is_in(columns)
-            && (columns.names.len() != 2
-                || !columns
-                    .names
-                    .iter()
-                    .any(|name| is_figure(name) && !name.starts_with(char::is_alphabetic)))
+        let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
+        let is_number = |name: &str| is_figure(name) && !name.starts_with(char::is_alphabetic);
+        // Empty names have got a number after an underscore.
+        let mut names = columns.names.iter().filter(|name| !name.starts_with('_'));
+        let is_title =
+            names.clone().count() == 2 && names.any(|name| is_number(name) || !is_spelt_so && is_value(name));
+        self.is_in(columns) && !is_title
     }
 
     /// Reads a header.
@@ -183,9 +184,20 @@ impl Columns {
     }
 
     /// Returns whether a row of several fields has the name of the key in that column.
-    pub(super) fn has_key_name(&self, fields: &[String]) -> bool {
+    fn has_key_name(&self, fields: &[String]) -> bool {
         let key = self.key.and_then(|at| fields.get(at).zip(self.names.get(at)));
         fields.len() > 1 && key.is_some_and(|(field, name)| field.trim().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns whether a row may be a header: it has the name of the key in that column, or in another one and nothing like a value.
+    pub(super) fn may_be_header(&self, fields: &[String]) -> bool {
+        let is_key = |field: &String| {
+            self.key
+                .and_then(|at| self.names.get(at))
+                .is_some_and(|key| key.eq_ignore_ascii_case(field.trim()))
+        };
+        self.has_key_name(fields)
+            || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
     /// Returns whether a row is the header of other columns. It has only their names, but fewer, or in another order or case. Or it has nothing like a value, and the name of the

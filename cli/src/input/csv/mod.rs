@@ -220,9 +220,9 @@ impl Table {
                 }
             ));
         }
-        if columns.has_key_name(&fields) {
+        if columns.may_be_header(&fields) {
             self.warning = Some(
-                "it is sent as values, but has the name of the key. If it is another header, the rows after it get wrong names: split the file there",
+                "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there",
             );
         } else if columns.fit_each_line_of(row) {
             self.warning = Some(

@@ -125,13 +125,15 @@ pub(crate) struct Directories {
     all: Vec<Watched>,
     rules: Rules,
     logs: BTreeMap<PathBuf, Followed>,
+    /// The file that each named log was last, which may have another name in a directory.
+    named: BTreeMap<PathBuf, Identity>,
     left_out: BTreeMap<PathBuf, LeftOut>,
     waiting: BTreeMap<PathBuf, Waiting>,
     /// The new logs of the last scan, whether they wait or not.
     candidates: Vec<PathBuf>,
     /// Directories that a pattern matches, and that could not be read.
     unread: Vec<PathBuf>,
-    /// Files that waited as copies of others. Their rotated files have the same lines.
+    /// Files that waited as copies of others, or were a named log in another directory. Their rotated files have the same lines.
     copies: BTreeSet<PathBuf>,
     /// The first file at each path that the command writes to. It stays open, whichever name it gets.
     written: Vec<Option<FileId>>,
@@ -143,12 +145,13 @@ pub(crate) struct Directories {
 impl Directories {
     /// Nothing is followed before the first scan.
     pub(crate) fn new(all: Vec<Directory>, rules: Rules, status: Status) -> Directories {
-        let (logs, left_out, waiting, candidates, unread) = Default::default();
+        let (logs, named, left_out, waiting, candidates, unread) = Default::default();
         let mut directories = Directories {
             all: Vec::new(),
             written: vec![None; rules.written.len()],
             rules,
             logs,
+            named,
             left_out,
             waiting,
             candidates,
@@ -193,6 +196,8 @@ impl Directories {
     /// One cannot be read.
     pub(crate) fn scan(&mut self) -> Result<Vec<Change>> {
         let files = self.list()?;
+        let named = self.rules.named.iter().map(|log| (log.clone(), registry::identity(log)));
+        self.named.extend(named.filter(|(_, file)| *file != Identity(0)));
         for Watched { dir, skipped, .. } in &mut self.all {
             dir.mention_skipped(skipped).into_iter().for_each(|warning| self.status.warn(warning));
         }
@@ -203,6 +208,13 @@ impl Directories {
         changes.extend(self.close_gone(&files));
         for (path, listed) in self.unknown(&files) {
             if self.is_other_name(&path, listed.file, &files) {
+                if self
+                    .named
+                    .iter()
+                    .any(|(log, file)| *file == listed.file && log.file_name() == path.file_name())
+                {
+                    self.copies.insert(path.clone());
+                }
                 self.left_out.insert(path, LeftOut { file: listed.file, doubt: None });
             }
         }
@@ -386,7 +398,7 @@ impl Directories {
                 return true;
             }
         }
-        let is_named = |log: &&PathBuf| files.get(*log).is_some_and(|listed| listed.file == file);
+        let is_named = |log: &&PathBuf| self.named.get(*log) == Some(&file);
         let followed = self.logs.iter().find(|(_, log)| log.entry.files.contains(&file)).map(|(log, _)| log);
         let Some(log) = followed.or_else(|| self.rules.named.iter().find(is_named)) else { return false };
         if !rotation::is_rotated(path, log) && !log.is_symlink() {

@@ -67,8 +67,11 @@ impl Versions {
     pub(crate) fn set_reached(&self, known: &Known, lists: impl FnOnce() -> Vec<SentLog>) {
         let mut copies = self.copies();
         let Some(copies) = copies.as_mut().filter(|copies| !copies.all.is_empty()) else { return };
-        let mut places: Vec<_> =
-            lists().into_iter().flat_map(|list| list.files).map(|sent| (sent.place, sent.more)).collect();
+        let mut places: Vec<_> = lists()
+            .into_iter()
+            .flat_map(|mut list| list.files.pop())
+            .map(|sent| (sent.place, sent.more))
+            .collect();
         if let Ok(Note::Place { sequence, place }) = known.note.parse() {
             places.push((place, known.sequence.saturating_sub(sequence)));
         }
