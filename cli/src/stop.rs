@@ -13,6 +13,8 @@ use crate::exit::Exit;
 
 /// How long a clean stop may take, for instance while the output blocks.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// A signal that follows the first one so soon is the same request: `timeout` sends it to the process, and then to its group.
+const ECHO_TIME: Duration = Duration::from_millis(20);
 
 /// Knows whether the program was asked to stop.
 #[derive(Clone, Debug)]
@@ -29,6 +31,7 @@ impl Stop {
         tokio::spawn(async move {
             let exit = signals.next().await;
             sender.send_replace(Some(exit));
+            let _ = tokio::time::timeout(ECHO_TIME, signals.next()).await;
             let _ = tokio::time::timeout(STOP_TIMEOUT, signals.next()).await;
             std::process::exit(exit as i32);
         });

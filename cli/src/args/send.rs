@@ -88,7 +88,7 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp,
     /// .part or the like wait for their final names.
     ///
-    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
     /// is moved within the given directories goes on where it was. If a link to a directory in FILE's path is pointed elsewhere, the files there are followed too.
     #[arg(value_name = "FILE")]
@@ -118,7 +118,7 @@ pub(crate) struct Send {
     /// it is given neither other files nor rotated ones). Two different --follow
     /// commands for one file and channel repeat no line, but one of them may end with an error.
     ///
-    /// SIGUSR1 has it print how much of each FILE is not in the channel yet.
+    /// SIGUSR1 has it print how much of each FILE is not in the channel yet. SIGHUP is not needed after a rotation, and is ignored unless the terminal was closed.
     #[arg(long, requires = "files", conflicts_with_all = ["seal", "whole"])]
     pub(crate) follow: bool,
     /// Send only what earlier runs have not sent of FILE

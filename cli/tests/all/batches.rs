@@ -91,7 +91,7 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
     assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);
-    let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, changed FROM orders WHERE changed NOT NULL'");
+    let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, others FROM orders WHERE others NOT NULL'");
     assert_eq!(changed.lines(), ["7|{\"ID\":7,\"again\":1}"]);
 }
 

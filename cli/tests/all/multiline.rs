@@ -169,3 +169,15 @@ fn a_record_is_sent_once_the_unfinished_line_after_it_surely_begins_another() {
         assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), expected, "{regex}");
     }
 }
+
+#[test]
+fn a_pattern_that_matches_nothing_is_named_also_if_the_log_began_with_one_line() {
+    let dir = TestDir::new();
+    append(&dir, "a\n");
+    let mut sender = dir.spawn(&format!("send x --follow app.log {FIRST} --acks"));
+    sender.wait_for_stdout(2);
+    // As a script of logrotate may do.
+    sender.signal("HUP");
+    append(&dir, "b\nc\nd\ne\n");
+    sender.wait_for_line("none of the first lines");
+}

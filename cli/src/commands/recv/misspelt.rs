@@ -7,6 +7,7 @@ use std::time::Duration;
 use netchan::{Node, Pattern, Received, Record, Start, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use regex::Regex;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -24,6 +25,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const MAX_CHANNELS: usize = 8;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(60);
+/// Records that are looked at if the last one is no JSON.
+const MAX_GARBLED: u64 = 16;
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
@@ -50,7 +53,7 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     for (channel, record) in latest {
         let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
         if args.current && !filter.contains(EVENT_TIME) && record.event_time().as_ref().is_some_and(is_late) {
-            let hint = "the current value was sent late. `time` is the time of sending: to find old values, filter by header.event-time";
+            let hint = "the current value was sent late, or had no time and got that of the line before. `time` is the time of sending: to find old values, filter by header.event-time";
             channels_of.entry(hint.into()).or_default().push(channel.clone());
         }
         if args.current && record.event_time().is_some_and(|at| is_future(at, time::now())) {
@@ -229,12 +232,31 @@ async fn add_latest(node: &Node, args: &args::Recv, latest: &mut Vec<(String, Re
         names = channels.iter().take(MAX_CHANNELS).map(|info| format!("{place}/{}", info.name)).collect();
     }
     for name in names {
-        let receiver = node.receiver(&name).from(Start::Last(1)).follow(false).wait(false);
-        if let Ok(Some(record)) = async { receiver.open().await?.recv().await }.await {
-            latest.push((name.trim_start_matches("./").to_owned(), record));
+        let mut last = last_records(node, &name, 1).await.unwrap_or_default().pop();
+        let is_json = |record: &Record| serde_json::from_slice::<IgnoredAny>(&record.payload).is_ok();
+        if !args.current && !paths(args).is_empty() && last.as_ref().is_some_and(|last| !is_json(last)) {
+            last = last_records(node, &name, MAX_GARBLED)
+                .await
+                .unwrap_or_default()
+                .into_iter()
+                .rfind(is_json)
+                .or(last);
         }
+        latest.extend(last.map(|record| (name.trim_start_matches("./").to_owned(), record)));
     }
     Some(())
+}
+
+async fn last_records(node: &Node, channel: &str, count: u64) -> Result<Vec<Record>, netchan::Error> {
+    let mut receiver =
+        node.receiver(channel).from(Start::Last(count)).follow(false).wait(false).open().await?;
+    let mut records = Vec::new();
+    while (records.len() as u64) < count
+        && let Some(record) = receiver.recv().await?
+    {
+        records.push(record);
+    }
+    Ok(records)
 }
 
 /// The path in `json` that was probably meant, if it does not have `path`.

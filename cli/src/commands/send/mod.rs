@@ -58,7 +58,7 @@ use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
-use crate::stop::Stop;
+use crate::stop::{Hangup, Stop};
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -90,6 +90,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let input = Input::open(&args, &target, status)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
+    // A rotation may send it, though the files are found without it.
+    let _hangup = Hangup::listen(args.follow)?;
     let lag = Lag::report_on_signal(
         input.tails(),
         input.paths(),

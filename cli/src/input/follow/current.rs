@@ -284,8 +284,12 @@ impl Current {
             if self.is_log && !self.is_intact()? {
                 return Ok(());
             }
-            if let (Ok(Found::Records(chunk)), 0, false) = (&found, self.offset, self.is_unmatched)
+            // Later lines may be the rest of a stack trace, unless the first ones do not match either.
+            if let (Ok(Found::Records(chunk)), false) = (&found, self.is_unmatched)
+                && (self.offset == 0 || options.split.is_multiline())
                 && let Some(warning) = options.split.unmatched(chunk.bytes(), self.path.display())
+                && (self.offset == 0
+                    || options.split.unmatched(&self.content.bytes(0, WINDOW)?, "").is_some())
             {
                 self.is_unmatched = true;
                 options.status.warn(warning);
