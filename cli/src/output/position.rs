@@ -200,7 +200,7 @@ impl PositionFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) fn save_began(&self, time: Timestamp) -> Result<()> {
-        self.replace(&json!({ "began": time.0, "began_at_end": true }), true)
+        self.replace(&json!({ "began": time.0, "began_at_end": self.began_at_end }), true)
     }
 
     /// When the first run began that used the file at `path`, if none has reached the node.

@@ -88,6 +88,13 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     shell(&dir, &commands.replace("netchan", "$NC")).success();
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
+    dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();
+    let load = "$NC recv nan --from earliest --no-follow --json --epoch --batch 10 --exec 'sh load.sh'";
+    let ids = shell(
+        &dir,
+        &format!("{load}; sqlite3 shop.db \"DELETE FROM orders WHERE body LIKE '%NaN%' RETURNING id\""),
+    );
+    assert_eq!(ids.lines(), ["9"]);
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
     assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);

@@ -546,10 +546,12 @@ fn a_log_that_two_releases_share_is_sent_once() {
     sender.wait_for_line("stopped after 3 lines");
     sender.wait();
     shell(&dir, "echo 4 >>app.log").success();
-    let _sender = follow(&dir, "live/app.log live/other.log");
+    let sender = follow(&dir, "live/app.log live/other.log");
     wait_for(&dir, "x", "1 2 3 4");
     shell(&dir, "echo 5 >>live/other.log").success();
     wait_for(&dir, "x", "1 2 3 4 5");
+    shell(&dir, "mkdir r3; mv r2/app.log r3/; ln -sfn r3 live").success();
+    assert!(sender.wait().code(1).stderr.contains("start again"));
 }
 
 #[test]

@@ -490,3 +490,13 @@ fn resume_knows_rotated_files_of_a_plain_send_after_the_next_rotation() {
         assert_eq!(lines, ["1", "2", "3", "4", "5"], "{channel}");
     }
 }
+
+#[test]
+fn a_plain_send_names_its_order_and_its_files_are_not_called_left_out() {
+    let dir = TestDir::new();
+    let sent =
+        shell(&dir, "echo 1 >app.log.1; sleep 0.1; echo 2 >app.log; $NC send x app.log* --listen none");
+    assert!(sent.stderr.contains("app.log.1 comes after its log"), "{}", sent.stderr);
+    let resumed = dir.run("send x app.log --resume --listen none").success().stderr;
+    assert!(resumed.contains("was sent to x before") && !resumed.contains("left out"), "{resumed}");
+}

@@ -307,8 +307,11 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     assert_eq!(current("--filter payload>30"), ["hot 2 37"]);
     assert_eq!(current(&format!("--filter time<{time}")), ["cooled 1 20"]);
     assert_eq!(current("--filter time<10m"), [""; 0]);
-    let none = dir.run("recv cooled --current --no-follow --filter json.celsius>30").success().stderr;
-    assert!(!none.contains("no record matched"), "{none}");
+    assert_eq!(dir.run("recv cooled --current --no-follow --filter payload>30").success().stderr, "");
+    dir.run_with_stdin("send odd", br#"{"celsius":NaN}"#).success();
+    let none = dir.run("recv odd --current --no-follow --filter json.celsius>30").success().stderr;
+    assert!(none.contains("no number in json.celsius"), "{none}");
+    assert!(dir.run("recv odd --current --no-follow").success().stdout.ends_with(b"}\n"));
     dir.run("recv hot --current --since 1h").code(2);
     dir.run("create new").success();
     assert!(dir.run("recv * --current --no-follow").success().stderr.contains("new has no current value"));

@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netchan::{Node, Pattern, Received, Record, Start, Timestamp};
+use netchan::{Filter, Node, Pattern, Received, Record, Start, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
+use netchan_proto::filter::View;
 use regex::Regex;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -59,6 +60,9 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         if args.current && record.event_time().is_some_and(|at| is_future(at, time::now())) {
             let hint = "the event time of the current value is in the future, so that it does not look old when it is";
             channels_of.entry(hint.into()).or_default().push(channel.clone());
+        }
+        if let Some(hint) = missing_number(&record, filter).filter(|_| args.current) {
+            channels_of.entry(hint).or_default().push(channel.clone());
         }
         let json = serde_json::from_slice(&record.payload);
         let in_json = json.map(|json| hints(&json, filter, &paths)).unwrap_or_default();
@@ -132,6 +136,19 @@ fn hints(json: &Value, filter: &str, paths: &[Vec<String>]) -> Vec<String> {
         ))
     }));
     hints
+}
+
+/// Says if a current value is empty, or if the filter passes over it for want of a number.
+fn missing_number(record: &Record, filter: &str) -> Option<String> {
+    if record.payload.trim_ascii().is_empty() {
+        return Some("the current value is an empty line".into());
+    }
+    let comparison = Regex::new(r"(not\s+)?\b(json\.[\w.]+)\s*[<>]=?\s*-?[\d.]+(?:[\s)]|$)").ok()?;
+    let field = comparison.captures(filter).filter(|found| found.get(1).is_none())?.get(2)?.as_str();
+    let is_number = Filter::parse(&format!("{field} < 0 or {field} >= 0")).ok()?;
+    let view = View { payload: &record.payload, ..View::default() };
+    (is_number.matches(&view) == Ok(false))
+        .then(|| format!("the current value has no number in {field}, so that the comparison is false"))
 }
 
 /// Names a header of the filter that the record lacks, if it has a similar one, or if that is the event time.

@@ -61,10 +61,10 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
-    if let Some(began) =
-        args.position.as_deref().filter(|_| moving_start(&args).is_some()).and_then(PositionFile::began)
+    if let Some((start, began)) =
+        moving_start(&args).zip(args.position.as_deref().and_then(PositionFile::began))
     {
-        args.start.since = Some(time::When::At(began.min(time::now())));
+        args.start.since = Some(time::When::At(began.min(start)));
     }
     if args.output.as_ref().is_some_and(|path| path.as_os_str() == "beginning")
         && args.start.place().is_none()

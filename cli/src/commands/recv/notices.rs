@@ -73,6 +73,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if Regex::new(r"contains\s*['\x22][^'\x22]*(\||\.\*)").is_ok_and(|it| it.is_match(&text)) {
         return Some("`contains` takes its text as it is; `matches` takes a regular expression".to_owned());
     }
+    if text.contains("matches") && text.contains(r"\|") {
+        return Some(r"regular expressions are those of grep -E: write a|b for a or b, not a\|b".to_owned());
+    }
     if text.contains("matches") && text.contains(r"\\") {
         return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
     }

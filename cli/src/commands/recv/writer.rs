@@ -364,7 +364,7 @@ fn open(
     status: Status,
 ) -> Result<Output> {
     // A filter selects lines, as grep does: there is no file to restore.
-    let selects = args.filter.is_some();
+    let selects = args.current || args.filter.is_some();
     // Files of earlier runs have no channel.
     let encoder = |escape| {
         let encoder = Encoder::new(style(args), args.ending.bytes(), escape);

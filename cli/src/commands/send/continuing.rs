@@ -210,7 +210,12 @@ impl Continuing<'_> {
     ///
     /// # Errors
     /// The channel cannot be asked.
-    pub(super) async fn mention_skipped(&self, skipped: Option<(Log, Backlog)>, known: &Known) -> Result<()> {
+    pub(super) async fn mention_skipped(
+        &self,
+        skipped: Option<(Log, Backlog)>,
+        known: &Known,
+        own: Option<&SentLog>,
+    ) -> Result<()> {
         let Some((log, mut files)) = skipped else { return Ok(()) };
         let (Channel { args, target, .. }, status) = (self.channel, self.options.status);
         let doubtful = log.rotated.iter().filter(|file| !log.has_usual_name(file)).cloned().collect();
@@ -226,7 +231,10 @@ impl Continuing<'_> {
             }
         }
         saved_place(&log.path, args, target).into_iter().for_each(|saved| files.save(saved));
-        let log = Log { rotated: files.paths(), ..log };
+        let mut log = Log { rotated: files.paths(), ..log };
+        // `--resume` adds what they may get, but a plain `send` has left nothing to mention.
+        let lists = own.filter(|_| !log.rotated.is_empty()).map(SentLog::others).unwrap_or_default();
+        log.rotated.retain(|file| !lists.iter().any(|list| list.has_all_of(file, &self.options)));
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
                 "{files} older than this first run, and left out. To add such files, each line once but after the newer ones (recv --last and --current then show them), run `netchan send {target} {} \

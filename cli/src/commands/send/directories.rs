@@ -118,9 +118,10 @@ pub(super) fn followed(
             }
         }
     }
-    let (links, earlier) = Links::new(given, command_place(args, target));
     // A source knows the old logs and the new ones as the same.
-    all.extend(earlier.into_iter().filter(|_| args.source.is_none() && !args.from_start));
+    let saved = command_place(args, target).filter(|_| args.source.is_none() && !args.from_start);
+    let (links, earlier) = Links::new(given, saved);
+    all.extend(earlier);
     let is_fixed = all.is_empty() && links.is_empty();
     let Given { paths, named, .. } = Given::new(&files, args, status)?;
     let (logs, named) = group(paths, &named, args)?;
@@ -338,7 +339,7 @@ impl Opener<'_> {
         let mut sent = continuing.sent_log(&sender, (&log.path, &known_as), &known).await?;
         let earlier = continuing.earlier(sent.as_mut(), &known, &mut beginning, unreached.as_deref()).await?;
         let is_new = known.sequence == 0 && earlier.is_none();
-        let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
+        let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known, sent).await?;
         match is_new {
             true => {

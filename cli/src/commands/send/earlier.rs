@@ -123,9 +123,10 @@ impl Continuing<'_> {
         known: Known,
         earlier: Option<Earlier>,
         skipped: Option<(Log, Backlog)>,
+        own: Option<&SentLog>,
     ) -> Result<Known> {
         let continued = earlier.as_ref().filter(|earlier| earlier.is_continued);
-        self.mention_skipped(skipped, continued.map_or(&known, |earlier| &earlier.known)).await?;
+        self.mention_skipped(skipped, continued.map_or(&known, |earlier| &earlier.known), own).await?;
         Ok(earlier.map_or(known, |earlier| earlier.known))
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, Unopened, followed};
-use super::logs::{TailInput, mention_sent, split, written};
+use super::logs::{TailInput, mention_order, mention_sent, split, written};
 use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
@@ -44,6 +44,7 @@ impl Input {
         if !args.resume && !args.follow {
             let files = files::inputs(&args.files, &written(args), status)?;
             mention_sent(&files, args, target, status);
+            mention_order(&files, status);
             return files::sources(&files).map(Input::Once);
         }
         if args.follow {
@@ -216,7 +217,7 @@ impl Input {
                 }
                 _ => {}
             }
-            let known = continuing.choose(known.or_local(unreached), earlier, skipped).await?;
+            let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
             let (tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
                 Ok(opened) => opened,
                 Err(error) => {

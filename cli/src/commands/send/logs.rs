@@ -139,6 +139,19 @@ pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target
     }
 }
 
+/// Says so if a log is given before one of its rotated files, as a shell's `app.log*` does it.
+pub(super) fn mention_order(files: &[PathBuf], status: Status) {
+    let files = &files[..files.len().min(MAX_TAILS)];
+    let is_late =
+        |(at, file): &(usize, &PathBuf)| Log::of_rotated(file).is_some_and(|log| files[..*at].contains(&log));
+    if let Some((_, file)) = files.iter().enumerate().find(is_late) {
+        status.tell(format_args!(
+            "the files are sent in the given order, so {} comes after its log: --resume sends the oldest first",
+            file.display()
+        ));
+    }
+}
+
 /// The path by which the channel knows `log`, if a run with `--resume`, or one that follows its directory, has sent it.
 pub(super) fn registered_as(log: &Path, args: &args::Send, target: &Target) -> Option<PathBuf> {
     follow::registered_as(log, &registry(log.parent()?, args, target)?)

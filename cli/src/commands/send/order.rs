@@ -58,10 +58,14 @@ pub(super) fn check(args: &args::Send) -> Result<()> {
             command(args, misplaced.map(|path| &**path))
         );
     }
+    let file = misplaced.unwrap_or(file);
+    let otherwise = match file.is_relative() {
+        true => format!(". If {shown} is the channel, write the file as ./{}", file.display()),
+        false => String::new(),
+    };
     bail!(
-        "{shown} is a file, and the channel comes first, as in `{}`. If {shown} is the channel, write the file as ./{}",
-        command(args, misplaced.map(|path| &**path)),
-        misplaced.unwrap_or(file).display()
+        "{shown} is a file, and the channel comes first, as in `{}`{otherwise}",
+        command(args, misplaced.map(|path| &**path))
     );
 }
 

@@ -25,7 +25,7 @@ impl KeyColumn {
         match &self.0 {
             None if is_title(row) => Err("it is a title above the header".into()),
             Some(key) if !self.is_of_header(&Columns::parse(row)?) => Err(format!(
-                "a header with the column {key} (--key-field) must come first. Unless this is a title, add or correct the header, or give --columns"
+                "a header with the column {key} (--key-field) must come first. Unless this is a title, correct the option or the header, add one, or give --columns"
             )),
             _ => Ok(()),
         }
@@ -41,9 +41,8 @@ impl KeyColumn {
         let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
         let is_number = |name: &str| is_figure(name) && !name.starts_with(char::is_alphabetic);
         // Empty names have got a number after an underscore.
-        let mut names = columns.names.iter().filter(|name| !name.starts_with('_'));
-        let is_title =
-            names.clone().count() == 2 && names.any(|name| is_number(name) || !is_spelt_so && is_value(name));
+        let count = columns.names.iter().filter(|name| is_spelt_so || !name.starts_with('_')).count();
+        let is_title = count == 2 && columns.names.iter().any(|name| is_number(name));
         self.is_in(columns) && !is_title
     }
 
@@ -192,9 +191,7 @@ impl Columns {
     /// Returns whether a row may be a header: it has the name of the key in that column, or in another one and nothing like a value.
     pub(super) fn may_be_header(&self, fields: &[String]) -> bool {
         let is_key = |field: &String| {
-            self.key
-                .and_then(|at| self.names.get(at))
-                .is_some_and(|key| key.eq_ignore_ascii_case(field.trim()))
+            self.key.and_then(|at| self.names.get(at)).is_some_and(|key| key == field.trim())
         };
         self.has_key_name(fields)
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))

@@ -289,7 +289,7 @@ impl Current {
                 && (self.offset == 0 || options.split.is_multiline())
                 && let Some(warning) = options.split.unmatched(chunk.bytes(), self.path.display())
                 && (self.offset == 0
-                    || options.split.unmatched(&self.content.bytes(0, WINDOW)?, "").is_some())
+                    || options.split.unmatched(&self.content.bytes(0, 16 * WINDOW)?, "").is_some())
             {
                 self.is_unmatched = true;
                 options.status.warn(warning);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use super::identity::Identity;
 use super::place::WINDOW;
@@ -193,7 +193,7 @@ impl Directories {
     /// Reads the directories, and returns what has changed. Blocks.
     ///
     /// # Errors
-    /// One cannot be read.
+    /// One cannot be read, or a named log is now in another one.
     pub(crate) fn scan(&mut self) -> Result<Vec<Change>> {
         let files = self.list()?;
         let named = self.rules.named.iter().map(|log| (log.clone(), registry::identity(log)));
@@ -218,6 +218,7 @@ impl Directories {
                 self.left_out.insert(path, LeftOut { file: listed.file, doubt: None });
             }
         }
+        self.check_named()?;
         let mut waiting = std::mem::take(&mut self.waiting);
         self.candidates.clear();
         let to_open = self.group(&files, &earlier);
@@ -282,6 +283,19 @@ impl Directories {
         let links: Vec<PathBuf> = files.keys().filter(is_second_name).cloned().collect();
         files.retain(|path, _| !links.contains(path));
         Ok(files)
+    }
+
+    /// Fails if a named log has lost its path, and has its name in another directory: its reader would miss the next rotation.
+    fn check_named(&self) -> Result<()> {
+        for (log, file) in self.named.iter().filter(|(log, _)| log.symlink_metadata().is_err()) {
+            let is_it = |(path, other): &(&PathBuf, &LeftOut)| {
+                other.file == *file && path.file_name() == log.file_name()
+            };
+            if let Some((path, _)) = self.left_out.iter().find(is_it) {
+                bail!("{} is {} now: start again to follow it there", log.display(), path.display());
+            }
+        }
+        Ok(())
     }
 
     /// The files that are neither logs nor left out.

@@ -99,6 +99,12 @@ impl SentLog {
         Some(Part { end, is_current })
     }
 
+    /// Returns whether all of `file` was sent from this log. Blocks.
+    pub(crate) fn has_all_of(&self, file: &Path, options: &Options) -> bool {
+        let len = || Content::open(file, true).and_then(|content| content.len()).ok();
+        self.part_of(file, options).is_some_and(|part| Some(part.end.offset) == len())
+    }
+
     /// Returns whether `content` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.
     fn has_moved(&self, sent: &SentFile, content: &Content) -> bool {
         let has_its_time = content.version().is_ok_and(|version| sent.place.has_exact_time(version.modified));
