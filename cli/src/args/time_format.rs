@@ -92,6 +92,9 @@ impl TimeFormat {
         if let Err(error) = BrokenDownTime::parse_prefix(whole, &sample) {
             return Err(format!("not a format that can be read: {error}"));
         }
+        if whole.contains("%s") && ["%M", "%R"].iter().any(|minute| whole.contains(minute)) {
+            return Err("%s is the seconds since 1970, and %S the second of a minute".into());
+        }
         let sample = if format.has_zone { sample + "+0000" } else { sample };
         if format.parse(sample.as_bytes(), now.time_zone(), &mut Known::default()).is_none() {
             return Err("the format has no whole date or time of day, as '%Y-%m-%d %H:%M:%S' has: %m is the month, and %M the minute".into());

@@ -615,3 +615,11 @@ fn a_search_that_finds_nothing_names_the_likely_mistake_in_its_expression() {
         );
     }
 }
+
+#[test]
+fn slips_with_keys_and_seconds_are_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x -K :", b"cellar:45\nattic:21\n").success();
+    assert_says(&dir.run("recv x --current --no-follow").success().stderr, &["x has several keys"]);
+    assert_says(&dir.run("send x --event-time %Y-%m-%dT%H:%M:%s").code(2).stderr, &["%S the second"]);
+}

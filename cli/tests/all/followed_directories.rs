@@ -597,3 +597,29 @@ fn several_exports_are_read_on_during_an_outage_and_the_risk_is_named() {
     ids.sort();
     assert_eq!(ids, ["1", "2", "3", "4", "5"]);
 }
+
+#[test]
+fn an_export_that_is_taken_away_is_complete_at_once() {
+    let dir = with_directory();
+    append(&dir, "a.csv", "id,item\n1,a\n2,\"open\n3,b");
+    let sender = follow(&dir, "logs --csv --complete --skip-invalid");
+    dir.run("recv x --from earliest --count 1").success();
+    fs::rename(dir.path("logs/a.csv"), dir.path("done")).unwrap();
+    // The open quote would wait for a minute.
+    let until = jiff::Timestamp::now() + std::time::Duration::from_secs(40);
+    let ids =
+        dir.run(&format!("recv x --from earliest --count 2 --format %j{{id}} --until {until}")).success();
+    assert_eq!(ids.lines(), ["1", "3"]);
+    assert!(sender.kill().stderr.contains("no closing quote"));
+}
+
+#[test]
+fn a_run_that_never_reaches_the_node_names_a_file_that_is_gone() {
+    let dir = with_directory();
+    append(&dir, "a.log", "1\n");
+    let mut sender = dir.spawn(&format!("send 127.0.0.1:{}/x --follow logs", free_port()));
+    sender.wait_for_line("retrying");
+    fs::remove_file(dir.path("logs/a.log")).unwrap();
+    sender.signal("TERM");
+    sender.wait_for_line("a.log is gone, and not sent yet");
+}

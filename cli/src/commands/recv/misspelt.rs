@@ -26,8 +26,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const MAX_CHANNELS: usize = 8;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(60);
-/// Records that are looked at if the last one is no JSON.
-const MAX_GARBLED: u64 = 16;
+/// Records that are looked at if the last one is no JSON, or has a key.
+const RECENT: u64 = 16;
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
@@ -51,6 +51,17 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
     }
     let saves = args.filter.is_some() && (args.position.is_some() || args.cursor.is_some());
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
+    if args.current
+        && !Pattern::is_meant(&args.target)
+        && latest.iter().any(|(_, record)| record.key().is_some())
+        && let Ok(Ok(last)) = timeout(ANSWER_TIME, last_records(&node, &args.target, RECENT)).await
+        && last.windows(2).any(|pair| pair[0].key() != pair[1].key())
+    {
+        status.tell(format_args!(
+            "{} has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"",
+            args.target
+        ));
+    }
     for (channel, record) in latest {
         let is_late = |at: &Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
         if args.current && !filter.contains(EVENT_TIME) && record.event_time().as_ref().is_some_and(is_late) {
@@ -252,7 +263,7 @@ async fn add_latest(node: &Node, args: &args::Recv, latest: &mut Vec<(String, Re
         let mut last = last_records(node, &name, 1).await.unwrap_or_default().pop();
         let is_json = |record: &Record| serde_json::from_slice::<IgnoredAny>(&record.payload).is_ok();
         if !args.current && !paths(args).is_empty() && last.as_ref().is_some_and(|last| !is_json(last)) {
-            last = last_records(node, &name, MAX_GARBLED)
+            last = last_records(node, &name, RECENT)
                 .await
                 .unwrap_or_default()
                 .into_iter()

@@ -79,6 +79,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && text.contains(r"\\") {
         return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
     }
+    if text.starts_with("payload == '") {
+        return Some("== compares the whole payload; `contains` finds a text in it".to_owned());
+    }
     let has_line_ends = text.contains(['^', '$']) || text.contains(".*") || text.contains(".+");
     if text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());

@@ -160,14 +160,20 @@ impl Lag {
     fn unopened_logs(&self, exist: bool) -> Vec<PathBuf> {
         let has_files =
             |log: &PathBuf| log.exists() || !Log::alone(log.clone()).with_all_rotated(&[]).rotated.is_empty();
-        self.unopened.paths().iter().filter(|log| has_files(log) == exist).cloned().collect()
+        let mut logs = self.unopened.paths().clone();
+        let is_unsent =
+            |file: &&File| !file.is_reached && file.durable.as_ref().is_some_and(Place::is_before_content);
+        logs.extend(
+            self.files().values().filter(|file| !exist && is_unsent(file)).map(|file| file.path.clone()),
+        );
+        logs.into_iter().filter(|log| has_files(log) == exist).collect()
     }
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.
     fn report(&self, all: &[PathBuf], skips_invalid: bool, status: Status) {
+        self.mention_gone(status);
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
-        self.mention_gone(status);
         for log in all.iter().filter(|log| !paths.contains(log) && log.exists()) {
             if let Ok(left) = Place::bytes_after(None, log, all) {
                 status.warn(format_args!(

@@ -126,6 +126,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         error = &mut lost => bail!("{error:#}. Nothing was sent"),
         error = stand_in.failed() => bail!("{error:#}. Nothing was sent"),
         exit = stop.wait() => {
+            lag.mention_unopened(status);
             status.warn("stopped before anything was sent");
             return Ok(exit);
         }

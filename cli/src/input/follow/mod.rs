@@ -407,7 +407,14 @@ impl Tail {
                 self.has_mentioned_rest = true;
                 status.tell(messages::unfinished(&self.path, current));
             }
-            let is_quiet = current.is_quiet(if current.is_in_quotes { QUOTE_TIME } else { pauses.line })?;
+            // Whoever takes an export away holds it to be complete, and only this command still has its last row.
+            let is_taken =
+                !current.is_log && !self.path.exists() && rows::is_export(&self.path, &self.options);
+            let is_quiet = current.is_quiet(match (is_taken, current.is_in_quotes) {
+                (true, _) => pauses.reopen.min(REOPEN_TIME),
+                (false, true) => QUOTE_TIME,
+                (false, false) => pauses.line,
+            })?;
             let end = match next {
                 Next::None if self.options.is_complete && (is_quiet || !self.options.follows) => End::Last,
                 Next::None => End::Waiting,

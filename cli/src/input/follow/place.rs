@@ -155,6 +155,11 @@ impl Place {
         self.file == later.file && self.offset <= later.offset && has_same_head
     }
 
+    /// Nothing of the file was sent, though something was in it.
+    pub(crate) fn is_before_content(&self) -> bool {
+        self.offset == 0 && self.head.0 > 0
+    }
+
     /// Nothing of the file was sent, and nothing was in it.
     pub(super) fn is_blank(&self) -> bool {
         self.offset == 0 && self.head.0 == 0
