@@ -211,7 +211,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, correct them in their FILE: rows of CSV need its header. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, append the corrected lines to their FILE. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other

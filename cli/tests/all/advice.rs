@@ -543,7 +543,8 @@ fn a_misspelt_header_and_a_missing_event_time_are_named() {
     dir.run_with_stdin("send plain", b"a\n").success();
     let said = |words: &str| dir.run(&format!("recv {words} --no-follow")).success().stderr;
     assert_says(&said("timed --last 1 --filter header.event_time>2020-01-01"), &["Did you mean event-time?"]);
-    assert_says(&said("plain --since 1h --by event-time"), &["has no event time"]);
+    let plain = said("plain --since 1h --by event-time");
+    assert!(plain.contains("has no event time") && !plain.contains("`not`"), "{plain}");
     assert_eq!(said("timed --since 1h --by event-time"), "");
 }
 

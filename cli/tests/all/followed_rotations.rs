@@ -500,3 +500,13 @@ fn a_plain_send_names_its_order_and_its_files_are_not_called_left_out() {
     let resumed = dir.run("send x app.log --resume --listen none").success().stderr;
     assert!(resumed.contains("was sent to x before") && !resumed.contains("left out"), "{resumed}");
 }
+
+#[test]
+fn resume_refuses_a_compressed_rotation_in_another_directory_that_was_sent_in_part() {
+    let dir = TestDir::new();
+    let files = "seq 2 >app.log; $NC send x app.log --resume --listen none; echo 3 >>app.log; mkdir old; mv app.log old/app.log.1; \
+                 gzip old/app.log.1; echo 4 >app.log";
+    shell(&dir, files).success();
+    let refused = dir.run("send x old/app.log.1.gz --resume --listen none").code(1).stderr;
+    assert!(refused.contains("move the rotated files beside"), "{refused}");
+}

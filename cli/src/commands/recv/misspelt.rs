@@ -80,7 +80,8 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         let in_json = in_json
             .into_iter()
             .map(|hint| (hint, filter.contains("not json") || filter.contains("not payload")));
-        let in_header = header_hint(&record, filter).map(|hint| (hint, filter.contains("not header")));
+        let in_header = header_hint(&record, filter)
+            .map(|hint| (hint, filter.replace("and not header.event-time", "").contains("not header")));
         for (hint, is_negated) in in_json.chain(in_header) {
             let effect = match (is_negated, saves) {
                 (true, _) => " Such a comparison is false, so with `not` the record matches",

@@ -78,8 +78,10 @@ impl Continuing<'_> {
         for list in
             lists.iter().filter(|list| list.path.exists() && list.path.file_name() == log.path.file_name())
         {
-            if let Some(file) =
-                log.rotated.iter().find(|file| list.start_of(file, &self.options.split).is_some())
+            if let Some(file) = log
+                .rotated
+                .iter()
+                .find(|file| list.start_of(file, &self.options.split).is_some() || list.is_archived_as(file))
             {
                 bail!(
                     "{} was sent, at least in part, when it was {}: move the rotated files beside that with mv, and give them there. Nothing was sent",

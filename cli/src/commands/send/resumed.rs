@@ -112,7 +112,8 @@ fn leave_out_copies(paths: &mut Vec<PathBuf>, args: &args::Send, target: &Target
             return true;
         };
         status.warn(format_args!(
-            "{} is left out as a copy or an earlier file of {}: if it has other lines, send it alone",
+            "{} is left out as a copy or an earlier file of {1}: if it has other lines, send it alone, which sends all of it. If it was copied \
+             before the log was emptied, rename it to {1}.1 instead",
             path.display(),
             log.display()
         ));

@@ -99,6 +99,15 @@ impl SentLog {
         Some(Part { end, is_current })
     }
 
+    /// Returns whether `file` is in a directory below the log's, and begins with sent lines: gzip leaves no other trace. Blocks.
+    pub(crate) fn is_archived_as(&self, file: &Path) -> bool {
+        let has_lines = |content: Content| {
+            self.files.iter().any(|sent| sent.place.line > 1 && sent.is_start_of(&content))
+        };
+        self.resolved().parent().is_some_and(|dir| file.starts_with(dir))
+            && Content::open(file, true).is_ok_and(has_lines)
+    }
+
     /// Returns whether all of `file` was sent from this log. Blocks.
     pub(crate) fn has_all_of(&self, file: &Path, options: &Options) -> bool {
         let len = || Content::open(file, true).and_then(|content| content.len()).ok();

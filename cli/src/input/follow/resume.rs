@@ -441,8 +441,13 @@ impl Tail {
         format!(
             "{} has changed since it was sent: neither it nor a rotated file begins with what was sent, so this run leaves it out. To send \
              all that it has now, rename it, or give it alone and add --from-start; lines that it had before too then come twice. To skip it, \
-             leave it out, or move it out of a given directory. For exports that replace each other, use --complete. {SHARED_SOURCE}",
-            self.path.display()
+             leave it out, or move it out of a given directory. {}. {SHARED_SOURCE}",
+            self.path.display(),
+            match rows::is_export(&self.path, &self.options) {
+                true =>
+                    "A new export counts as edited if it shares rows with the last one; --follow sends it whole",
+                false => "For exports that replace each other, use --complete",
+            }
         )
     }
 }
