@@ -8,7 +8,7 @@
 //! A log may be rotated at any time, also while nothing runs. [`rotation`] then finds the file that the place is in, and those
 //! that came [`next`] in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
-//! while nobody could read it, and the [`versions`] of an export are kept. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
+//! while nobody could read it, and the [`versions`] of an export are kept in case it is [`overwritten`]. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
 //! [`directories`]. The [`backlog`] is what a first run leaves out, and [`edits`] are noticed, also by [`checksums`].
 //!
 //! This machine also lists the files that were [`sent`], or [`measured`] by a plain `send`, for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
@@ -31,6 +31,7 @@ mod logs;
 mod measured;
 mod messages;
 mod next;
+mod overwritten;
 mod packed;
 mod past;
 mod place;

@@ -5,20 +5,14 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
-
 use super::backup::is_start_of;
-use super::current::{Current, End};
 use super::place::Note;
-use super::{Known, Out, Place, SavedPlace, SentLog, Tail, packed, rotation, rows};
-use crate::input::Step;
+use super::{Known, Place, SavedPlace, SentLog, packed};
 use crate::input::content::{Content, Version};
 use crate::terminal::status::Status;
-use crate::terminal::units::counted;
 
 /// A channel that is within reach has answered by then.
 const WAIT: Duration = Duration::from_secs(1);
@@ -81,6 +75,11 @@ impl Versions {
         copies.reached = places.into_iter().map(|(place, _)| place).filter(|place| place.line > 1).collect();
     }
 
+    /// Ends the copying. Returns the copies, the oldest first, and the places up to which the channel has rows.
+    pub(super) fn take(&self) -> Option<(Vec<Content>, Vec<Place>)> {
+        self.copies().take().map(|copies| (copies.all, copies.reached))
+    }
+
     /// Bytes that the copies count as.
     pub(super) fn len(&self) -> u64 {
         self.copies()
@@ -136,63 +135,10 @@ impl Copies {
     }
 }
 
-impl Tail {
-    /// Ends the copying, and hands over the rows of the copies that no file has any more. To be called before the log is read.
-    pub(super) fn read_versions(&mut self, out: Out<'_>) -> Result<()> {
-        let Some(Copies { all: mut rest, reached, .. }) = self.versions.copies().take() else {
-            return Ok(());
-        };
-        if rest.is_empty()
-            || self.is_left.load(Ordering::Relaxed)
-            || !rows::is_export(&self.path, &self.options)
-            || !rotation::rotated(&self.path, &self.options.files)?.is_empty()
-        {
-            return Ok(());
-        }
-        let log = self.open_log()?.map(|(content, _)| content).or(self.first_file.take());
-        // An export may be caught while it is written, or come again with more rows.
-        let mut all = Vec::new();
-        while let Some(copy) = rest.pop() {
-            let is_sent = reached.iter().any(|place| ends_at(&copy, place));
-            match is_sent || log.iter().chain(&all).any(|later| is_start_of(&copy, later)) {
-                true => self.history.pass(&copy),
-                false => all.insert(0, copy),
-            }
-        }
-        // A file that was removed is still open.
-        self.first_file = log.filter(|log| !all.iter().any(|copy| is_start_of(log, copy)));
-        let (path, count) = (self.path.display(), counted(all.len() as u64, "earlier version"));
-        match (all.is_empty(), &self.current) {
-            (true, _) => {}
-            (false, Some(_)) => {
-                return out(Step::Lost(format!(
-                    "{path} has the sent rows again: the channel lacks {count} from while it was out of reach"
-                )));
-            }
-            (false, None) => self.options.status.tell(format_args!(
-                "{path}: sending {count} from while the channel was out of reach, each whole"
-            )),
-        }
-        let mut name = self.path.clone();
-        name.as_mut_os_string().push(" (earlier version)");
-        for copy in all {
-            self.history.pass(&copy);
-            let start = reached
-                .iter()
-                .filter(|place| has(&copy, place))
-                .map(|place| (place.offset, place.line))
-                .max();
-            let (offset, line) = start.unwrap_or_default();
-            Current::new(copy, name.clone(), offset, line)?.read(&self.options, End::Last, out)?;
-        }
-        Ok(())
-    }
-}
-
-fn has(copy: &Content, place: &Place) -> bool {
+pub(super) fn has(copy: &Content, place: &Place) -> bool {
     place.is_in(copy).unwrap_or(false)
 }
 
-fn ends_at(copy: &Content, place: &Place) -> bool {
+pub(super) fn ends_at(copy: &Content, place: &Place) -> bool {
     copy.len().is_ok_and(|len| len == place.offset) && has(copy, place)
 }
