@@ -72,7 +72,9 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
             let hint = "the event time of the current value is in the future, so that it does not look old when it is";
             channels_of.entry(hint.into()).or_default().push(channel.clone());
         }
-        if let Some(hint) = missing_number(&record, filter).filter(|_| args.current) {
+        if args.current
+            && let Some(hint) = missing_number(&record, filter)
+        {
             channels_of.entry(hint).or_default().push(channel.clone());
         }
         let json = serde_json::from_slice(&record.payload);

@@ -21,7 +21,7 @@ type Id = (FileId, Option<SystemTime>);
 pub(super) struct Links {
     /// Each as its directory is spelt on the command line.
     given: Vec<Directory>,
-    /// What they have stood for, the latest last, each with its identity.
+    /// The directories that they have pointed to, the latest last, each with its identity.
     seen: Vec<(Directory, Option<Id>)>,
     saved: Option<SavedPlace>,
 }

@@ -1,7 +1,6 @@
 //! Warns when the input does not have the keys that the command line says it has.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use netchan_proto::AsRecord;
 
@@ -18,7 +17,7 @@ const MAX_NAMED: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct NamedFields {
     /// For messages: `field user.id`.
-    key: Option<Arc<str>>,
+    key: Option<String>,
     /// It is that of `--key-field`, which is not meant to be empty.
     is_field: bool,
     records: u64,
@@ -44,7 +43,7 @@ impl NamedFields {
             (None, None) => None,
         };
         NamedFields {
-            key: key.map(Arc::from),
+            key,
             is_field: args.key_field.is_some(),
             records: 0,
             missing: 0,
@@ -57,10 +56,12 @@ impl NamedFields {
 
     /// Counts a record that is sent, of this file and line.
     pub(super) fn count(&mut self, record: &impl AsRecord, file: &str, line: u64) {
-        let Some(name) = self.key.clone() else { return };
+        let Some(name) = &self.key else { return };
         self.records += 1;
         let key = record.as_record().key;
-        if self.is_field && key.is_some_and(<[u8]>::is_empty) && self.is_first(file, true) {
+        let mut is_first =
+            |is_empty| self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), is_empty));
+        if self.is_field && key.is_some_and(<[u8]>::is_empty) && is_first(true) {
             self.status.warn(format_args!(
                 "{file}, {} {line}: the {name} is empty: such records are sent with an empty key",
                 self.word
@@ -68,7 +69,7 @@ impl NamedFields {
         }
         let is_missing = key.is_none();
         self.missing += u64::from(is_missing);
-        if self.follows && is_missing && self.is_first(file, false) {
+        if self.follows && is_missing && is_first(false) {
             self.status.warn(format_args!(
                 "{file}, {} {line}: no {name}: such records are sent without a key",
                 self.word
@@ -79,10 +80,6 @@ impl NamedFields {
             self.status
                 .warn(format_args!("none of the first {first} has the {name}: they are sent without a key"));
         }
-    }
-
-    fn is_first(&mut self, file: &str, is_empty: bool) -> bool {
-        self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), is_empty))
     }
 
     /// Warns how many records had no key.

@@ -107,7 +107,7 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
-    /// What to say about the last row.
+    /// A warning about the last row.
     warning: Option<&'static str>,
 }
 

@@ -71,10 +71,8 @@ impl SentLog {
         let (log, modified) = (self.resolved(), content.version().ok()?.modified);
         let is_rotated = rotation::is_rotated(file, &log)
             && (!rotation::may_be_another(file, &log) || Log::alone(log.clone()).has_usual_name(file));
-        let is_of_same_log = self.is_once()
-            && Log::of_rotated(&log).is_some_and(|log| {
-                Log::of_rotated(file) == Some(log.clone()) && Log::alone(log).has_usual_name(file)
-            });
+        let is_of_same_log =
+            self.is_once() && Log::of_rotated(&log).is_some_and(|log| Log::of_rotated(file) == Some(log));
         let is_named =
             is_rotated || is_of_same_log || rotation::unpacked(file).is_some_and(|plain| plain == log);
         let is_it = |(_, sent): &(usize, &SentFile)| {

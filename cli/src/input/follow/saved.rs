@@ -43,8 +43,15 @@ impl Saved {
         Some(Saved { note: note.to_owned(), place, sequence })
     }
 
+    /// The records before this place that the channel lacks. `None` if it has them all, or has no place.
+    fn records_missing_in(&self, known: &Known) -> Option<u64> {
+        let sent = Saved::parse(&known.note)?.sequence.max(known.sequence);
+        self.sequence.checked_sub(sent).filter(|missing| *missing > 0)
+    }
+
     /// The warning for an export that was replaced, if the channel lacks rows that were read of the versions before.
     pub(crate) fn replaced_unsent(&self, log: &Path, known: &Known, options: &Options) -> Option<String> {
+        let unsent = self.records_missing_in(known)?;
         let has_rotated = || rotation::rotated(log, &options.files).is_ok_and(|files| !files.is_empty());
         let head = Content::open(log, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
         let has_header = options.table.as_ref().is_some_and(Table::has_header_row);
@@ -55,8 +62,7 @@ impl Saved {
         } else {
             0
         };
-        let sent = Saved::parse(&known.note)?.sequence.max(known.sequence);
-        let lost = self.sequence.checked_sub(kept + sent).filter(|lost| *lost > 0)?;
+        let lost = unsent.checked_sub(kept).filter(|lost| *lost > 0)?;
         (rows::is_export(log, options) && !known.is_in(log) && !has_rotated()).then(|| {
             format!(
                 "{}: the channel lacks {} that the last run read from earlier versions. Unless this version has them too, they are lost: give \
@@ -74,10 +80,7 @@ impl Saved {
             None if self.sequence > 0 => return None,
             None if self.place.is_blank() => "its lines, if it had any".to_owned(),
             None => "its lines".to_owned(),
-            Some(noted) if self.sequence > noted.sequence.max(known.sequence) => {
-                format!("at least {} of its lines", self.sequence - noted.sequence.max(known.sequence))
-            }
-            Some(_) => return None,
+            Some(_) => format!("at least {} of its lines", self.records_missing_in(known)?),
         };
         Some(format!(
             "{} is gone, and the channel lacks {which}. If you have a copy, put it back under this name",
