@@ -152,6 +152,8 @@ pub(super) fn followed(
         status,
     };
     let found = scanner.scan()?;
+    // The caller opens the logs of the first scan.
+    scanner.unopened.paths().clear();
     let (mut tails, others) = (Vec::new(), scanner.directories.logs());
     for log in logs {
         let mut skipped = log.clone().with_all_rotated(&others).rotated;
@@ -212,9 +214,6 @@ impl Scanner {
     fn run(mut self, mut found: Vec<Found>, out: &mpsc::Sender<Result<Found>>) {
         while !out.is_closed() {
             for found in found {
-                if let Found::New(input) = &found {
-                    self.unopened.paths().insert(input.log.path.clone());
-                }
                 let _ = out.blocking_send(Ok(found));
             }
             std::thread::sleep(SCAN_INTERVAL);
@@ -249,6 +248,8 @@ impl Scanner {
                 }
                 Change::Missing(missing) => Found::Missing(missing),
                 Change::New { log, known_as, skipped } => {
+                    // Before the syncs below: a stop during one of them is to name the log.
+                    self.unopened.paths().insert(log.path.clone());
                     let mut input = self.look(log, known_as, &logs)?.skipping(skipped);
                     input.beginning.file = Content::open(&input.log.path, true).ok();
                     self.is_left.insert(input.log.path.clone(), Arc::clone(&input.beginning.is_left));

@@ -235,22 +235,21 @@ impl Sending {
         let durable: Option<u64> =
             self.logs().now().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
         let queued = self.sources.iter().map(|source| source.sequence).sum::<u64>();
-        let count = durable
-            .map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)))
-            .filter(|count| *count > 0)
-            .map(|count| {
-                format!(" (at least {count} {} acknowledged)", if count == 1 { "was" } else { "were" })
-            });
+        let acknowledged = durable.map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)));
         let next = if self.has_tails {
             "; the next run sends the rest, as far as the files still have it"
         } else {
             ""
         };
-        format!(
-            "{} read, but not all are known to be durable{}{next}",
-            self.sent(),
-            count.unwrap_or_default()
-        )
+        let known = match acknowledged {
+            Some(count) if count == self.sent && count > 0 => " and acknowledged".into(),
+            Some(count @ 1..) => format!(
+                ", but not all are known to be durable (at least {count} {} acknowledged)",
+                if count == 1 { "was" } else { "were" }
+            ),
+            _ => ", but not all are known to be durable".into(),
+        };
+        format!("{} read{known}{next}", self.sent())
     }
 
     /// Whether some records of the input could not be sent, since their file is gone.
