@@ -185,6 +185,9 @@ pub(crate) struct Recv {
     /// The earliest time that --since or --until select, by whichever clock.
     #[arg(skip)]
     pub(crate) wanted_from: Option<netchan::Timestamp>,
+    /// CHANNEL was given without an address, and without --via.
+    #[arg(skip)]
+    pub(crate) is_here: bool,
     /// Stop after N records
     #[arg(short = 'n', long, value_name = "N")]
     pub(crate) count: Option<u64>,

@@ -44,7 +44,7 @@ pub(crate) struct ConnectTimeout {
     silent_owner: Option<SilentOwner>,
     /// As the user named it.
     target: String,
-    /// Added to the message that no channel matches.
+    /// Added to the message that there is no channel.
     advice: String,
 }
 
@@ -90,7 +90,7 @@ impl ConnectTimeout {
         self
     }
 
-    /// Adds advice to the message that no channel matches.
+    /// Adds advice to the message that there is no channel.
     pub(crate) fn advise(self, advice: String) -> ConnectTimeout {
         ConnectTimeout { advice, ..self }
     }
@@ -221,14 +221,14 @@ impl ConnectTimeout {
             }
             self.was_reported = true;
             // Status lines report each attempt, but not what to do.
-            let has_advice = why.kind() == ErrorKind::NoChannel && !self.advice.is_empty();
-            if status.is_verbose() && !has_advice {
+            let advice = if why.kind() == ErrorKind::NoChannel { self.advice.as_str() } else { "" };
+            if status.is_verbose() && advice.is_empty() {
                 return;
             }
             let why_text = reason(why, &self.target);
             match why.kind() {
                 ErrorKind::NoChannel => {
-                    status.tell(format_args!("{}: {why_text}; waiting for one{}", self.target, self.advice));
+                    status.tell(format_args!("{}: {why_text}; waiting for one{advice}", self.target));
                 }
                 _ => status.warn(format_args!("{}: {why_text}; retrying", self.target)),
             }
@@ -243,7 +243,8 @@ impl ConnectTimeout {
                 let text = if limit.is_zero() {
                     format!("{target}: {text}; to wait for it, add --wait 30s")
                 } else {
-                    format!("{target}: {text}; waited {} for it{}", age(limit), self.advice)
+                    let advice = if why.kind() == ErrorKind::NoChannel { self.advice.as_str() } else { "" };
+                    format!("{target}: {text}; waited {} for it{advice}", age(limit))
                 };
                 match why.kind() {
                     // The error selects a hint.

@@ -68,6 +68,8 @@ pub(crate) struct PositionFile {
     began_at_end: bool,
     /// A hash of this run's filter.
     filter: Option<String>,
+    /// When this run began, if its command line names no other machine.
+    began_here: Option<Timestamp>,
 }
 
 impl PositionFile {
@@ -85,7 +87,14 @@ impl PositionFile {
             scope,
             began_at_end: false,
             filter: None,
+            began_here: None,
         }
+    }
+
+    /// For a run that names no other machine, and began at this time. If it finds no channel, the address may have been forgotten: a later
+    /// run with an address begins at that time, and not with the first record.
+    pub(crate) fn here(self, began_here: Option<Timestamp>) -> PositionFile {
+        PositionFile { began_here, ..self }
     }
 
     /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
@@ -135,7 +144,7 @@ impl PositionFile {
             }
         };
         let value: Value = serde_json::from_slice(&text).unwrap_or_default();
-        if value["began"].is_i64() {
+        if began(&value, self.began_here.is_some()).is_some() {
             return Ok(None);
         }
         let is_closed = value["closed"] == true;
@@ -189,6 +198,11 @@ impl PositionFile {
         if self.began_at_end {
             value["began_at_end"] = true.into();
         }
+        if let Some(began) = self.began_here
+            && saved.positions.iter().all(|(_, position)| *position == BEFORE_FIRST)
+        {
+            value["absent_here"] = began.0.into();
+        }
         if let Some(filter) = &self.filter {
             value["filter"] = filter.as_str().into();
         }
@@ -204,9 +218,8 @@ impl PositionFile {
     }
 
     /// When the first run began that used the file at `path`, if none has reached the node.
-    pub(crate) fn began(path: &Path) -> Option<Timestamp> {
-        let value: Value = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
-        value["began"].as_i64().map(Timestamp)
+    pub(crate) fn began(path: &Path, is_here: bool) -> Option<Timestamp> {
+        began(&serde_json::from_slice(&fs::read(path).ok()?).ok()?, is_here)
     }
 
     fn replace(&self, value: &Value, synced: bool) -> Result<()> {
@@ -253,6 +266,10 @@ impl PositionFile {
         };
         Some(entry.to_json())
     }
+}
+
+fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
+    saved["began"].as_i64().or(saved["absent_here"].as_i64().filter(|_| !is_here)).map(Timestamp)
 }
 
 /// The position in one channel, as it stands in the file.

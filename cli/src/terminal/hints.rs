@@ -27,13 +27,16 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             let place = target
                 .rsplit_once(':')
                 .and_then(|(host, rest)| rest.split_once('/').map(|(port, _)| format!(" {host}:{port}")));
-            let here = if place.is_none() && target.contains('*') { " on this machine" } else { "" };
-            // A grant hides the channels that it does not cover.
-            let hidden = if place.is_some() && target.contains('*') { " that you may read" } else { "" };
-            let place = place.unwrap_or_default();
-            let text = format!(
-                "there is no channel {target}{here}{hidden}; netchan ls{place} lists the existing ones"
-            );
+            let is_pattern = target.contains('*');
+            let missing = match (is_pattern, &place) {
+                (false, _) => format!("there is no channel {target}"),
+                (true, None) => format!("no channel on this machine matches {target}"),
+                // A grant hides the channels that it does not cover.
+                (true, Some(_)) => format!("no channel that you may read matches {target}"),
+            };
+            let token = if place.is_some() { ", with the same token" } else { "" };
+            let text =
+                format!("{missing}; netchan ls{} lists the existing ones{token}", place.unwrap_or_default());
             if target.rsplit('/').next() == Some("*") && !target.contains("**") {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }

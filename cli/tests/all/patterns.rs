@@ -74,7 +74,7 @@ fn arguments_that_do_not_fit_the_target_are_refused_with_an_alternative() {
         ("recv logs/* --delimiter=", "could not be told apart"),
         ("recv host:1/logs/* --via cat", "give the PATTERN alone"),
         ("recv logs/a**", "column 7: ** must be a whole segment between slashes"),
-        ("recv none/* --no-follow", "there is no channel none/*"),
+        ("recv none/* --no-follow", "no channel on this machine matches none/*"),
         ("send logs/*", "'*'"),
     ] {
         let done = dir.run(words).code(1);

@@ -49,3 +49,27 @@ fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
         assert_eq!(next.success().lines(), ["meanwhile"], "{words}");
     }
 }
+
+#[test]
+fn a_run_that_forgot_the_address_does_not_make_the_next_one_begin_with_the_first_record() {
+    let (dir, far) = (TestDir::new(), TestDir::new());
+    dir.run_with_stdin("send a/x --listen none", b"old\n").success();
+    let (_node, address) = crate::cursors::serve(&dir, "127.0.0.1:0");
+    for (what, position) in [("a/x", "one"), ("a/*", "all")] {
+        far.run(&format!("recv {what} --position {position} --no-follow")).code(1);
+    }
+    dir.run_with_stdin("send a/x", b"new\n").success();
+    for (what, position) in [("a/x", "one"), ("a/*", "all")] {
+        let line = format!("recv {address}/{what} --position {position} --no-follow --format %s");
+        assert_eq!(far.run(&line).success().lines(), ["new"], "{what}");
+        assert!(far.run(&line).success().stdout.is_empty(), "{what}");
+    }
+}
+
+#[test]
+fn a_receiver_that_waits_says_what_may_have_been_meant() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send a/b/c --listen none", b"1\n").success();
+    let said = dir.spawn("recv a/*").wait_for_line("waiting for one");
+    assert!(said.contains("HOST:PORT/a/*") && said.contains("'a/**' matches all levels"), "{said}");
+}

@@ -10,6 +10,7 @@
 //! | `json` | lookup of one value in a JSON payload |
 //! | `text`, `number` | comparison of values |
 //! | `regex` | regular expressions |
+//! | [`terms`] | the tests of which a filter consists |
 //! | `unknown_value` | times that only the program can read |
 //! | `whole_payload` | a pattern that may be meant for a part of the payload |
 
@@ -23,6 +24,7 @@ mod number;
 mod parse;
 mod record_view;
 mod regex;
+pub mod terms;
 mod text;
 mod unknown_value;
 mod whole_payload;
@@ -165,6 +167,13 @@ impl Filter {
     /// Whether the filter uses `payload` or `json`. Such a filter does not work on transformed payloads.
     pub fn reads_payload(&self) -> bool {
         self.ast.reads_payload
+    }
+
+    /// The tests of which the filter consists, from left to right.
+    pub fn terms(&self) -> Vec<terms::Term> {
+        let mut all = Vec::new();
+        terms::add(&self.ast, self.ast.root, false, &mut all);
+        all
     }
 
     /// If records must match a pattern as a whole (`payload ~ 'err*'`): the condition that finds it anywhere in them

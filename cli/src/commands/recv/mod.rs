@@ -2,12 +2,15 @@
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
-//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`misspelt`] say why records may be missing.
+//! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
+//! the latter with [`misspelt`] and [`current`].
 //! [`handover`] gives the data directory back to `serve`.
 
+mod current;
 mod event_time;
 mod handover;
 mod last;
+mod latest;
 mod misspelt;
 mod notices;
 mod receiving;
@@ -53,7 +56,8 @@ const TRIAL_TIME: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     args.start.last = args.start.last.or(args.current.then_some(1));
-    let args = args::Recv { wanted_from: notices::wanted_from(&args), ..args };
+    let is_here = is_named_alone(&args).unwrap_or(false);
+    let args = args::Recv { wanted_from: notices::wanted_from(&args), is_here, ..args };
     let mut args = match event_time::resolve(args, status) {
         Ok(args) => args,
         Err(contradiction) => {
@@ -62,7 +66,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
         }
     };
     if let Some((start, began)) =
-        moving_start(&args).zip(args.position.as_deref().and_then(PositionFile::began))
+        moving_start(&args).zip(args.position.as_deref().and_then(|path| PositionFile::began(path, is_here)))
     {
         args.start.since = Some(time::When::At(began.min(start)));
     }
@@ -246,7 +250,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     }
     let (source, bound) = source.map_err(|error| with_advice(error, args))?;
     let (is_receiving, end) = oneshot::channel();
-    let spelling = tokio::spawn(misspelt::mention(node.clone(), args.clone(), end, status));
+    let spelling = tokio::spawn(latest::mention(node.clone(), args.clone(), end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     bound.into_iter().filter(|_| args.no_follow).for_each(|bound| receiving.end_at(bound));
@@ -295,7 +299,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         && args.position.is_none()
         && args.cursor.is_none()
     {
-        misspelt::mention_event_times(&node, args, status).await;
+        latest::mention_event_times(&node, args, status).await;
     }
     let exit = receiving.exit();
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();
@@ -487,13 +491,25 @@ fn pattern_advice(args: &args::Recv, missing: Option<String>) -> Option<String> 
     })
 }
 
+/// What may have been meant by a name or a pattern for which there is no channel.
+fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
+    let target = &args.target;
+    if let Some(advice) = pattern_advice(args, None) {
+        return format!(". {advice}");
+    }
+    let elsewhere = (is_local && !args.cluster.is_given())
+        .then(|| format!(". On another machine, it would be HOST:PORT/{target}"));
+    let levels = (target.rsplit('/').next() == Some("*") && !target.contains("**"))
+        .then(|| format!(". If the names have more levels, '{target}*' matches all levels"));
+    elsewhere.into_iter().chain(levels).collect()
+}
+
 /// How long to wait for the node and the channel.
 fn connect_timeout(args: &args::Recv, is_remote: bool, node: &Node) -> Result<ConnectTimeout> {
     let is_local = !is_remote && args.via.is_none();
     let fail_fast = args.via.is_some() || args.no_follow;
     let timeout = ConnectTimeout::new(&args.target, args.wait, fail_fast, !args.no_follow).local(is_local);
-    let timeout =
-        timeout.advise(pattern_advice(args, None).map(|advice| format!(". {advice}")).unwrap_or_default());
+    let timeout = timeout.advise(advice_while_waiting(args, is_local));
     let warns = is_local && !node.is_holder();
     Ok(if warns { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }

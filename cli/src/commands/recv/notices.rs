@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use netchan::{Filter, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use regex::Regex;
 use tokio::time::timeout;
 
@@ -25,16 +26,13 @@ pub(super) fn mention_value(args: &args::Recv, status: Status) {
 
 /// `time < 10m ago` finds the silent channels once, but no record tells that one falls silent later.
 pub(super) fn mention_silence(args: &args::Recv, status: Status) {
-    let is_past = |text: &str| {
-        let before = Regex::new(r#"'[^']*'|"[^"]*"|(?:^|[\s(])(not\s+)?time\s*<=?\s*([^\s)]+)"#).ok()?;
-        let found =
-            before.captures_iter(text).find(|found| found.get(1).is_none() && found.get(2).is_some())?;
-        Some(time::parse(&found[2]).ok()?.at(time::now()) <= time::now())
+    let is_past = |term: &Term| {
+        term.field == Field::Time
+            && !term.is_negated
+            && matches!(term.test, Test::Less(Operand::Time(before)) if before <= time::now())
     };
     let reads_back = args.start.from.is_some() || args.start.since.is_some() || args.until.is_some();
-    if !args.no_follow
-        && !reads_back
-        && args.filter.as_ref().map(Filter::text).and_then(is_past) == Some(true)
+    if !args.no_follow && !reads_back && args.filter.iter().flat_map(Filter::terms).any(|term| is_past(&term))
     {
         status.warn(
             "`time <` in the filter matches no new record, so a channel that falls silent is not noticed: for that, run recv with \

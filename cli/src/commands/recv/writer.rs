@@ -71,7 +71,10 @@ impl Writer {
             args.position.is_none() || absolute(&args.position) != absolute(&args.output),
             "--position and --output name the same file, and the position would replace the records: use two files"
         );
-        let mut file = args.position.as_deref().map(|path| PositionFile::new(path, scope.clone()));
+        let mut file = args
+            .position
+            .as_deref()
+            .map(|path| PositionFile::new(path, scope.clone()).here(args.is_here.then(args::time::now)));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         let begins_at_end = args.start.place().is_none() && args.until.is_none();

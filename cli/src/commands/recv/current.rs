@@ -1,0 +1,54 @@
+//! Reasons why the newest record of a channel may not be the current value that `--current` is asked for.
+
+use std::time::Duration;
+
+use netchan::{Filter, Record, Timestamp};
+use netchan_proto::batch::known_headers::EVENT_TIME;
+use netchan_proto::filter::View;
+use netchan_proto::filter::terms::{Field, Operand, Term};
+
+use super::source::is_future;
+use crate::args::time;
+
+/// A value that is sent so long after its event is not taken for a fresh one.
+const LATE: Duration = Duration::from_secs(60);
+
+/// `terms` are those of the filter.
+pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
+    let mut hints = Vec::from_iter(missing_number(record, terms));
+    let is_late = |at: Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
+    let has_event_time = |term: &Term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME);
+    if record.event_time().is_some_and(is_late) && !terms.iter().any(has_event_time) {
+        hints.push(
+            "the current value was sent late, or had no time and got that of the line before. `time` is the time of sending: to find old \
+             values, filter by header.event-time"
+                .into(),
+        );
+    }
+    if record.event_time().is_some_and(|at| is_future(at, time::now())) {
+        hints.push(
+            "the event time of the current value is in the future, so that it does not look old when it is"
+                .into(),
+        );
+    }
+    hints
+}
+
+/// Says if the value is empty, or if the filter passes over it for want of a number.
+fn missing_number(record: &Record, terms: &[Term]) -> Option<String> {
+    if record.payload.trim_ascii().is_empty() {
+        return Some("the current value is an empty line".into());
+    }
+    let path = terms.iter().find_map(|term| match &term.field {
+        Field::Json(path) if term.test.bound() == Some(&Operand::Number) => Some((path, term.is_negated)),
+        _ => None,
+    });
+    let (path, false) = path? else { return None };
+    // The filter reads more than valid JSON, so it is asked itself.
+    let field = format!("json.{}", path.join("."));
+    let is_plain = |name: &String| !name.contains('.') && name.parse::<u32>().is_err();
+    let is_number = Filter::parse(&format!("{field} < 0 or {field} >= 0")).ok()?;
+    let view = View { payload: &record.payload, ..View::default() };
+    (path.iter().all(is_plain) && is_number.matches(&view) == Ok(false))
+        .then(|| format!("the current value has no number in {field}, so that the comparison is false"))
+}

@@ -1,0 +1,137 @@
+//! Looks at the latest records of the channels, to say why a command may not find what was meant. [`misspelt`](super::misspelt) and
+//! [`current`](super::current) know the reasons.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use netchan::{Node, Pattern, Received, Record, Start};
+use serde::de::IgnoredAny;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::current;
+use super::misspelt::Names;
+use super::notices::ANSWER_TIME;
+use crate::args::{self, By};
+use crate::terminal::status::Status;
+
+/// Between looks at a channel without records.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// Channels of a pattern that are looked at without `--current`, and that a message names.
+const MAX_CHANNELS: usize = 8;
+/// Records that are looked at if the last one is no JSON, or has a key.
+const RECENT: u64 = 16;
+
+/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`.
+pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
+    let names = Names::new(&args);
+    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() {
+        return;
+    }
+    let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
+    loop {
+        let _ = timeout(ANSWER_TIME, add_latest(&node, &args, names.has_json(), &mut latest)).await;
+        if !latest.is_empty() {
+            break;
+        }
+        if timeout(pause, &mut end).await.is_ok() {
+            return;
+        }
+        pause = MAX_PAUSE.min(pause * 2);
+    }
+    if args.current
+        && !Pattern::is_meant(&args.target)
+        && latest.iter().any(|(_, record)| record.key().is_some())
+        && let Ok(Ok(last)) = timeout(ANSWER_TIME, last_records(&node, &args.target, RECENT)).await
+        && last.windows(2).any(|pair| pair[0].key() != pair[1].key())
+    {
+        status.tell(format_args!(
+            "{} has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"",
+            args.target
+        ));
+    }
+    let mut channels_of = BTreeMap::<String, Vec<String>>::new();
+    for (channel, record) in latest {
+        let of_current = if args.current { current::hints(&record, names.terms()) } else { Vec::new() };
+        for hint in BTreeSet::from_iter(of_current.into_iter().chain(names.hints(&record))) {
+            channels_of.entry(hint).or_default().push(channel.clone());
+        }
+    }
+    for (hint, channels) in channels_of {
+        let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        status.tell(format_args!("{}{more}: {hint}", named.join(", ")));
+    }
+}
+
+/// After a range of times without a record: says so if the records have event times, which may have been meant.
+pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, status: Status) {
+    if args.start.since.is_none() || args.until.is_none() || args.by != By::Time || args.via.is_some() {
+        return;
+    }
+    let mut latest = Vec::new();
+    let _ = timeout(ANSWER_TIME, add_latest(node, args, false, &mut latest)).await;
+    if latest.iter().any(|(_, record)| record.event_time().is_some()) {
+        status.tell(
+            "nothing was found by the time of sending; --by event-time goes by the times in the records",
+        );
+    }
+}
+
+/// Adds the last record of the channel, or of those that match and got one most recently. `--current` asks about each one.
+async fn add_latest(
+    node: &Node,
+    args: &args::Recv,
+    wants_json: bool,
+    latest: &mut Vec<(String, Record)>,
+) -> Option<()> {
+    let target = args.target.as_str();
+    if args.current && Pattern::is_meant(target) {
+        let mut all = node.receiver_of(target).from(Start::Last(1)).follow(false).open().await.ok()?;
+        let mut seen = BTreeSet::new();
+        while let Some(Received { channel, record }) = all.recv().await.ok()? {
+            if seen.insert(channel.clone()) {
+                latest.push((channel.to_string(), record));
+            }
+        }
+        return Some(());
+    }
+    let mut names = vec![target.to_owned()];
+    if Pattern::is_meant(target) {
+        let mut channels = node.channels(target).await.ok()?;
+        channels.sort_by_key(|info| Reverse(info.last_time));
+        let place = netchan::parse_pattern(target)
+            .ok()?
+            .0
+            .map_or_else(|| ".".to_owned(), |remote| remote.to_string());
+        names = channels.iter().take(MAX_CHANNELS).map(|info| format!("{place}/{}", info.name)).collect();
+    }
+    for name in names {
+        let mut last = last_records(node, &name, 1).await.unwrap_or_default().pop();
+        let is_json = |record: &Record| serde_json::from_slice::<IgnoredAny>(&record.payload).is_ok();
+        if !args.current && wants_json && last.as_ref().is_some_and(|last| !is_json(last)) {
+            last = last_records(node, &name, RECENT)
+                .await
+                .unwrap_or_default()
+                .into_iter()
+                .rfind(is_json)
+                .or(last);
+        }
+        latest.extend(last.map(|record| (name.trim_start_matches("./").to_owned(), record)));
+    }
+    Some(())
+}
+
+async fn last_records(node: &Node, channel: &str, count: u64) -> Result<Vec<Record>, netchan::Error> {
+    let mut receiver =
+        node.receiver(channel).from(Start::Last(count)).follow(false).wait(false).open().await?;
+    let mut records = Vec::new();
+    while (records.len() as u64) < count
+        && let Some(record) = receiver.recv().await?
+    {
+        records.push(record);
+    }
+    Ok(records)
+}
