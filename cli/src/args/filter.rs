@@ -18,6 +18,20 @@ pub(crate) fn parse(text: &str) -> Result<Filter, String> {
     parse_at(text, &Zoned::now())
 }
 
+/// One filter that matches the records which match each of these.
+///
+/// # Errors
+/// It would be too large.
+pub(crate) fn all_of(filters: &[Filter]) -> Result<Option<Filter>, String> {
+    if filters.len() < 2 {
+        return Ok(filters.first().cloned());
+    }
+    let texts: Vec<_> = filters.iter().map(|filter| format!("({})", filter.text())).collect();
+    Filter::parse(&texts.join(" and "))
+        .map(Some)
+        .map_err(|error| format!("the --filter options together: {error}"))
+}
+
 fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
     // Why no time could be read, and where: the bytes from there to the end.
     let mut unread = None;

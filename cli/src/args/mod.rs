@@ -11,7 +11,7 @@ mod cursor;
 mod demo;
 mod doctor;
 pub(crate) mod field_path;
-mod filter;
+pub(crate) mod filter;
 pub(crate) mod format;
 mod grant;
 pub(crate) mod help;

@@ -201,8 +201,12 @@ pub(crate) struct Recv {
     pub(crate) follow: bool,
     /// Receive only records that match, such as "json.level == 'error'"
     ///
-    /// The channel's node applies the filter, so other records are not sent over the network. The syntax is described below.
-    #[arg(long, value_name = "FILTER", value_parser = filter::parse)]
+    /// The channel's node applies the filter, so other records are not sent over the network. The syntax is described below. If the option is
+    /// repeated, a record must match each filter.
+    #[arg(long = "filter", id = "filter", value_name = "FILTER", value_parser = filter::parse)]
+    pub(crate) filters: Vec<Filter>,
+    /// All of them as one.
+    #[arg(skip)]
     pub(crate) filter: Option<Filter>,
     /// Print records in this format, such as '%o %k: %s'
     ///

@@ -198,6 +198,7 @@ pub(crate) struct Send {
     ///
     /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case: rows above it, such as a
     /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
+    /// An empty or repeated name gets the number of its column, as in item_3.
     ///
     /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
     /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.

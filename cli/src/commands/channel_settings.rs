@@ -82,8 +82,14 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
         && (first.is_some_and(|first| first < info.first)
             || info.records() > 0 && info.first_time < time::When::Ago(limit).at(time::now()))
     {
+        let except = match retention.keep_records.or(retention.keep_bytes) {
+            Some(_) => {
+                ", except for each whole segment of which --least-records or --least-size keeps a record. That may be all of them"
+            }
+            None => "",
+        };
         status.tell(format_args!(
-            "{target} had records older than {}: they are deleted within seconds, except what --least-records and --least-size keep",
+            "{target} had records older than {}: they are deleted within seconds{except}",
             age(limit)
         ));
     }

@@ -24,6 +24,9 @@ const MAX_MULTILINE: usize = 1 << 20;
 /// So many lines without a match at the start of an input suggest a wrong pattern.
 const MIN_UNMATCHED: usize = 3;
 
+/// Bytes of a record of several lines that a message quotes.
+const QUOTED: usize = 40;
+
 /// How the input is split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Split {
@@ -45,6 +48,15 @@ impl Split {
             Split::Rows(_) => "row",
             _ => "record",
         }
+    }
+
+    /// Names a record in messages: `line 7`. One of several lines is also quoted, since an editor cannot go to its number.
+    pub(crate) fn name_of(&self, number: u64, record: &[u8]) -> String {
+        if !self.is_multiline() {
+            return format!("{} {number}", self.word());
+        }
+        let line = record[..record.len().min(QUOTED)].split(|byte| *byte == b'\n').next().unwrap_or_default();
+        format!("record {number} (which begins {:?})", String::from_utf8_lossy(line))
     }
 
     /// The bytes after a record.
@@ -231,10 +243,10 @@ pub(crate) enum Found {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InputError {
     #[error(
-        "{word} {number} has {}{size} bytes; {limit} is the most a record can have",
+        "{name} has {}{size} bytes; {limit} is the most a record can have",
         if *.at_least { "at least " } else { "" }
     )]
-    TooLong { word: &'static str, number: u64, size: u64, at_least: bool, limit: usize },
+    TooLong { name: String, size: u64, at_least: bool, limit: usize },
     #[error("the input cannot be read after {word} {after}")]
     Read { word: &'static str, after: u64, source: io::Error },
 }
@@ -264,6 +276,8 @@ pub(crate) struct Splitter<R> {
     failed: Option<InputError>,
     /// `buffer` begins with the rest of a record that is too long: how many of its bytes were returned.
     excess: Option<u64>,
+    /// How messages name that record.
+    excess_name: Option<String>,
     /// A longer record ends the input.
     most: u64,
     /// The buffer may have complete records that were not searched for.
@@ -290,6 +304,7 @@ impl<R: Read> Splitter<R> {
             records: 0,
             failed: None,
             excess: None,
+            excess_name: None,
             most: limit as u64 * MAX_MEASURED,
             has_more: false,
             grows: false,
@@ -414,6 +429,7 @@ impl<R: Read> Splitter<R> {
     /// Takes the next bytes of a record that is too long, of which `before` were returned. `None` if there are none in the buffer,
     /// or the record is over.
     fn take_excess(&mut self, before: u64) -> Option<Bytes> {
+        self.excess_name.get_or_insert_with(|| self.split.name_of(self.records + 1, &self.buffer));
         let delimiter_len = self.split.delimiter_len();
         let end = self.scan().first().map(|&end| end as usize);
         // Without an end, what may be the beginning of a delimiter is kept.
@@ -459,8 +475,8 @@ impl<R: Read> Splitter<R> {
     /// The record that is too long had so many bytes.
     fn end_excess(&mut self, size: u64, at_least: bool) {
         self.records += 1;
-        let (word, number, limit) = (self.split.word(), self.records, self.limit);
-        self.failed = Some(InputError::TooLong { word, number, size, at_least, limit });
+        let (name, limit) = (self.excess_name.take().unwrap_or_default(), self.limit);
+        self.failed = Some(InputError::TooLong { name, size, at_least, limit });
         (self.excess, self.has_more) = (None, true);
         self.rescan();
         self.is_done |= at_least;
@@ -643,7 +659,9 @@ mod tests {
                 assert_eq!(found(input, step), expected, "{input:?} {step}");
             }
             let long = "x".repeat(101);
-            assert!(found(&format!("1\na\n2{long}\n3\n"), step).starts_with("1|arecord 2 has 102 bytes"));
+            assert!(
+                found(&format!("1\na\n2{long}\n3\n"), step).starts_with("1|arecord 2 (which begins \"2x")
+            );
         }
         let lines = "no first line\n".repeat(100_000);
         let (pieces, _) = split(lines.as_bytes(), &stacks, 16 << 20, 1 << 20);

@@ -350,3 +350,13 @@ fn an_export_that_is_overwritten_with_the_same_length_and_time_is_sent() {
     shell(&dir, "cp -p two a.csv").success();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
 }
+
+#[test]
+fn a_title_with_the_name_of_the_key_and_a_number_gives_way_to_the_header() {
+    let dir = TestDir::new();
+    let table = b"Customer,ID,4711\n\nid,item,qty\n101,tea,1\n";
+    let said = dir.run_with_stdin("send x --csv --key-field id --listen none", table).success().stderr;
+    assert!(said.contains("row 3: it is taken as another header"), "{said}");
+    let rows = dir.run("recv x --from earliest --no-follow --format %k%s").success().lines();
+    assert_eq!(rows, [r#"101{"id":"101","item":"tea","qty":"1"}"#]);
+}

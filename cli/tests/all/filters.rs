@@ -195,3 +195,14 @@ fn a_selected_line_ends_with_a_newline_even_if_it_was_sent_without_one() {
     dir.run(&format!("{receive} --filter size==4 --output found")).success();
     assert_eq!(std::fs::read(dir.path("found")).unwrap(), b"half\n");
 }
+
+#[test]
+fn a_record_must_match_each_of_several_filters() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --listen none", b"1\n2\n3\n4\n").success();
+    let receiver = dir.spawn_with(
+        "recv x --from earliest --no-follow --filter payload>1 --filter",
+        "payload == 1 or payload == 3",
+    );
+    assert_eq!(receiver.wait().success().lines(), ["3"]);
+}

@@ -19,11 +19,13 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
     let is_late = |at: Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
     let has_event_time = |term: &Term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME);
     if record.event_time().is_some_and(is_late) && !terms.iter().any(has_event_time) {
-        hints.push(
-            "the current value was sent late, or had no time and got that of the line before. `time` is the time of sending: to find old \
-             values, filter by header.event-time"
-                .into(),
-        );
+        let advice = match terms.iter().any(|term| term.field == Field::Time) {
+            true => ". `time` is the time of sending: to find old values, filter by header.event-time",
+            false => ", and may not be the newest reading: %e in --format prints its event time",
+        };
+        hints.push(format!(
+            "the current value was sent late, or had no time and got that of the line before{advice}"
+        ));
     }
     if record.event_time().is_some_and(|at| is_future(at, time::now())) {
         hints.push(

@@ -1,7 +1,8 @@
 //! Finds JSON fields and headers in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
-use netchan::{Filter, Record};
+use netchan::{Filter, Record, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
+use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use serde_json::Value;
 
@@ -126,8 +127,48 @@ fn other_type(json: &Value, path: &[String], test: &Test) -> Option<String> {
         (Value::String(value), Operand::Number) if is_ordered && has_digit(value) && !is_number(value) => {
             Some(format!("{field} is {value:?} in the latest record, which is not a number such as 33.5."))
         }
+        (Value::Number(number), Operand::Time(time)) => Some(unix_time(&field, &number.to_string(), *time)),
+        (Value::String(value), Operand::Time(time)) if is_number(value) => {
+            Some(unix_time(&field, value, *time))
+        }
+        (Value::String(value), Operand::Time(_)) if has_digit(value) && !is_time(value) => Some(format!(
+            "{field} is {value:?} in the latest record, which is not a time such as 2026-01-02T03:04:05Z."
+        )),
+        (Value::Bool(_), Operand::Text(text)) if text == "true" || text == "false" => Some(format!(
+            "{field} is true or false in the latest record, and never matches the text '{text}': leave out the quotes."
+        )),
+        (Value::String(value), Operand::Keyword) if value == "true" || value == "false" => Some(format!(
+            "{field} is the text {value:?} in the latest record: compare it with a value in quotes."
+        )),
+        (Value::Array(_) | Value::Object(_), Operand::Text(_) | Operand::Number | Operand::Time(_)) => {
+            Some(format!(
+                "{field} is a list or an object in the latest record: compare one of its values, as {field}[0] or {field}.NAME."
+            ))
+        }
         _ => None,
     }
+}
+
+/// The hint for a field with the `number` that is compared with a time.
+fn unix_time(field: &str, number: &str, time: Timestamp) -> String {
+    let digits = number.split('.').next().unwrap_or_default().len();
+    let (unit, nanos) = match digits {
+        ..=11 => ("seconds", 1_000_000_000),
+        12..=14 => ("milliseconds", 1_000_000),
+        15..=17 => ("microseconds", 1_000),
+        _ => ("nanoseconds", 1),
+    };
+    format!(
+        "{field} is a number in the latest record, and never matches a time. If it counts {unit} since 1970, compare it with {}, or send with \
+         --event-time and filter by header.event-time.",
+        time.0 / nanos
+    )
+}
+
+/// Returns true if a filter can read `text` as a time.
+fn is_time(text: &str) -> bool {
+    let view = View { payload: text.as_bytes(), ..View::default() };
+    Filter::parse("payload >= 0001-01-01T00:00:00Z").is_ok_and(|filter| filter.matches(&view) == Ok(true))
 }
 
 /// Returns true if `time` is a date with a time that has a zone, or another separator than `value`.
@@ -171,6 +212,36 @@ fn similar(json: &Value, path: &[String]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_that_only_looks_like_the_operand_is_named() {
+        let json = serde_json::json!({"s": 1_767_225_600, "ms": "1767225600000", "day": "2.1.2026", "at": "2026-01-02",
+            "ok": true, "text": "true", "all": [1]});
+        let hint = |filter: &str| {
+            let term = Filter::parse(filter).unwrap().terms().remove(0);
+            let Field::Json(path) = &term.field else { panic!("{filter}") };
+            other_type(&json, path, &term.test)
+        };
+        for (filter, expected) in [
+            ("json.s < 2026-01-01T00:00:01Z", "seconds since 1970, compare it with 1767225601,"),
+            ("json.ms < 2026-01-01T00:00:01Z", "milliseconds since 1970, compare it with 1767225601000,"),
+            ("json.day < 2026-01-01T00:00:00Z", "not a time"),
+            ("json.ok == 'true'", "leave out the quotes"),
+            ("json.text == true", "a value in quotes"),
+            ("json.all > 3", "json.all[0]"),
+        ] {
+            assert!(hint(filter).is_some_and(|hint| hint.contains(expected)), "{filter}: {:?}", hint(filter));
+        }
+        for filter in [
+            "json.at < 2026-01-01T00:00:00Z",
+            "json.s > 5",
+            "json.ok == true",
+            "json.all == null",
+            "json.all[0] > 3",
+        ] {
+            assert_eq!(hint(filter), None, "{filter}");
+        }
+    }
 
     #[test]
     fn only_a_near_miss_is_named() {

@@ -58,7 +58,8 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     args.start.last = args.start.last.or(args.current.then_some(1));
     let is_here = is_named_alone(&args).unwrap_or(false);
     let args = args::Recv { wanted_from: notices::wanted_from(&args), is_here, ..args };
-    let mut args = match event_time::resolve(args, status) {
+    let filtered = args::filter::all_of(&args.filters).map(|filter| args::Recv { filter, ..args });
+    let mut args = match filtered.and_then(|args| event_time::resolve(args, status)) {
         Ok(args) => args,
         Err(contradiction) => {
             status::fail(contradiction);

@@ -137,7 +137,7 @@ impl Continuing<'_> {
             _ => format!("as {}", list.path.display()),
         };
         let part = lines.map(|lines| format!(" ({})", counted(lines, self.options.split.word())));
-        self.options.status.tell(format_args!(
+        self.options.status.tell_often("sent before", format_args!(
             "{} was sent to {} before, {how}{}: sending only what follows. --from-start sends all of it again",
             log.display(),
             self.channel.target,

@@ -3,7 +3,7 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that. [`namesake`] looks for another channel that may
+//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that. [`namesake`] and [`typo`] look for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
@@ -32,6 +32,7 @@ mod sending;
 mod sent_files;
 mod sources;
 mod stand_in;
+mod typo;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -139,6 +140,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
 
     let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
+    let (typo, first_record) = typo::Check::begin(&node, &args, &target, status);
+    sending.give_first_record_to(first_record);
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
@@ -193,6 +196,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     };
     if let Ok(Exit::Done | Exit::Gap) = done {
         namesake.finish().await;
+        if !sending.is_empty() {
+            typo.finish().await;
+        }
         mention_unserved(&node, &args, &target, status);
     }
     // The node's own end is no lost connection.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::acks::Acks;
@@ -26,7 +27,7 @@ use crate::input::csv::{Doubt, Table};
 use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
-use crate::input::split::{Chunk, Piece};
+use crate::input::split::{Chunk, Piece, Split};
 use crate::input::{PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
@@ -48,16 +49,15 @@ pub(super) struct Sending {
     builder: RecordBuilder,
     file_header: Option<Box<str>>,
     wait: Option<Duration>,
-    /// What the input calls a record: a line, or a record.
-    word: &'static str,
-    /// The input has several records, so that invalid ones can be skipped.
-    is_split: bool,
+    split: Split,
     /// With `--csv`, what a new source gets.
     table: Option<Table>,
     /// Each source is one file over its rotations, so that a line may continue another file's last one.
     has_tails: bool,
     /// Records sent by this run.
     sent: u64,
+    /// Gets the first of them.
+    first_record: Option<oneshot::Sender<Sent>>,
     invalid: Option<InvalidLines>,
     /// How to send the rest of the input after an invalid line has ended the command.
     advice: Option<String>,
@@ -132,11 +132,11 @@ impl Sending {
             builder: builder.clone(),
             file_header: args.file_header.clone(),
             wait: args.wait,
-            word: split(args).word(),
-            is_split: !args.whole,
+            split: split(args),
             table: table(args)?,
             has_tails: args.follow || args.resume,
             sent: 0,
+            first_record: None,
             invalid: InvalidLines::open(args, status)?,
             advice: None,
             fields: NamedFields::new(args, split(args).word(), status),
@@ -209,9 +209,18 @@ impl Sending {
         &self.first
     }
 
+    pub(super) fn give_first_record_to(&mut self, receiver: oneshot::Sender<Sent>) {
+        self.first_record = Some(receiver);
+    }
+
+    /// Returns true if this run has sent no record.
+    pub(super) fn is_empty(&self) -> bool {
+        self.sent == 0
+    }
+
     /// `3 lines`: the records that were sent.
     pub(super) fn sent(&self) -> String {
-        counted(self.sent, self.word)
+        counted(self.sent, self.split.word())
     }
 
     /// The senders of all files and partitions.
@@ -352,7 +361,7 @@ impl Sending {
         } else if before + none > 1 {
             self.status.tell(format_args!(
                 "{} without a time: {before} got that of the line before, {none} got none",
-                counted(before + none, self.word)
+                counted(before + none, self.split.word())
             ));
         }
     }
@@ -377,7 +386,7 @@ impl Sending {
         source.lines = place.line();
         match when {
             PlaceWhen::NewFile if source.skip > 0 => {
-                let count = counted(std::mem::take(&mut source.skip), self.word);
+                let count = counted(std::mem::take(&mut source.skip), self.split.word());
                 self.status.warn(format_args!(
                     "{} ends {count} before what was sent of it, as after logrotate's copytruncate: going on with the next file",
                     source.name
@@ -430,8 +439,10 @@ impl Sending {
                 let sent = source.send_built(piece, &mut self.fields).await;
                 if let Some(warning) = source.times.as_mut().and_then(LineTimes::take_warning) {
                     let Source { name, lines, .. } = source;
-                    self.status
-                        .warn_often("event time", format_args!("{name}, {} {lines}: {warning}", self.word));
+                    self.status.warn_often(
+                        "event time",
+                        format_args!("{name}, {}: {warning}", self.split.name_of(*lines, piece.payload)),
+                    );
                 }
                 if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
                     self.status.warn(format_args!(
@@ -474,6 +485,9 @@ impl Sending {
             if let Some(rate) = &mut self.rate {
                 rate.wait(self.sent).await;
             }
+            if let Some(receiver) = self.first_record.take() {
+                let _ = receiver.send(sent.clone());
+            }
             last = Some(sent);
             if self.sent.is_multiple_of(STRIDE) {
                 let passed = chunk.bytes().len() as u64 * (index + 1) / chunk.count();
@@ -502,7 +516,7 @@ impl Sending {
             true => ". For plain JSON Lines, leave out --json (or use --key-field)",
             false => "",
         };
-        let refused = self.refuse(at, &format!("{} {lines}: {why}{advice}", self.word), line);
+        let refused = self.refuse(at, &format!("{}: {why}{advice}", self.split.name_of(*lines, line)), line);
         self.advice.take_if(|_| !advice.is_empty());
         refused
     }
@@ -523,7 +537,7 @@ impl Sending {
                 invalid.add(&why, rest, !std::mem::replace(&mut source.has_invalid, true))
             }
             None => {
-                self.advice = self.is_split.then(|| self.how_to_send_the_others(at));
+                self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));
                 bail!("{why}")
             }
         }
@@ -542,7 +556,7 @@ impl Sending {
             format!(
                 "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {lines} on. \
                  With a FILE, --resume from the first run on does that for you",
-                self.word
+                self.split.word()
             )
         }
     }

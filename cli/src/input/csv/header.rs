@@ -206,6 +206,11 @@ impl Columns {
         if self.has_key_name(fields) && fields.len() != self.names.len() && has_no_value() {
             return true;
         }
+        // The names may be those of a title such as `Export,ID,4711`.
+        let has_key = self.key.and_then(|at| self.names.get(at)).is_some_and(has);
+        if has_key && fields.len() > 1 && has_no_value() && self.names.iter().any(|name| is_value(name)) {
+            return true;
+        }
         // Every other header has the first name, and few rows do.
         if !self.names.first().is_some_and(has) {
             return false;

@@ -215,6 +215,8 @@ impl Table {
                 fields.len(),
                 if names.len() == 1 && !self.is_given {
                     " (if the first row is a title, remove it)"
+                } else if fields.len() == 1 && row.iter().any(|byte| SEPARATORS.contains(byte)) {
+                    " (it has another separator: a file can have only one)"
                 } else {
                     ""
                 }

@@ -5,8 +5,11 @@ use std::path::Path;
 use netchan::Timestamp;
 
 use super::current::Current;
+use super::place::Hash;
 use super::{Options, rows};
 use crate::args::time::in_message;
+use crate::input::csv::RowEnds;
+use crate::input::split::Split;
 use crate::terminal::units::counted;
 
 const SECOND: i64 = 1_000_000_000;
@@ -89,5 +92,29 @@ pub(super) fn edited(log: &Path) -> String {
         "{} was edited or replaced, and has lines that were read before. All its lines are sent: any that were sent already are in the \
          channel twice. To avoid this, only append to it",
         log.display()
+    )
+}
+
+/// The warning for a run that splits a file otherwise than the last one, of which only the hash is known.
+pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
+    let known = [
+        (Split::At(b"\n".into()), "as single lines"),
+        (Split::At(b"\0".into()), "with --null"),
+        (Split::Rows(RowEnds::default()), "with --csv"),
+    ];
+    let name = |hash| known.iter().find(|(split, _)| Hash::of_split(split) == hash).map(|(_, name)| *name);
+    let after = match now {
+        Split::Before(_) => "with this --multiline",
+        _ => name(Hash::of_split(now)).unwrap_or("with these options"),
+    };
+    format!(
+        "the last run sent {} {}, and this one sends its next lines {after}. If that is a mistake, stop it and give the earlier option again. \
+         Lines that are in the channel stay as they are; --from-start would send them a second time",
+        path.display(),
+        name(before).unwrap_or(if name(Hash::of_split(now)).is_none() {
+            "with another --multiline or --delimiter"
+        } else {
+            "with --multiline or --delimiter"
+        })
     )
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
-use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, replaced, rewritten};
+use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, other_split, replaced, rewritten};
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
@@ -197,12 +197,11 @@ impl Tail {
              To change them, first send this file once with --resume and the earlier options",
             self.path.display()
         );
-        if matches!(&note, Note::Place { place, .. } if place.split != split && place.offset > 0) {
-            self.options.status.warn(format_args!(
-                "the lines of {} so far were sent with another --null, --delimiter, --csv or --multiline, and stay so. To send them again \
-                 with these options, add --from-start once",
-                self.path.display()
-            ));
+        if let Note::Place { place, .. } = &note
+            && place.split != split
+            && place.offset > 0
+        {
+            self.options.status.warn(other_split(&self.path, place.split, &self.options.split));
         }
         // Nothing is known yet of the rotated files that were there when the command began.
         self.past = Past::default();
