@@ -31,7 +31,7 @@ are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, but --fo
 treats only UTF-16 so. Without any of these options, lines are always sent unchanged, UTF-16 with a warning.
 
 Settings (--durability, --keep-age and so on):
-  They apply to a channel that this command creates. An existing channel keeps its own, and a warning names the options that differ. One that has never had a record takes the limits that it lacks.
+  They apply to a channel that this command creates. An existing channel keeps its own, and a warning names the options that differ.
 
 Examples:
   netchan send app --follow app.log                  # each line once, over restarts and rotations

@@ -1,7 +1,7 @@
 //! Settings on the command line for a new channel, and how those of an existing one differ from them.
 
 use anyhow::Result;
-use netchan::{Description, ErrorKind, LogOptions, Node, Offset, Partitions, Settings, Target};
+use netchan::{Description, ErrorKind, LogOptions, Node, Partitions, Settings, Target};
 use netchan_proto::settings::Setting;
 
 use crate::args::Keeping;
@@ -20,7 +20,7 @@ pub(crate) fn settings(keeping: &Keeping, partitions: Option<u16>) -> Result<Set
 }
 
 /// Creates the channel with the settings of the command, or says which options on the command line an existing channel does not
-/// have and does not [take](set_if_unused). Returns whether the node could be reached.
+/// have. Returns whether the node could be reached.
 ///
 /// # Errors
 /// No channel can have these settings.
@@ -40,10 +40,6 @@ pub(crate) async fn apply(
         }
         // A token without the right to create may still describe a channel that exists.
         Err(error) if matches!(error.kind(), ErrorKind::Exists | ErrorKind::Permission) => {
-            if partitions.is_none() && set_if_unused(node, target, keeping).await.is_some() {
-                status
-                    .tell(format_args!("{target} had no record yet, and now has the limits of this command"));
-            }
             conflict(node, target, keeping, partitions, |option| keeping.has(option)).await.map_err(|_| error)
         }
         Err(error) => Err(error),
@@ -56,25 +52,6 @@ pub(crate) async fn apply(
         Err(error) => status.warn(format_args!("{target}: its settings are not applied: {error:#}")),
     }
     Ok(true)
-}
-
-/// Gives a channel that has never had a record the limits of the command line, where it has none of its own: a run that failed at its first
-/// line may have left it. `None` if nothing was changed.
-async fn set_if_unused(node: &Node, target: &Target, keeping: &Keeping) -> Option<()> {
-    let (actual, wanted) = (node.settings(target.to_string()).await.ok()?, keeping.settings());
-    let mut changes = Settings::default();
-    for (option, setting) in OPTIONS {
-        let is_open = keeping.has(option) && setting.may_change() && is_default(&actual, setting);
-        if let Some(value) =
-            wanted.get(setting).filter(|value| is_open && actual.settings.get(setting) != Some(*value))
-        {
-            changes.set(setting, value).then_some(())?;
-        }
-    }
-    if changes.is_empty() || node.info(target.to_string()).await.ok()?.next != Offset::ZERO {
-        return None;
-    }
-    node.change(target.to_string(), changes).await.ok().map(drop)
 }
 
 /// Says which options an existing channel does not have, and what to do. `counts` selects options.

@@ -506,16 +506,3 @@ fn the_error_for_a_wrong_age_suggests_only_durations() {
         assert!(said.contains("such as 30s, 10m, 12h or 7d") && !said.contains("a date"), "{said}");
     }
 }
-
-#[test]
-fn a_channel_that_a_failed_run_has_left_empty_takes_the_limits_that_it_lacks() {
-    let dir = TestDir::new();
-    dir.run_with_stdin("send app --key-field id --keep-size 5M", b"no JSON\n").code(1);
-    let said = dir.run_with_stdin("send app --keep-age 7d --keep-size 1M", b"x\n").success().stderr;
-    assert!(said.contains("had no record yet") && said.contains("not applied: --keep-size, which"), "{said}");
-    let said = dir.run_with_stdin("send app --keep-records 5", b"x\n").success().stderr;
-    assert!(said.contains("not applied: --keep-records"), "{said}");
-    let kept = &info_of(&dir, "app")["retention"];
-    assert_eq!(kept["max_age_ns"], 604_800_000_000_000_u64);
-    assert_eq!((&kept["max_bytes"], &kept["max_records"]), (&json!(5 << 20), &Value::Null));
-}
