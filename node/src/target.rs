@@ -55,7 +55,7 @@ impl FromStr for Remote {
                 text,
                 &format!("an IPv6 address needs brackets and a port, as in [{address}]:{DEFAULT_PORT}"),
             ),
-            Err(_) => refuse(text, "expected HOST:PORT or [IPV6]:PORT"),
+            Err(_) => refuse(text, "expected HOST:PORT or [IPV6]:PORT, and a / before the name of a channel"),
         })?;
         let is_invalid = |c: char| c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | '[' | ']');
         if host.is_empty() || host.contains(is_invalid) {

@@ -69,6 +69,9 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         {
             marked(text, &error, &format!("{error}; write and, or and not in lower case"))
         }
+        _ if error.to_string().contains("a text in quotes") && text.get(error.at..).is_some_and(is_word) => {
+            marked(text, &error, &format!("{error}; for this text, write '{}'", text[error.at..].trim_end()))
+        }
         _ if error.at == 0 && is_plain_text(text) => marked(
             text,
             &error,
@@ -106,6 +109,10 @@ fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
     let (name, after) = rest.split_at(rest.find(|c: char| !c.is_alphanumeric() && !"_.".contains(c))?);
     (name.starts_with(char::is_alphabetic) && after.trim_start().starts_with(['<', '>', '=', '!']))
         .then_some(name)
+}
+
+fn is_word(text: &str) -> bool {
+    text.starts_with(char::is_alphabetic) && is_plain_text(text) && !text.trim_end().contains(' ')
 }
 
 /// Returns true for words without operators or quotes, as one gives them to grep.
@@ -195,6 +202,7 @@ mod tests {
             ("json.latency > 10s", "for the time 10s before now write `10s ago`"),
             ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),
+            ("payload contains ERROR", "for this text, write 'ERROR'"),
             ("event_time > 1h", "the event time is header.event-time"),
             ("time >", "line 1, column 7: expected a time"),
         ] {

@@ -92,7 +92,8 @@ Loading a database:
     sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
       SELECT coalesce(nullif(iif(json_valid(body),
           coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
-          iif(body LIKE '%NaN%', r ->> 'key', NULL)), ''), r ->> 'position'),
+          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL)), ''),
+        r ->> 'position'),
         body, r ->> 'epoch', r ->> 'offset'
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
@@ -102,7 +103,7 @@ Loading a database:
         WHERE NOT instr(body || coalesce(others, ''), excluded.body)\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
 another body, as from a corrected export, the first stays, and `others` collects each other one, for you to decide (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
-JSON with NaN is stored under its key, if it was sent with --key-field. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
+JSON with NaN or Infinity is stored under its key, if it was sent with --key-field. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
@@ -166,7 +167,7 @@ pub(crate) struct Recv {
     /// Start with the newest record of each channel, if --filter matches it
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
-    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels without records are named on stderr. --last 1 would go back to the last record that matches.
+    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels without records are named on stderr, with --filter even under --quiet. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
     pub(crate) current: bool,
     /// Stop before the first record of this time or later

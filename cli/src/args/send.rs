@@ -212,7 +212,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, append the corrected lines to their FILE. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the file is edited, --from-start is given, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, append the corrected lines to their FILE. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the whole file is sent again, as by --from-start, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other
@@ -225,7 +225,7 @@ pub(crate) struct Send {
     pub(crate) key_delimiter: Option<Delimiter>,
     /// Use this field of each line, which is JSON, as its key: id, user.id
     ///
-    /// With --csv it is a column. The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON (NaN passes) ends the
+    /// With --csv it is a column. The payload stays whole. A line without the field is sent without a key, with a warning. A line that is not JSON (NaN and Infinity pass) ends the
     /// command, also under --follow, unless --skip-invalid is given.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD", conflicts_with = "key_delimiter")]
     pub(crate) key_field: Option<FieldPath>,

@@ -170,7 +170,9 @@ impl RecordBuilder {
         self.build_record(piece, times).map(Some).map_err(|why| match std::str::from_utf8(piece.payload) {
             Err(error) if self.is_text => {
                 let at = error.valid_up_to();
-                format!("{why}; at character {}, {}", at + 1, not_utf8(&piece.payload[at..]))
+                let cause = format!("at character {}, {}", at + 1, not_utf8(&piece.payload[at..]));
+                // The parser has stumbled over the same byte.
+                if why.contains("invalid unicode") { cause } else { format!("{why}; {cause}") }
             }
             Ok(text) if self.format == LineFormat::Json && text.trim_start().starts_with('[') => {
                 format!("{why}; each line must be an object: jq -c '.[]' makes lines of a list")

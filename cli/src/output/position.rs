@@ -198,7 +198,7 @@ impl PositionFile {
         if self.began_at_end {
             value["began_at_end"] = true.into();
         }
-        if let Some(began) = self.began_here
+        if let Some(began) = self.began_here.filter(|_| self.began_at_end)
             && saved.positions.iter().all(|(_, position)| *position == BEFORE_FIRST)
         {
             value["absent_here"] = began.0.into();

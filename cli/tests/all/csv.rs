@@ -360,3 +360,19 @@ fn a_title_with_the_name_of_the_key_and_a_number_gives_way_to_the_header() {
     let rows = dir.run("recv x --from earliest --no-follow --format %k%s").success().lines();
     assert_eq!(rows, [r#"101{"id":"101","item":"tea","qty":"1"}"#]);
 }
+
+#[test]
+fn a_value_like_the_name_of_the_key_is_no_header_and_a_padded_title_is_none_either() {
+    let dir = TestDir::new();
+    for (channel, table, keys) in [
+        ("a", "id,state,2024\nann,TX,y\nbob,ID,n\n", ["ann", "bob"]),
+        ("b", "id,4711,,\nid,n,2023,2024\na,x,3,4\nb,x,3,4\n", ["a", "b"]),
+    ] {
+        let line = format!("send {channel} --csv --key-field id --skip-invalid --listen none");
+        dir.run_with_stdin(&line, table.as_bytes()).success();
+        assert_eq!(
+            dir.run(&format!("recv {channel} --from earliest --no-follow --format %k")).success().lines(),
+            keys
+        );
+    }
+}

@@ -156,7 +156,7 @@ fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
     assert_eq!(sender.kill().stderr, "");
     rename(&dir, "b", "c");
     append(&dir, "c/x.log", "4\n");
-    let sender = follow(&dir, "logs/*/*.log");
+    let sender = follow(&dir, "logs/*/*.log --file-header file");
     wait_for(&dir, "x", "1 2 3 4");
     assert_eq!(sender.kill().stderr, "");
 }

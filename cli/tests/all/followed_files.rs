@@ -476,3 +476,24 @@ fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
     sender.wait_for_line("app.log: this run has skipped 1 invalid line; nothing else waits");
     stop(sender);
 }
+
+#[test]
+fn a_run_without_an_option_of_the_last_one_says_so() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("a.log"), "1\n").unwrap();
+    let said = |options| dir.run(&format!("send x a.log --resume --listen none {options}")).success().stderr;
+    assert_eq!(said("--file-header file --event-time now"), "");
+    assert!(said("--file-header file").contains("the last run had --event-time, and"));
+    assert_eq!(said("--file-header file"), "");
+}
+
+#[test]
+fn a_long_file_that_an_editor_has_saved_anew_is_mentioned() {
+    let dir = TestDir::new();
+    let lines: String = (0..3000).map(|id| format!("{{\"id\":{id}}}\n")).collect();
+    std::fs::write(dir.path("o.jsonl"), &lines).unwrap();
+    dir.run("send x o.jsonl --resume --listen none").success();
+    std::fs::write(dir.path("new"), lines.replace(":1500}", ":9500}") + "{}\n").unwrap();
+    std::fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
+    dir.spawn("send x --follow o.jsonl --listen none").wait_for_line("saved anew since the last run");
+}

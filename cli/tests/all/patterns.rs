@@ -315,6 +315,12 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     dir.run("recv hot --current --since 1h").code(2);
     dir.run("create new").success();
     assert!(dir.run("recv * --current --no-follow").success().stderr.contains("new has no current value"));
+    assert!(
+        dir.run("recv * --current --no-follow -q --filter size>0")
+            .success()
+            .stderr
+            .contains("new has no current")
+    );
     dir.spawn("recv * --filter time<10m").wait_for_line("at intervals");
 }
 

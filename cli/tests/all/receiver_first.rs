@@ -64,6 +64,11 @@ fn a_run_that_forgot_the_address_does_not_make_the_next_one_begin_with_the_first
         assert_eq!(far.run(&line).success().lines(), ["new"], "{what}");
         assert!(far.run(&line).success().stdout.is_empty(), "{what}");
     }
+    far.run("recv a/x --position first --no-follow --from earliest").code(1);
+    assert_eq!(
+        far.run(&format!("recv {address}/a/x --position first --no-follow")).success().lines(),
+        ["old", "new"]
+    );
 }
 
 #[test]

@@ -217,3 +217,12 @@ fn a_grant_ends_with_its_file_or_its_line_in_the_configuration() {
     dir.run_with_stdin("--config c.toml send x --token token-of-owner", b"1\n").success();
     assert!(dir.run("--config c.toml serve --listen none").code(1).stderr.contains("a.token"));
 }
+
+#[test]
+fn a_sender_without_the_token_is_told_the_option() {
+    let (dir, far) = (TestDir::new(), TestDir::new());
+    fs::write(dir.path("owner"), "the token of the owner").unwrap();
+    let (_node, at) = serve(&dir, "--token-file owner");
+    let said = far.run_with_stdin(&format!("send {at}/x"), b"1\n").code(1).stderr;
+    assert!(said.contains("--token-file") && !said.contains("record 0"), "{said}");
+}

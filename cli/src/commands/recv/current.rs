@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{Filter, Record, Timestamp};
+use netchan::{Filter, Record};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term};
@@ -11,23 +11,29 @@ use super::source::is_future;
 use crate::args::time;
 
 /// A value that is sent so long after its event is not taken for a fresh one.
-const LATE: Duration = Duration::from_secs(60);
+const LATE: Duration = Duration::from_secs(600);
 
 /// `terms` are those of the filter.
 pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
     let mut hints = Vec::from_iter(missing_number(record, terms));
-    let is_late = |at: Timestamp| at.plus_nanos(LATE.as_nanos() as i64) < record.timestamp;
-    let has_event_time = |term: &Term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME);
-    if record.event_time().is_some_and(is_late) && !terms.iter().any(has_event_time) {
-        let advice = match terms.iter().any(|term| term.field == Field::Time) {
-            true => ". `time` is the time of sending: to find old values, filter by header.event-time",
-            false => ", and may not be the newest reading: %e in --format prints its event time",
-        };
-        hints.push(format!(
-            "the current value was sent late, or had no time and got that of the line before{advice}"
-        ));
-    }
-    if record.event_time().is_some_and(|at| is_future(at, time::now())) {
+    let Some(event_time) = record.event_time() else { return hints };
+    let has_event_time =
+        terms.iter().any(|term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME));
+    let limit = terms.iter().find_map(|term| match (&term.field, term.test.bound()) {
+        (Field::Time, Some(Operand::Time(limit))) => Some(*limit),
+        _ => None,
+    });
+    let advice = match limit {
+        _ if has_event_time => None,
+        Some(limit) => (event_time < limit && limit <= record.timestamp)
+            .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
+        None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
+            .then_some(", and may not be the newest reading: %e in --format prints its event time"),
+    };
+    hints.extend(advice.map(|advice| {
+        format!("the current value was sent late, or had no time and got that of the line before{advice}")
+    }));
+    if (has_event_time || limit.is_none()) && is_future(event_time, time::now()) {
         hints.push(
             "the event time of the current value is in the future, so that it does not look old when it is"
                 .into(),

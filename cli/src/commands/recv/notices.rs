@@ -119,7 +119,9 @@ pub(super) async fn mention_deleted(
     since: Timestamp,
     status: Status,
 ) -> bool {
-    if args.via.is_some() || status.is_quiet() {
+    // A check for silent sensors would pass over one that has never sent.
+    let is_check = args.current && args.filter.is_some();
+    if args.via.is_some() || status.is_quiet() && !is_check {
         return false;
     }
     let channels = async {
@@ -136,7 +138,7 @@ pub(super) async fn mention_deleted(
             } else {
                 "its records were deleted"
             };
-            status.tell(format_args!("{} has no current value: {why}", info.name));
+            status.warn(format_args!("{} has no current value: {why}", info.name));
         }
         return false;
     }

@@ -367,7 +367,8 @@ fn open(
     status: Status,
 ) -> Result<Output> {
     // A filter selects lines, as grep does: there is no file to restore.
-    let selects = args.current || args.filter.is_some();
+    let lists = args.current && (matches!(scope, Scope::Pattern(_)) || args.output.is_none());
+    let selects = lists || args.filter.is_some();
     // Files of earlier runs have no channel.
     let encoder = |escape| {
         let encoder = Encoder::new(style(args), args.ending.bytes(), escape);

@@ -3,7 +3,7 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that. [`namesake`] and [`typo`] look for another channel that may
+//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
@@ -14,6 +14,7 @@ mod continuing;
 mod directories;
 mod earlier;
 mod failures;
+mod forgotten;
 mod full;
 mod input;
 mod invalid;
@@ -60,6 +61,7 @@ use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
+use crate::terminal::hints::with_hint;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -137,6 +139,10 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if known > 0 && !args.from_start {
         let known = counted(known, split(&args).word());
         status.say(format_args!("the channel already has {known} of the input: continuing from there"));
+    }
+
+    if args.follow || args.resume {
+        forgotten::mention(&args, &target, status);
     }
 
     let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
@@ -381,7 +387,21 @@ async fn deliver(
     };
     match (sent, durable) {
         (Ok(None), Ok(())) => Ok(End::Complete),
-        (Ok(None), Err(error)) => Err(anyhow!("{error:#}. {}", sending.unconfirmed())),
+        (Ok(None), Err(error)) => {
+            // A refused connection is reported without the number of a record, and with its hint.
+            let refused = if sending.sender().is_unreached() {
+                timeout(Duration::ZERO, sending.sender().reached()).await.ok()
+            } else {
+                None
+            };
+            let text = match refused {
+                Some(Err(refused)) if refused.kind() == ErrorKind::Auth => {
+                    with_hint(&refused.into(), Some(&args.target), None)
+                }
+                _ => format!("{error:#}"),
+            };
+            Err(anyhow!("{text}. {}", sending.unconfirmed()))
+        }
         (Ok(Some(exit)), durable) => durable.map(|()| End::Stopped(exit)),
         // The node has lost what was durable.
         (Err(error), Ok(()))

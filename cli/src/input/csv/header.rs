@@ -41,7 +41,8 @@ impl KeyColumn {
         let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
         let is_number = |name: &str| is_figure(name) && !name.starts_with(char::is_alphabetic);
         // Empty names have got a number after an underscore.
-        let count = columns.names.iter().filter(|name| is_spelt_so || !name.starts_with('_')).count();
+        let empty = columns.names.iter().filter(|name| name.starts_with('_')).count();
+        let count = columns.names.len() - if is_spelt_so && empty == 1 { 0 } else { empty };
         let is_title = count == 2 && columns.names.iter().any(|name| is_number(name));
         self.is_in(columns) && !is_title
     }
@@ -50,7 +51,12 @@ impl KeyColumn {
     pub(super) fn columns(&self, header: &[u8]) -> Result<Columns, String> {
         let columns = Columns::parse(header)?;
         let is_it = |name: &String| self.0.as_ref().is_some_and(|key| name.eq_ignore_ascii_case(key));
-        Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
+        let names = &columns.names;
+        let better_key = self
+            .0
+            .clone()
+            .filter(|key| names.iter().all(|name| name != &**key) && names.iter().any(|name| is_value(name)));
+        Ok(Columns { key: names.iter().position(is_it), better_key, ..columns })
     }
 
     /// The name of a column in JSON. That of the key is spelt as on the command line.
@@ -78,6 +84,8 @@ pub(super) struct Columns {
     is_padded: bool,
     /// The column of the key.
     key: Option<usize>,
+    /// The key as the command line spells it, if these names may be a title such as `Export,ID,4711`: they spell it otherwise, and one is a value.
+    better_key: Option<Arc<str>>,
 }
 
 /// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
@@ -141,7 +149,7 @@ impl Columns {
             let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
             names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
         }
-        Ok(Columns { separator, names, is_padded, key: None })
+        Ok(Columns { separator, names, is_padded, key: None, better_key: None })
     }
 
     pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
@@ -206,9 +214,9 @@ impl Columns {
         if self.has_key_name(fields) && fields.len() != self.names.len() && has_no_value() {
             return true;
         }
-        // The names may be those of a title such as `Export,ID,4711`.
-        let has_key = self.key.and_then(|at| self.names.get(at)).is_some_and(has);
-        if has_key && fields.len() > 1 && has_no_value() && self.names.iter().any(|name| is_value(name)) {
+        if self.better_key.as_ref().is_some_and(|key| fields.iter().any(|field| field.trim() == &**key))
+            && has_no_value()
+        {
             return true;
         }
         // Every other header has the first name, and few rows do.

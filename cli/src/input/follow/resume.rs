@@ -233,6 +233,7 @@ impl Tail {
                     self.rotated_after = Some(place.modified);
                     return Ok(Start::default());
                 }
+                self.mention_rewritten(&place, &current);
                 if next < sequence {
                     self.options.status.warn(format_args!(
                         "the channel has forgotten how many lines of {} it has, because thousands of other senders have used it \
@@ -286,6 +287,25 @@ impl Tail {
                 self.set_past(None).with_context(what)?;
                 Ok(Start { skip, offset })
             }
+        }
+    }
+
+    /// Says if an editor may have saved the followed file anew. Only its first and last bytes were compared: an export has a checksum, and
+    /// nobody edits a `.log`.
+    fn mention_rewritten(&self, place: &Place, current: &Current) {
+        let is_checked = rows::is_export(&self.path, &self.options) || place.offset <= 2 * WINDOW as u64;
+        let is_new_file = current.path == self.path && !place.file.is_of(&current.content);
+        if self.options.follows
+            && is_new_file
+            && !is_checked
+            && !rotation::name(&self.path).ends_with(b".log")
+        {
+            self.options.status.tell(format_args!(
+                "{} was saved anew since the last run, and goes on after line {}: if earlier lines were edited, that is not sent. To send them, \
+                 append them",
+                self.path.display(),
+                place.line
+            ));
         }
     }
 
