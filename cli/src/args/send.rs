@@ -103,7 +103,7 @@ pub(crate) struct Send {
     ///
     /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
     /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd, or a damaged one, is left out with a
-    /// warning. logrotate's `copytruncate` itself drops lines that come between its copy and the truncation; its `copy`, which does not empty the log, repeats lines if it happens while this command is down. Lines that a program
+    /// warning. logrotate's `copytruncate` itself drops lines that come between its copy and the truncation (a line that it cuts off is joined with the next, and NUL bytes that it leaves are not sent, with a notice); its `copy`, which does not empty the log, repeats lines if it happens while this command is down. Lines that a program
     /// still appends to the newest rotated file are sent, but not those to an older or compressed one. To follow worker-1.log beside
     /// worker.log, name it too, or give a pattern or the directory.
     ///

@@ -72,7 +72,7 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
 
 /// The library's message without the node's address and the channel's name at its beginning: the caller prints `target` there.
 pub(crate) fn reason(why: &Error, target: &str) -> String {
-    let text = why.to_string();
+    let text = why.to_string().replace(": timed out", ": the node does not answer (timed out)");
     let without = |text: &str, part: &str| text.strip_prefix(&format!("{part}: ")).unwrap_or(text).to_owned();
     match target.split_once('/') {
         Some((node, name)) if node.contains(':') => without(&without(&text, node), name),

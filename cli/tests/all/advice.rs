@@ -621,6 +621,14 @@ fn a_search_that_finds_nothing_names_the_likely_mistake_in_its_expression() {
 fn slips_with_keys_and_seconds_are_named() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x -K :", b"cellar:45\nattic:21\n").success();
-    assert_says(&dir.run("recv x --current --no-follow").success().stderr, &["x has several keys"]);
+    assert_says(&dir.run("recv x --current --no-follow").success().stderr, &["x: it has several keys"]);
     assert_says(&dir.run("send x --event-time %Y-%m-%dT%H:%M:%s").code(2).stderr, &["%S the second"]);
+}
+
+#[test]
+fn a_pattern_names_channels_with_several_keys_and_a_limit_that_nothing_reaches_needs_no_advice() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/all --key-field s", b"{\"s\":1,\"v\":5}\n{\"s\":2,\"v\":2}\n").success();
+    assert_says(&dir.run("recv s/* --current --no-follow").success().stderr, &["s/all: it has several keys"]);
+    assert_eq!(dir.run("recv s/all --from earliest --no-follow --filter json.v>9").success().stderr, "");
 }

@@ -623,3 +623,21 @@ fn a_run_that_never_reaches_the_node_names_a_file_that_is_gone() {
     sender.signal("TERM");
     sender.wait_for_line("a.log is gone, and not sent yet");
 }
+
+#[test]
+fn a_command_that_ends_names_an_export_whose_earlier_versions_it_still_holds() {
+    let dir = with_directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    append(&dir, "a.csv", "id\n1\n");
+    let mut sender = dir.spawn(&format!("send {address}/x --follow logs --csv --acks"));
+    sender.wait_for_stdout(2);
+    node.kill();
+    for id in 2..=4 {
+        append(&dir, "new.tmp", &format!("id\n{id}\n"));
+        rename(&dir, "new.tmp", "a.csv");
+        wait_until("the row is read", || has_saved(&dir, &format!("place1 {id} ")));
+    }
+    sender.signal("TERM");
+    sender.wait_for_line("a.csv: lines that were read from files which are gone");
+}

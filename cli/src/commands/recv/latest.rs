@@ -24,11 +24,17 @@ const MAX_CHANNELS: usize = 8;
 /// Records that are looked at if the last one is no JSON, or has a key.
 const RECENT: u64 = 16;
 
-/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`.
-pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Receiver<()>, status: Status) {
+/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`. Returns true if the
+/// filter compares only numbers, and the records have them.
+pub(super) async fn mention(
+    node: Node,
+    args: args::Recv,
+    mut end: oneshot::Receiver<()>,
+    status: Status,
+) -> bool {
     let names = Names::new(&args);
     if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() {
-        return;
+        return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
     loop {
@@ -37,22 +43,18 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
             break;
         }
         if timeout(pause, &mut end).await.is_ok() {
-            return;
+            return false;
         }
         pause = MAX_PAUSE.min(pause * 2);
     }
-    if args.current
-        && !Pattern::is_meant(&args.target)
-        && latest.iter().any(|(_, record)| record.key().is_some())
-        && let Ok(Ok(last)) = timeout(ANSWER_TIME, last_records(&node, &args.target, RECENT)).await
-        && last.windows(2).any(|pair| pair[0].key() != pair[1].key())
-    {
-        status.tell(format_args!(
-            "{} has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"",
-            args.target
-        ));
-    }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
+    if args.current {
+        let hint = "it has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"";
+        let keyed = timeout(ANSWER_TIME, with_several_keys(&node, &args.target, &latest)).await;
+        channels_of
+            .extend(keyed.ok().filter(|keyed| !keyed.is_empty()).map(|keyed| (hint.to_owned(), keyed)));
+    }
+    let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
     for (channel, record) in latest {
         let of_current = if args.current { current::hints(&record, names.terms()) } else { Vec::new() };
         for hint in BTreeSet::from_iter(of_current.into_iter().chain(names.hints(&record))) {
@@ -63,6 +65,28 @@ pub(super) async fn mention(node: Node, args: args::Recv, mut end: oneshot::Rece
         let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         status.tell(format_args!("{}{more}: {hint}", named.join(", ")));
+    }
+    has_numbers
+}
+
+/// Some of the channels whose recent records have different keys.
+async fn with_several_keys(node: &Node, target: &str, latest: &[(String, Record)]) -> Vec<String> {
+    let mut found = Vec::new();
+    for (channel, _) in latest.iter().filter(|(_, record)| record.key().is_some()).take(MAX_CHANNELS) {
+        let name = if Pattern::is_meant(target) { at_node_of(target, channel) } else { target.to_owned() };
+        let last = last_records(node, &name, RECENT).await.unwrap_or_default();
+        if last.windows(2).any(|pair| pair[0].key() != pair[1].key()) {
+            found.push(channel.clone());
+        }
+    }
+    found
+}
+
+/// A channel on the node of `pattern`.
+fn at_node_of(pattern: &str, channel: &str) -> String {
+    match netchan::parse_pattern(pattern) {
+        Ok((Some(remote), _)) => format!("{remote}/{channel}"),
+        _ => format!("./{channel}"),
     }
 }
 
@@ -102,11 +126,8 @@ async fn add_latest(
     if Pattern::is_meant(target) {
         let mut channels = node.channels(target).await.ok()?;
         channels.sort_by_key(|info| Reverse(info.last_time));
-        let place = netchan::parse_pattern(target)
-            .ok()?
-            .0
-            .map_or_else(|| ".".to_owned(), |remote| remote.to_string());
-        names = channels.iter().take(MAX_CHANNELS).map(|info| format!("{place}/{}", info.name)).collect();
+        names =
+            channels.iter().take(MAX_CHANNELS).map(|info| at_node_of(target, info.name.as_str())).collect();
     }
     for name in names {
         let mut last = last_records(node, &name, 1).await.unwrap_or_default().pop();

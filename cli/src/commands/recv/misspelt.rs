@@ -48,6 +48,18 @@ impl Names {
         !self.has_json() && !has_header && !self.terms.iter().any(compares_payload)
     }
 
+    /// Returns true if the filter compares only JSON fields that are numbers in `record` with numbers, and names no header but the event time.
+    pub(super) fn finds_numbers_in(&self, record: &Record) -> bool {
+        let json = serde_json::from_slice(&record.payload).unwrap_or(Value::Null);
+        self.terms.iter().all(|term| match &term.field {
+            Field::Json(path) => {
+                term.test.bound() == Some(&Operand::Number) && value_at(&json, path).is_number()
+            }
+            Field::Header(name) => name == EVENT_TIME,
+            _ => true,
+        })
+    }
+
     /// Returns the reasons why the filter or the format does not apply to a channel's latest record.
     pub(super) fn hints(&self, record: &Record) -> Vec<String> {
         let json = serde_json::from_slice(&record.payload).unwrap_or(Value::Null);
@@ -94,6 +106,10 @@ fn compares_payload(term: &Term) -> bool {
     term.field == Field::Payload && term.test.bound() == Some(&Operand::Number)
 }
 
+fn value_at<'a>(json: &'a Value, path: &[String]) -> &'a Value {
+    path.iter().fold(json, |json, name| &json[name])
+}
+
 fn missing_field(json: &Value, path: &[String]) -> Option<String> {
     Some(format!("the latest record has no field {}. Did you mean {}?", path.join("."), similar(json, path)?))
 }
@@ -115,7 +131,7 @@ fn other_type(json: &Value, path: &[String], test: &Test) -> Option<String> {
     let (field, is_ordered) = (format!("json.{}", path.join(".")), test.bound().is_some());
     let is_number = |text: &str| text.trim().parse::<f64>().is_ok();
     let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
-    match (path.iter().fold(json, |json, name| &json[name]), operand) {
+    match (value_at(json, path), operand) {
         (Value::Number(_), Operand::Text(text)) if has_digit(text) && is_number(text) => Some(format!(
             "{field} is a number in the latest record, and never matches the text '{text}': leave out the quotes."
         )),

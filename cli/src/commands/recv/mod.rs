@@ -290,9 +290,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         spelling.abort();
     }
     drop(is_receiving);
-    let _ = spelling.await;
+    let has_fields = spelling.await.unwrap_or(false);
     if ended.is_ok() {
-        receiving.explain_nothing();
+        receiving.explain_nothing(has_fields);
     }
     if receiving.is_empty()
         && ended.is_ok()

@@ -13,6 +13,10 @@ use crate::terminal::status::Status;
 /// How long to wait for the node. Receiving says why it does not answer.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
 
+/// The advice for a filter that matches no record, if there is no better one.
+pub(super) const CHECK_FIELDS: &str = "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares \
+    the whole value, and a number that the filter has in quotes is text";
+
 /// `value > 30` is valid, but compares the whole payload.
 pub(super) fn mention_value(args: &args::Recv, status: Status) {
     let text = args.filter.as_ref().map(Filter::text).filter(|text| text.contains("value"));
@@ -84,11 +88,7 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());
     }
-    (text.contains("json.") || text.contains("header.")).then(|| {
-        "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares the whole value, \
-         and a number that the filter has in quotes is text"
-            .to_owned()
-    })
+    (text.contains("json.") || text.contains("header.")).then(|| CHECK_FIELDS.to_owned())
 }
 
 /// `--each` counts by channel, which is easily taken for by key.

@@ -149,6 +149,24 @@ impl Lag {
         self.mention_gone(status);
     }
 
+    /// The command ends: names the files of which it has read records that are neither known to be durable nor in a file any more.
+    pub(super) fn mention_dropped(&self, status: Status) {
+        let mut files = self.files();
+        let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
+        for file in files.values_mut() {
+            file.forget_durable();
+            let read = file.bytes_pending();
+            if read > 0
+                && Place::bytes_after(file.durable.as_ref(), &file.path, &paths).is_ok_and(|left| left < read)
+            {
+                status.warn(format_args!(
+                    "{}: lines that were read from files which are gone or replaced now were not acknowledged, and may be lost",
+                    file.path.display()
+                ));
+            }
+        }
+    }
+
     fn mention_gone(&self, status: Status) {
         if let Some(files) = files_are(&self.unopened_logs(false)) {
             status.warn(format_args!(
@@ -200,7 +218,7 @@ impl Lag {
                     counted(skipped, "invalid line")
                 ),
             };
-            let read: u64 = file.pending.iter().map(|(.., count)| count).sum();
+            let read = file.bytes_pending();
             match Place::bytes_after(file.durable.as_ref(), &file.path, &paths) {
                 Ok(left) if left < read => status.warn(format_args!(
                     "{path}: at least {} are not in the channel yet. Some are from files that are gone, and are lost if this command stops",
@@ -235,6 +253,10 @@ impl File {
             sent: None,
             pending: VecDeque::new(),
         }
+    }
+
+    fn bytes_pending(&self) -> u64 {
+        self.pending.iter().map(|(.., count)| count).sum()
     }
 
     fn forget_durable(&mut self) {

@@ -151,14 +151,18 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
-        end = deliver(&mut sending, (steps, is_piped), channel, &mut stop) => end,
-        error = &mut lost => bail!("{error:#}. {}", sending.unconfirmed()),
-        error = stand_in.failed() => bail!("{error:#}. {}", sending.unconfirmed()),
-        Err(error) = Opener::run(opener) => bail!("{error:#}. {}", sending.unconfirmed()),
+        end = deliver(&mut sending, (steps, is_piped), channel, &mut stop) => Ok(end),
+        error = &mut lost => Err(error),
+        error = stand_in.failed() => Err(error),
+        Err(error) = Opener::run(opener) => Err(error),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
     lag.mention_unopened(status);
+    if !matches!(end, Ok(Ok(End::Complete | End::Stopped(_)))) {
+        lag.mention_dropped(status);
+    }
+    let end = end.map_err(|error| anyhow!("{error:#}. {}", sending.unconfirmed()))?;
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
     }

@@ -72,7 +72,8 @@ impl KeyColumn {
 /// Returns whether a row has three or more fields, and all but the first are empty: a spreadsheet saves a title so.
 fn is_title(row: &[u8]) -> bool {
     let Some(&separator) = row.last().filter(|last| SEPARATORS.contains(last)) else { return false };
-    fields(row, separator).is_ok_and(|fields| fields.len() > 2 && fields[1..].iter().all(String::is_empty))
+    fields(row, separator, false)
+        .is_ok_and(|fields| fields.len() > 2 && fields[1..].iter().all(String::is_empty))
 }
 
 /// The names of a header.
@@ -81,7 +82,7 @@ pub(super) struct Columns {
     pub(super) separator: u8,
     pub(super) names: Vec<String>,
     /// The header has a space after each separator, so that spaces around the values are no part of them.
-    is_padded: bool,
+    pub(super) is_padded: bool,
     /// The column of the key.
     key: Option<usize>,
     /// The key as the command line spells it, if these names may be a title such as `Export,ID,4711`: they spell it otherwise, and one is a value.
@@ -130,7 +131,7 @@ impl Columns {
         if header.contains(&b'\r') && !header.contains(&b'\n') {
             return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
         }
-        let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator)));
+        let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator, false)));
         // With one column, a comma in a row is a mistake.
         let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
             let count = names.as_ref().map_or(0, Vec::len);
@@ -153,12 +154,7 @@ impl Columns {
     }
 
     pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
-        let fields = fields(row, self.separator)?;
-        Ok(if self.is_padded {
-            fields.iter().map(|field| unpadded(field).to_owned()).collect()
-        } else {
-            fields
-        })
+        fields(row, self.separator, self.is_padded)
     }
 
     /// Returns whether a row has several lines, each with as many separators as the header. Prose has a space after them.

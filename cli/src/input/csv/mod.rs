@@ -34,6 +34,11 @@ impl Quoting {
             _ => Quoting::Plain,
         }
     }
+
+    /// Returns whether a space here is around a field or its quotes, in a file that pads its fields.
+    fn is_outside(self) -> bool {
+        matches!(self, Quoting::Start | Quoting::Closed)
+    }
 }
 
 /// Finds the ends of the rows of one file.
@@ -41,14 +46,18 @@ impl Quoting {
 pub(crate) struct RowEnds {
     /// `None` before the header.
     separator: Option<u8>,
+    is_padded: bool,
     key: KeyColumn,
 }
 
 impl RowEnds {
     /// For the rows after `header`, if that was passed, and no other was before.
     pub(crate) fn after(mut self, header: Option<&[u8]>) -> RowEnds {
-        let of = |header| Columns::parse(clean(header)).map_or(b',', |columns| columns.separator);
-        self.separator = self.separator.or_else(|| header.map(of));
+        if let (None, Some(header)) = (self.separator, header) {
+            let columns = Columns::parse(clean(header));
+            self.separator = Some(columns.as_ref().map_or(b',', |columns| columns.separator));
+            self.is_padded = columns.is_ok_and(|columns| columns.is_padded);
+        }
         self
     }
 
@@ -73,6 +82,9 @@ impl RowEnds {
     }
 
     fn next(&self, quoting: Quoting, byte: u8) -> Quoting {
+        if self.is_padded && byte == b' ' && quoting.is_outside() {
+            return quoting;
+        }
         quoting.after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte))
     }
 
@@ -139,7 +151,11 @@ impl Table {
     /// Where the rows of a file end that is read from its first one.
     pub(crate) fn row_ends(&self) -> RowEnds {
         let columns = self.columns.iter().flatten().next();
-        RowEnds { separator: columns.map(|columns| columns.separator), key: self.key.clone() }
+        RowEnds {
+            separator: columns.map(|columns| columns.separator),
+            is_padded: columns.is_some_and(|columns| columns.is_padded),
+            key: self.key.clone(),
+        }
     }
 
     /// Takes a row as the header of those after it. Without the key it is none, and they are invalid.
@@ -277,10 +293,18 @@ fn is_empty(row: &[u8], separators: &[u8]) -> bool {
         .all(|byte| separators.contains(byte) || byte.is_ascii_whitespace())
 }
 
-fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
+/// If the row `is_padded`, spaces around a field or its quotes are left out.
+fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, String> {
     let row = std::str::from_utf8(row).map_err(|error| not_utf8(&row[error.valid_up_to()..]))?;
     let (mut fields, mut field, mut quoting) = (Vec::new(), String::new(), Quoting::Start);
+    let finish = |field: String, last: Quoting| match is_padded && last == Quoting::Plain {
+        true => field.trim().to_owned(),
+        false => field,
+    };
     for character in row.chars() {
+        if is_padded && character == ' ' && quoting.is_outside() {
+            continue;
+        }
         let byte = u8::try_from(character).unwrap_or(u8::MAX);
         let next = quoting.after(byte, byte == separator);
         match (quoting, next) {
@@ -290,7 +314,7 @@ fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
             (_, Quoting::Start) if byte == b'\n' => {
                 return Err(format!("field {} has a stray quote", fields.len() + 1));
             }
-            (_, Quoting::Start) => fields.push(std::mem::take(&mut field)),
+            (_, Quoting::Start) => fields.push(finish(std::mem::take(&mut field), quoting)),
             (Quoting::Start, Quoting::Quoted) | (_, Quoting::Closed) => {}
             _ => field.push(character),
         }
@@ -299,7 +323,7 @@ fn fields(row: &[u8], separator: u8) -> Result<Vec<String>, String> {
     if quoting == Quoting::Quoted {
         return Err(format!("field {} has no closing quote", fields.len() + 1));
     }
-    fields.push(field);
+    fields.push(finish(field, quoting));
     Ok(fields)
 }
 

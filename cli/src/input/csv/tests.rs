@@ -51,6 +51,8 @@ fn rows_become_objects_however_the_input_is_cut() {
         ),
         ("a,b,c\na,a,1\n", r#"{"a":"a","b":"a","c":"1"}"#),
         ("a, \"b\"\n1 , \"x\"\n", r#"{"a":"1","b":"x"}"#),
+        ("a, b\n1, \"x, \"\"y\"\"\nz\" \n\"2\" , 3\n", r#"{"a":"1","b":"x, \"y\"\nz"}|{"a":"2","b":"3"}"#),
+        ("a, b, c\n1, \"x, y\"\n", "the header has 3 fields, but this row has 2"),
         ("ï»¿a,b\n1, 2\n", r#"{"a":"1","b":" 2"}"#),
         ("a,b,\na,b,\n1,2,\n", r#"{"a":"1","b":"2","_3":""}"#),
         ("a,b\nb,a,c\n1,2,3\n", r#"{"b":"1","a":"2","c":"3"}"#),

@@ -154,7 +154,7 @@ impl Tail {
                 false
                     if current.line <= VALUE_LINES
                         && std::mem::replace(&mut self.has_mentioned_value, true) => {}
-                false => self.options.status.warn(emptied(&self.path, current.line)),
+                false => self.options.status.warn(emptied(&self.path, &self.options, current.line)),
             }
         } else {
             self.lost = Some(gone(

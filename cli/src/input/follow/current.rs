@@ -266,7 +266,7 @@ impl Current {
         // A line that the file may still lose is not sent: the next run would look for it there, and take the lines after it for others.
         let version = self.content.sync()?;
         if options.split.is_lines() {
-            self.pass_hole()?;
+            self.pass_hole(options)?;
         }
         if self.line > 0 && !options.seals {
             self.pass_line_end(options)?;
@@ -452,7 +452,7 @@ impl Current {
     }
 
     /// A writer that does not append leaves a hole at the beginning of a truncated log, which reads as NUL bytes.
-    fn pass_hole(&mut self) -> Result<()> {
+    fn pass_hole(&mut self, options: &Options) -> Result<()> {
         if self.offset > 0 || self.content.is_gzip || self.content.bytes(0, 1)? != [0] {
             return Ok(());
         }
@@ -463,6 +463,10 @@ impl Current {
             }
             hole += 1;
         }
+        options.status.tell_often("hole", format_args!(
+            "{} begins with {hole} NUL bytes, which are not sent: copytruncate leaves them if the program does not append",
+            self.path.display()
+        ));
         self.advance(&[], hole, 0).map_err(Into::into)
     }
 

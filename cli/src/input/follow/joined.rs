@@ -84,8 +84,8 @@ impl Current {
         out: Out<'_>,
     ) -> Result<Current> {
         let new = Current { is_original: new.is_original, ..Current::new(new.content, new.path, more, 0)? };
-        if self.has_open_line() && !self.is_log_truncated {
-            options.status.tell(format_args!(
+        if self.has_open_line() {
+            options.status.tell_often("joined", format_args!(
                 "{} ends within a line, and looks like a copy that a rotation has made: that line is sent together with the first one of {}",
                 self.path.display(),
                 new.path.display()

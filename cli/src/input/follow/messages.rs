@@ -28,6 +28,11 @@ pub(super) fn how_to_keep(path: &Path, options: &Options) -> &'static str {
     }
 }
 
+/// What a place counts.
+fn unit(options: &Options) -> &'static str {
+    if options.split.is_multiline() { "record" } else { "line" }
+}
+
 pub(super) fn cannot_list(path: &Path) -> String {
     format!("the directory of {} cannot be read", path.display())
 }
@@ -37,7 +42,7 @@ pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<
         "{0}: lines may be lost: the file of which {1} sent{2} is gone, or was edited, and later files may be gone too. The files that are \
          left are sent from their first lines, so an edited one repeats lines. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
-        if lines == 1 { "1 line was".to_owned() } else { format!("{lines} lines were") },
+        format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
         modified
             .map(|time| format!(", up to {},", in_message(Timestamp(time / SECOND * SECOND))))
             .unwrap_or_default(),
@@ -78,12 +83,12 @@ pub(super) fn replaced(path: &Path) -> String {
     format!("{} was replaced: sending the new file from its first line", path.display())
 }
 
-pub(super) fn emptied(path: &Path, lines: u64) -> String {
+pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {
     format!(
         "{0} was emptied or edited, with {1} before that: it is sent from its first line again. If unsent lines were removed, they are not sent. \
          {FILL_GAP} {0}",
         path.display(),
-        counted(lines, "sent line")
+        counted(lines, &format!("sent {}", unit(options)))
     )
 }
 

@@ -443,7 +443,7 @@ impl Tail {
             if rows::is_export(&self.path, &self.options) && self.path.exists() && !is_rotated {
                 self.options.status.warn(rewritten(&self.path, lines));
             } else if lines > 0 && is_same_file && !is_rotated {
-                self.options.status.warn(emptied(&self.path, lines));
+                self.options.status.warn(emptied(&self.path, &self.options, lines));
             } else {
                 self.lost =
                     Some(gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)));

@@ -41,7 +41,7 @@ impl Receiving {
                     "has succeeded",
                     format_args!(
                         "{}: the command has succeeded after {}",
-                        self.target,
+                        self.source.label(),
                         counted(failures.into(), "failure")
                     ),
                 ),

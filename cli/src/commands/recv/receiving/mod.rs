@@ -167,12 +167,13 @@ impl Receiving {
         self.source.channel().is_some_and(|channel| bound.excludes(channel, record.offset))
     }
 
-    /// Says what the filter may have been meant to be, if none of the records matched.
-    pub(super) fn explain_nothing(&self) {
+    /// Says what the filter may have been meant to be, if none of the records matched. `has_fields` if they are known to have its fields.
+    pub(super) fn explain_nothing(&self, has_fields: bool) {
         let has_passed = |(channel, position): (&ChannelName, &Position)| {
             self.first.get(channel).map_or(Offset::ZERO, |first| first.offset) < position.offset
         };
         if let Some(advice) = &self.filter_advice
+            && !(has_fields && advice == super::notices::CHECK_FIELDS)
             && self.received == 0
             && self.unfinished.is_none()
             && self.batch.is_empty()
