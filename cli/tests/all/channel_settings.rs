@@ -316,7 +316,7 @@ fn a_channel_that_is_created_on_another_node_gets_its_settings() {
 
 /// A node's address before it listens there.
 fn free_address() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    format!("127.0.0.1:{}", crate::sigkill::free_port())
 }
 
 #[test]

@@ -444,7 +444,7 @@ fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
 
 /// An address that no program listens on.
 fn free_address() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    format!("127.0.0.1:{}", crate::sigkill::free_port())
 }
 
 #[test]
