@@ -78,6 +78,11 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
             &format!("{error}; to search for this text, write \"payload contains '{text}'\""),
         ),
         _ => match compared_name(text, &error) {
+            Some("channel") => marked(
+                text,
+                &error,
+                &format!("{error}; a filter cannot see the name of the channel: select channels by CHANNEL, which may be a pattern"),
+            ),
             Some(name) => marked(text, &error, &format!("{error}; a field of JSON records is json.{name}")),
             None => marked(text, &error, &error.to_string()),
         },
@@ -203,6 +208,7 @@ mod tests {
             ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),
             ("payload contains ERROR", "for this text, write 'ERROR'"),
+            ("channel == 'a'", "cannot see the name of the channel"),
             ("event_time > 1h", "the event time is header.event-time"),
             ("time >", "line 1, column 7: expected a time"),
         ] {

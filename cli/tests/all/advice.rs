@@ -632,3 +632,13 @@ fn a_pattern_names_channels_with_several_keys_and_a_limit_that_nothing_reaches_n
     assert_says(&dir.run("recv s/* --current --no-follow").success().stderr, &["s/all: it has several keys"]);
     assert_eq!(dir.run("recv s/all --from earliest --no-follow --filter json.v>9").success().stderr, "");
 }
+
+#[test]
+fn an_alert_on_a_field_that_no_channel_has_says_so() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/a", b"{\"celsius\":73}\n").success();
+    dir.run_with_stdin("send s/b", b"{\"humidity\":5}\n").success();
+    let said = |what: &str| dir.run(&format!("recv {what} --from earliest --no-follow")).success().stderr;
+    assert_says(&said("s/a --filter json.temp>30 --position at"), &["no value for json.temp", "\"celsius\""]);
+    assert_eq!(said("s/* --filter json.celsius>30"), "");
+}

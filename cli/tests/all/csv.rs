@@ -365,6 +365,9 @@ fn a_title_with_the_name_of_the_key_and_a_number_gives_way_to_the_header() {
 fn a_value_like_the_name_of_the_key_is_no_header_and_a_padded_title_is_none_either() {
     let dir = TestDir::new();
     for (channel, table, keys) in [
+        ("c", "Export,id,4711\nid,item,qty\n1,tea,1\n2,tea,2\n", ["1", "2"]),
+        ("d", "ID,lang,2024\nann,en,y\nbob,id,n\n", ["ann", "bob"]),
+        ("e", "id,_rev,_at,2024\na,1,x,5\nb,1,x,5\n", ["a", "b"]),
         ("a", "id,state,2024\nann,TX,y\nbob,ID,n\n", ["ann", "bob"]),
         ("b", "id,4711,,\nid,n,2023,2024\na,x,3,4\nb,x,3,4\n", ["a", "b"]),
     ] {
@@ -375,4 +378,13 @@ fn a_value_like_the_name_of_the_key_is_no_header_and_a_padded_title_is_none_eith
             keys
         );
     }
+}
+
+#[test]
+fn the_first_key_with_a_space_around_it_is_named() {
+    let said = TestDir::new()
+        .run_with_stdin("send x --csv --key-field id", b"id,n\na,1\na ,2\n b,3\n")
+        .success()
+        .stderr;
+    assert!(said.contains("row 3: the ") && said.matches("with a space").count() == 1, "{said}");
 }

@@ -512,6 +512,8 @@ fn wait_for_copy(sender: &Process, text: &str) {
                 && fs::read_to_string(fd).is_ok_and(|copy| copy == text)
         })
     });
+    // The sender drops a copy if the export has changed when it looks again, right after writing it.
+    std::thread::sleep(std::time::Duration::from_millis(200));
 }
 
 #[test]
@@ -640,4 +642,21 @@ fn a_command_that_ends_names_an_export_whose_earlier_versions_it_still_holds() {
     }
     sender.signal("TERM");
     sender.wait_for_line("a.csv: lines that were read from files which are gone");
+}
+
+#[test]
+fn a_compressed_export_that_is_overwritten_is_replaced_without_a_loss() {
+    let dir = with_directory();
+    let write = |id: u32| {
+        shell(&dir, &format!("printf 'id\\n{id}\\n' | gzip >new; cat new >logs/a.csv.gz")).success()
+    };
+    write(1);
+    let mut sender = follow(&dir, "logs --csv");
+    wait_until("its end is saved", || {
+        dir.path("data/followed").exists().then(|| has_saved(&dir, "place1 1 "))?
+    });
+    write(2);
+    sender.wait_for_line("a.csv.gz was replaced");
+    wait_for(&dir, "x", r#"{"id":"1"} {"id":"2"}"#);
+    assert!(!sender.kill().stderr.contains("lost"));
 }

@@ -484,6 +484,8 @@ fn a_run_without_an_option_of_the_last_one_says_so() {
     let said = |options| dir.run(&format!("send x a.log --resume --listen none {options}")).success().stderr;
     assert_eq!(said("--file-header file --event-time now"), "");
     assert!(said("--file-header file").contains("the last run had --event-time, and"));
+    std::fs::write(dir.path("a.log"), "1\n2\n").unwrap();
+    assert!(said("--file-header file").contains("--event-time"), "the run before sent nothing");
     assert_eq!(said("--file-header file"), "");
 }
 

@@ -463,3 +463,21 @@ fn an_export_that_is_moved_away_while_the_node_is_down_is_sent() {
     let _node = serve(&dir, &address);
     wait_for(&dir, "1 2");
 }
+
+#[test]
+fn a_compressed_rotation_is_continued_after_a_rename_of_its_directory_or_a_plain_send() {
+    for (option, moved, log) in [("--resume", "mv d e", "e/app.log"), ("", "true", "d/app.log")] {
+        let dir = TestDir::new();
+        std::fs::create_dir(dir.path("d")).unwrap();
+        std::fs::write(dir.path("d/app.log"), "1\n2\n").unwrap();
+        dir.run(&format!("send x d/app.log --listen none {option}")).success();
+        run(
+            &dir,
+            &format!(
+                "cd d; echo 3 >>app.log; mv app.log app.log.1; gzip app.log.1; echo 4 >app.log; cd ..; {moved}"
+            ),
+        );
+        let said = follow_until(&dir, log, "1 2 3 4");
+        assert!(!said.contains("left out"), "{said}");
+    }
+}

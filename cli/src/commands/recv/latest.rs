@@ -55,11 +55,22 @@ pub(super) async fn mention(
             .extend(keyed.ok().filter(|keyed| !keyed.is_empty()).map(|keyed| (hint.to_owned(), keyed)));
     }
     let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
-    for (channel, record) in latest {
-        let of_current = if args.current { current::hints(&record, names.terms()) } else { Vec::new() };
-        for hint in BTreeSet::from_iter(of_current.into_iter().chain(names.hints(&record))) {
+    for (channel, record) in &latest {
+        let mut hints = names.hints(record);
+        if args.current {
+            // A misspelt field has no number either.
+            hints.extend(current::missing_number(record, names.terms()).filter(|_| hints.is_empty()));
+            hints.extend(current::hints(record, names.terms()));
+        }
+        for hint in BTreeSet::from_iter(hints) {
             channels_of.entry(hint).or_default().push(channel.clone());
         }
+    }
+    if channels_of.is_empty()
+        && !args.current
+        && let Some(hint) = names.missing_in_all(latest.iter().map(|(_, record)| record))
+    {
+        status.tell(format_args!("{}: {hint}", args.target));
     }
     for (hint, channels) in channels_of {
         let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));

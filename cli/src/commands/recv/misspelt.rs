@@ -12,6 +12,9 @@ use crate::args::format::{self, Part};
 /// Shorter names are similar to each other by chance.
 const MIN_NAME: usize = 3;
 
+/// Fields of a record that a message lists.
+const MAX_NAMES: usize = 12;
+
 /// The parts of records that a command line names.
 pub(super) struct Names {
     terms: Vec<Term>,
@@ -57,6 +60,31 @@ impl Names {
             }
             Field::Header(name) => name == EVENT_TIME,
             _ => true,
+        })
+    }
+
+    /// Says if the filter compares fields with limits, and none of these JSON objects has any field that it names.
+    pub(super) fn missing_in_all<'a>(&self, records: impl Iterator<Item = &'a Record>) -> Option<String> {
+        let paths = self.terms.iter().filter_map(|term| match &term.field {
+            Field::Json(path) => Some((path, term)),
+            _ => None,
+        });
+        let (first, term) = paths.clone().next()?;
+        let all: Vec<Value> =
+            records.filter_map(|record| serde_json::from_slice(&record.payload).ok()).collect();
+        let names: Vec<_> =
+            all.first()?.as_object()?.keys().take(MAX_NAMES).map(|name| format!("{name:?}")).collect();
+        let is_missing = |(path, term): (&Vec<String>, &Term)| {
+            term.test.bound() == Some(&Operand::Number)
+                && all.iter().all(|json| value_at(json, path).is_null())
+        };
+        paths.clone().all(is_missing).then(|| {
+            format!(
+                "the latest record has no value for json.{}; its fields are {}.{}",
+                first.join("."),
+                names.join(", "),
+                self.effect(&term.field)
+            )
         })
     }
 

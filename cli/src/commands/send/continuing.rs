@@ -235,6 +235,13 @@ impl Continuing<'_> {
         // `--resume` adds what they may get, but a plain `send` has left nothing to mention.
         let lists = own.filter(|_| !log.rotated.is_empty()).map(SentLog::others).unwrap_or_default();
         log.rotated.retain(|file| !lists.iter().any(|list| list.has_all_of(file, &self.options)));
+        // This run goes on where the plain `send` has ended.
+        let ends = lists
+            .iter()
+            .filter_map(|list| list.last_place_in(&log.path, &self.options.split, &self.options.files));
+        for end in ends.collect::<Vec<_>>() {
+            log.rotated.retain(|file| end.is_after(file));
+        }
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
                 "{files} older than this first run, and left out. To add such files, each line once but after the newer ones (recv --last and --current then show them), run `netchan send {target} {} \

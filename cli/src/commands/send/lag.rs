@@ -16,6 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::continuing::Begin;
 use super::directories::{Paths, Unopened};
 use super::logs::TailInput;
+use super::rejected::Rejected;
 use crate::input::follow::{Log, Place};
 use crate::terminal::status::Status;
 use crate::terminal::units::{bytes, counted, files_are};
@@ -42,6 +43,8 @@ struct File {
     has_lost: bool,
     /// Since when some of its records have not been durable, until that is reported.
     waits_since: Option<Instant>,
+    /// An earlier run has skipped all its lines, and this one has sent none.
+    is_rejected: bool,
     /// Invalid lines of this run.
     skipped: u64,
     /// The place after the last record that was sent.
@@ -82,7 +85,8 @@ impl Lag {
             let mut files = self.files();
             // It may have the sender that it had before gzip.
             files.retain(|other, file| *other == at || file.path != *log || file.is_reached);
-            files.entry(at).or_insert_with(|| File::new(log.clone(), None));
+            let file = files.entry(at).or_insert_with(|| File::new(log.clone(), None));
+            file.is_rejected = begin.rejected.as_ref().is_some_and(Rejected::is_set);
         }
         begin.place.iter().for_each(|place| self.set_place(at, place));
     }
@@ -114,6 +118,7 @@ impl Lag {
         let mut files = self.files();
         let Some(file) = files.get_mut(&at) else { return };
         let Some(sent) = &mut file.sent else { return };
+        file.is_rejected = false;
         sent.pass(count as u64);
         let sent = sent.clone();
         file.forget_durable();
@@ -160,7 +165,7 @@ impl Lag {
                 && Place::bytes_after(file.durable.as_ref(), &file.path, &paths).is_ok_and(|left| left < read)
             {
                 status.warn(format_args!(
-                    "{}: lines that were read from files which are gone or replaced now were not acknowledged, and may be lost",
+                    "{}: lines that were read from files which are gone, moved or replaced now were not acknowledged, and may be lost",
                     file.path.display()
                 ));
             }
@@ -208,7 +213,10 @@ impl Lag {
             file.forget_durable();
             let path = file.path.display();
             let when_sent = match file.skipped {
-                // Nothing remembers what earlier runs have skipped.
+                0 if file.is_rejected => {
+                    "none of it is in the channel: an earlier run has skipped all its lines as invalid".into()
+                }
+                // Nothing remembers which single lines earlier runs have skipped.
                 0 if skips_invalid => {
                     "all of it is in the channel, unless an earlier run has skipped invalid lines".into()
                 }
@@ -248,6 +256,7 @@ impl File {
             durable,
             is_reached: false,
             has_lost: false,
+            is_rejected: false,
             waits_since: None,
             skipped: 0,
             sent: None,

@@ -141,9 +141,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         status.say(format_args!("the channel already has {known} of the input: continuing from there"));
     }
 
-    if args.follow || args.resume {
-        forgotten::mention(&args, &target, status);
-    }
+    let dropped = forgotten::mention(&args, &target, status);
 
     let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
     let (typo, first_record) = typo::Check::begin(&node, &args, &target, status);
@@ -158,6 +156,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
+    if let Some(dropped) = dropped.filter(|_| !sending.is_empty()) {
+        dropped.save();
+    }
     lag.mention_unopened(status);
     if !matches!(end, Ok(Ok(End::Complete | End::Stopped(_)))) {
         lag.mention_dropped(status);

@@ -22,8 +22,8 @@ pub(super) struct NamedFields {
     is_field: bool,
     records: u64,
     missing: u64,
-    /// The files in which a record was reported, with whether its key is empty or missing.
-    named: BTreeSet<(String, bool)>,
+    /// The files in which a record was reported, with what is wrong with its key.
+    named: BTreeSet<(String, &'static str)>,
     /// The input has no end at which to report.
     follows: bool,
     /// What the input calls a record.
@@ -60,16 +60,22 @@ impl NamedFields {
         self.records += 1;
         let key = record.as_record().key;
         let mut is_first =
-            |is_empty| self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), is_empty));
-        if self.is_field && key.is_some_and(<[u8]>::is_empty) && is_first(true) {
+            |fault| self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), fault));
+        if self.is_field && key.is_some_and(<[u8]>::is_empty) && is_first("empty") {
             self.status.warn(format_args!(
                 "{file}, {} {line}: the {name} is empty: such records are sent with an empty key",
                 self.word
             ));
         }
+        if self.is_field && key.is_some_and(|key| key.trim_ascii() != key) && is_first("padded") {
+            self.status.warn(format_args!(
+                "{file}, {} {line}: the {name} begins or ends with a space: it is sent so, and is another key than without it",
+                self.word
+            ));
+        }
         let is_missing = key.is_none();
         self.missing += u64::from(is_missing);
-        if self.follows && is_missing && is_first(false) {
+        if self.follows && is_missing && is_first("missing") {
             self.status.warn(format_args!(
                 "{file}, {} {line}: no {name}: such records are sent without a key",
                 self.word

@@ -41,7 +41,7 @@ impl KeyColumn {
         let is_spelt_so = self.0.as_deref().is_some_and(|key| columns.names.iter().any(|name| name == key));
         let is_number = |name: &str| is_figure(name) && !name.starts_with(char::is_alphabetic);
         // Empty names have got a number after an underscore.
-        let empty = columns.names.iter().filter(|name| name.starts_with('_')).count();
+        let empty = columns.names.iter().filter(|name| name.strip_prefix('_').is_some_and(is_figure)).count();
         let count = columns.names.len() - if is_spelt_so && empty == 1 { 0 } else { empty };
         let is_title = count == 2 && columns.names.iter().any(|name| is_number(name));
         self.is_in(columns) && !is_title
@@ -51,12 +51,16 @@ impl KeyColumn {
     pub(super) fn columns(&self, header: &[u8]) -> Result<Columns, String> {
         let columns = Columns::parse(header)?;
         let is_it = |name: &String| self.0.as_ref().is_some_and(|key| name.eq_ignore_ascii_case(key));
-        let names = &columns.names;
-        let better_key = self
-            .0
-            .clone()
-            .filter(|key| names.iter().all(|name| name != &**key) && names.iter().any(|name| is_value(name)));
-        Ok(Columns { key: names.iter().position(is_it), better_key, ..columns })
+        Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
+    }
+
+    /// Returns whether the row right after a header shows that one to be a title such as `Export,ID,4711`: it has a value among its names, and
+    /// the row has none, but the key, spelt as there or on the command line.
+    pub(super) fn is_after_title(&self, title: &Columns, fields: &[String]) -> bool {
+        let names = [self.0.as_deref(), title.key.and_then(|at| title.names.get(at)).map(String::as_str)];
+        title.names.iter().any(|name| is_value(name))
+            && fields.iter().any(|field| names.contains(&Some(field.trim())))
+            && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
     }
 
     /// The name of a column in JSON. That of the key is spelt as on the command line.
@@ -85,8 +89,6 @@ pub(super) struct Columns {
     pub(super) is_padded: bool,
     /// The column of the key.
     key: Option<usize>,
-    /// The key as the command line spells it, if these names may be a title such as `Export,ID,4711`: they spell it otherwise, and one is a value.
-    better_key: Option<Arc<str>>,
 }
 
 /// Returns whether both have digits, and the same runs of letters, digits and other characters, as `A9` and `B10` have.
@@ -142,15 +144,14 @@ impl Columns {
         let mut names: Vec<String> = Vec::new();
         let given = given?;
         let is_padded = given.len() > 1 && given[1..].iter().all(|name| name.starts_with(' '));
-        for (name, number) in
-            given.iter().map(|name| if is_padded { unpadded(name) } else { name.trim() }).zip(1..)
-        {
+        let given = if is_padded { fields(header, separator, true).unwrap_or(given) } else { given };
+        for (name, number) in given.iter().map(|name| name.trim()).zip(1..) {
             // A byte-order mark that was converted as if it were text.
             let name = name.trim_start_matches("ï»¿");
             let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
             names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
         }
-        Ok(Columns { separator, names, is_padded, key: None, better_key: None })
+        Ok(Columns { separator, names, is_padded, key: None })
     }
 
     pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
@@ -210,11 +211,6 @@ impl Columns {
         if self.has_key_name(fields) && fields.len() != self.names.len() && has_no_value() {
             return true;
         }
-        if self.better_key.as_ref().is_some_and(|key| fields.iter().any(|field| field.trim() == &**key))
-            && has_no_value()
-        {
-            return true;
-        }
         // Every other header has the first name, and few rows do.
         if !self.names.first().is_some_and(has) {
             return false;
@@ -229,10 +225,4 @@ impl Columns {
         };
         found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
     }
-}
-
-/// A field without the spaces around it, and without quotes within these.
-fn unpadded(field: &str) -> &str {
-    let inner = field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    inner.filter(|inner| field.starts_with(' ') && !inner.contains('"')).unwrap_or(field.trim())
 }

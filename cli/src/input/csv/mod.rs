@@ -23,6 +23,8 @@ enum Quoting {
     Quoted,
     /// After a quote in a quoted field: that ends, or the quote is doubled.
     Closed,
+    /// In the spaces after a closing quote.
+    Padding,
 }
 
 impl Quoting {
@@ -35,9 +37,14 @@ impl Quoting {
         }
     }
 
-    /// Returns whether a space here is around a field or its quotes, in a file that pads its fields.
-    fn is_outside(self) -> bool {
-        matches!(self, Quoting::Start | Quoting::Closed)
+    /// The state after a space around a field or its quotes, in a file that pads its fields. `None` for any other byte.
+    fn after_padding(self, byte: u8, is_separator: bool) -> Option<Quoting> {
+        match self {
+            _ if is_separator || !b" \t".contains(&byte) => None,
+            Quoting::Start => Some(Quoting::Start),
+            Quoting::Closed | Quoting::Padding => Some(Quoting::Padding),
+            Quoting::Plain | Quoting::Quoted => None,
+        }
     }
 }
 
@@ -82,10 +89,9 @@ impl RowEnds {
     }
 
     fn next(&self, quoting: Quoting, byte: u8) -> Quoting {
-        if self.is_padded && byte == b' ' && quoting.is_outside() {
-            return quoting;
-        }
-        quoting.after(byte, self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte))
+        let is_separator = self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte);
+        let padding = quoting.after_padding(byte, is_separator).filter(|_| self.is_padded);
+        padding.unwrap_or_else(|| quoting.after(byte, is_separator))
     }
 
     fn end(&self, bytes: &[u8], is_all: bool) -> Option<usize> {
@@ -93,7 +99,8 @@ impl RowEnds {
         let start = if bytes.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
         for (at, &byte) in bytes.iter().enumerate().skip(start) {
             let next = self.next(quoting, byte);
-            let is_stray = (quoting, next) == (Quoting::Closed, Quoting::Plain) && byte != b'\r';
+            let is_stray = matches!((quoting, next), (Quoting::Closed | Quoting::Padding, Quoting::Plain))
+                && byte != b'\r';
             if line_end.is_some() && (is_stray || at > MAX_QUOTED) {
                 return line_end;
             }
@@ -119,6 +126,8 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
+    /// No row has followed the header yet.
+    is_after_header: bool,
     /// A warning about the last row.
     warning: Option<&'static str>,
 }
@@ -162,18 +171,34 @@ impl Table {
     fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
         self.columns = None;
         self.key.check_header(row)?;
-        self.columns = Some(self.key.columns(row));
+        (self.columns, self.is_after_header) = (Some(self.key.columns(row)), true);
         Ok(())
+    }
+
+    fn is_empty(&self, row: &[u8]) -> bool {
+        match &self.columns {
+            Some(Ok(columns)) => is_empty(row, &[columns.separator]),
+            _ => is_empty(row, &SEPARATORS),
+        }
+    }
+
+    /// Returns whether a row ends the rows of these columns. It `is_first` if it comes right after their header.
+    fn is_next_header(&self, columns: &Columns, fields: &[String], is_first: bool) -> bool {
+        columns.end_at(fields, self.is_given) || is_first && self.key.is_after_title(columns, fields)
     }
 
     /// Passes over a row that an earlier run has read. It may be a header.
     pub(crate) fn pass(&mut self, row: &[u8]) {
         let row = clean(row);
+        if self.is_empty(row) {
+            return;
+        }
+        let is_first = std::mem::take(&mut self.is_after_header);
         let is_header = match &self.columns {
-            None => !is_empty(row, &SEPARATORS),
+            None => true,
             Some(columns) => columns.as_ref().is_ok_and(|columns| {
                 columns.may_end_at(row)
-                    && columns.split(row).is_ok_and(|fields| columns.end_at(&fields, self.is_given))
+                    && columns.split(row).is_ok_and(|fields| self.is_next_header(columns, &fields, is_first))
             }),
         };
         if is_header {
@@ -188,13 +213,10 @@ impl Table {
     /// Says what is wrong with the row, or with the header.
     pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let row = clean(row);
-        let separators = match &self.columns {
-            Some(Ok(columns)) => std::slice::from_ref(&columns.separator),
-            _ => &SEPARATORS,
-        };
-        if is_empty(row, separators) {
+        if self.is_empty(row) {
             return Ok(None);
         }
+        let is_first = std::mem::take(&mut self.is_after_header);
         let Some(columns) = &self.columns else {
             self.begin_at(row)?;
             if let Some(columns) = &self.columns {
@@ -213,7 +235,7 @@ impl Table {
         if (columns.names.len() > 1 || self.is_given) && columns.are(&fields, self.is_given) {
             return Ok(None);
         }
-        if columns.end_at(&fields, self.is_given) {
+        if self.is_next_header(columns, &fields, is_first) {
             self.begin_at(row)?;
             self.warning = Some("it is taken as another header, whose names the rows after it get");
             return Ok(None);
@@ -302,13 +324,14 @@ fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, Str
         false => field,
     };
     for character in row.chars() {
-        if is_padded && character == ' ' && quoting.is_outside() {
+        let byte = u8::try_from(character).unwrap_or(u8::MAX);
+        if let Some(next) = quoting.after_padding(byte, byte == separator).filter(|_| is_padded) {
+            quoting = next;
             continue;
         }
-        let byte = u8::try_from(character).unwrap_or(u8::MAX);
         let next = quoting.after(byte, byte == separator);
         match (quoting, next) {
-            (Quoting::Closed, Quoting::Plain) => {
+            (Quoting::Closed | Quoting::Padding, Quoting::Plain) => {
                 return Err(format!("field {} goes on after its closing quote", fields.len() + 1));
             }
             (_, Quoting::Start) if byte == b'\n' => {

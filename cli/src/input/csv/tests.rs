@@ -53,6 +53,11 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a, \"b\"\n1 , \"x\"\n", r#"{"a":"1","b":"x"}"#),
         ("a, b\n1, \"x, \"\"y\"\"\nz\" \n\"2\" , 3\n", r#"{"a":"1","b":"x, \"y\"\nz"}|{"a":"2","b":"3"}"#),
         ("a, b, c\n1, \"x, y\"\n", "the header has 3 fields, but this row has 2"),
+        (
+            "a, b\n1, \"x\" \"y\"\n2, \"x\"\t\n",
+            r#"field 2 goes on after its closing quote|{"a":"2","b":"x"}"#,
+        ),
+        ("a, \"b, c\"\na, \"b, c\"\n1, 2\n", r#"{"a":"1","b, c":"2"}"#),
         ("ï»¿a,b\n1, 2\n", r#"{"a":"1","b":" 2"}"#),
         ("a,b,\na,b,\n1,2,\n", r#"{"a":"1","b":"2","_3":""}"#),
         ("a,b\nb,a,c\n1,2,3\n", r#"{"b":"1","a":"2","c":"3"}"#),

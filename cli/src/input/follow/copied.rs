@@ -147,7 +147,10 @@ impl Tail {
         } else if !current.last_rows.is_empty() && current.placed.is_some() {
             current.last_rows.drain(..).try_for_each(|rows| out(Step::Chunk(rows)))?;
             self.options.status.tell(replaced(&self.path));
-        } else if current.seen.is_some_and(|seen| seen.len == current.offset) {
+        } else if current.seen.is_some_and(|seen| {
+            // A compressed file is read to its end before it counts as seen.
+            seen.len == current.offset || current.content.is_gzip && current.rest.is_none()
+        }) {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
                 // A sensor writes each value over the last.

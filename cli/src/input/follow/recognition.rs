@@ -37,8 +37,16 @@ impl SentLog {
             return None;
         }
         let (last, is_here) = (self.files.last()?, self.resolved() == log);
-        let is_it =
-            |content: &Content| Ok((is_here || self.has_moved(last, content)) && last.is_start_of(content));
+        // After a rename of the directory, a compressed rotation has neither the identity nor the time of its file.
+        let is_packed = |content: &Content| {
+            content.is_gzip
+                && last.place.line > 1
+                && self.path.parent().is_some_and(|dir| !dir.exists())
+                && content.version().is_ok_and(|version| last.place.may_have_time(version.modified))
+        };
+        let is_it = |content: &Content| {
+            Ok((is_here || self.has_moved(last, content) || is_packed(content)) && last.is_start_of(content))
+        };
         let found = rotation::find(log, Some(last.place.file), *split != Split::Whole, others, is_it).ok()?;
         if self.is_once()
             && Log::of_rotated(log).is_some()

@@ -294,7 +294,9 @@ impl Tail {
     /// nobody edits a `.log`.
     fn mention_rewritten(&self, place: &Place, current: &Current) {
         let is_checked = rows::is_export(&self.path, &self.options) || place.offset <= 2 * WINDOW as u64;
-        let is_new_file = current.path == self.path && !place.file.is_of(&current.content);
+        // One that has not grown has its own notice.
+        let has_grown = current.content.len().is_ok_and(|len| len > current.offset);
+        let is_new_file = has_grown && current.path == self.path && !place.file.is_of(&current.content);
         if self.options.follows
             && is_new_file
             && !is_checked
