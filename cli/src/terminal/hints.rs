@@ -40,7 +40,12 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             if target.rsplit('/').next() == Some("*") && !target.contains("**") {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }
-            text
+            match target.strip_suffix('*').filter(|start| !start.contains('*')) {
+                Some(start) => {
+                    format!("{text}. * matches within one level: for the names below, use '{start}/**'")
+                }
+                None => text,
+            }
         }
         (ErrorKind::Unreachable, _) if error.is_about_holder() => {
             format!("{text}; stop that program, or use another --data-dir")
@@ -184,6 +189,7 @@ mod tests {
     #[test]
     fn an_unknown_channel_has_a_hint_how_to_list_channels() {
         assert!(hint(ErrorKind::NoChannel, "x").ends_with("netchan ls lists the existing ones"));
+        assert!(hint(ErrorKind::NoChannel, "shop*").ends_with("'shop/**'"));
         assert!(hint(ErrorKind::NoChannel, "a:1/x/y").contains("netchan ls a:1 lists"));
         assert!(hint(ErrorKind::NoChannel, "[::1]:1/x").contains("netchan ls [::1]:1 lists"));
         assert!(hint(ErrorKind::NoChannel, "build7.invalid/x").contains("build7.invalid:4747/x"));

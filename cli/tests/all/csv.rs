@@ -366,7 +366,7 @@ fn a_value_like_the_name_of_the_key_is_no_header_and_a_padded_title_is_none_eith
     let dir = TestDir::new();
     for (channel, table, keys) in [
         ("c", "Export,id,4711\nid,item,qty\n1,tea,1\n2,tea,2\n", ["1", "2"]),
-        ("d", "ID,lang,2024\nann,en,y\nbob,id,n\n", ["ann", "bob"]),
+        ("d", "id,lang,2024\nbob,id,n\nann,en,y\n", ["bob", "ann"]),
         ("e", "id,_rev,_at,2024\na,1,x,5\nb,1,x,5\n", ["a", "b"]),
         ("a", "id,state,2024\nann,TX,y\nbob,ID,n\n", ["ann", "bob"]),
         ("b", "id,4711,,\nid,n,2023,2024\na,x,3,4\nb,x,3,4\n", ["a", "b"]),

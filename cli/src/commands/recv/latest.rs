@@ -58,8 +58,6 @@ pub(super) async fn mention(
     for (channel, record) in &latest {
         let mut hints = names.hints(record);
         if args.current {
-            // A misspelt field has no number either.
-            hints.extend(current::missing_number(record, names.terms()).filter(|_| hints.is_empty()));
             hints.extend(current::hints(record, names.terms()));
         }
         for hint in BTreeSet::from_iter(hints) {

@@ -78,7 +78,7 @@ impl Names {
             term.test.bound() == Some(&Operand::Number)
                 && all.iter().all(|json| value_at(json, path).is_null())
         };
-        paths.clone().all(is_missing).then(|| {
+        (!names.is_empty() && paths.clone().all(is_missing)).then(|| {
             format!(
                 "the latest record has no value for json.{}; its fields are {}.{}",
                 first.join("."),
@@ -135,7 +135,10 @@ fn compares_payload(term: &Term) -> bool {
 }
 
 fn value_at<'a>(json: &'a Value, path: &[String]) -> &'a Value {
-    path.iter().fold(json, |json, name| &json[name])
+    path.iter().fold(json, |json, step| match step.parse::<usize>() {
+        Ok(index) if json.is_array() => &json[index],
+        _ => &json[step],
+    })
 }
 
 fn missing_field(json: &Value, path: &[String]) -> Option<String> {

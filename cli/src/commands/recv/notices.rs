@@ -86,7 +86,7 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     }
     let has_line_ends = text.contains(['^', '$']) || text.contains(".*") || text.contains(".+");
     if text.contains("matches") && has_line_ends && !text.contains("(?") {
-        return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line".to_owned());
+        return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line. A line that ends with CRLF needs \\r?$".to_owned());
     }
     (text.contains("json.") || text.contains("header.")).then(|| CHECK_FIELDS.to_owned())
 }

@@ -238,7 +238,8 @@ impl Continuing<'_> {
         // This run goes on where the plain `send` has ended.
         let ends = lists
             .iter()
-            .filter_map(|list| list.last_place_in(&log.path, &self.options.split, &self.options.files));
+            .filter(|_| !self.from_start)
+            .filter_map(|list| list.place_in(&log.path, &self.options));
         for end in ends.collect::<Vec<_>>() {
             log.rotated.retain(|file| end.is_after(file));
         }

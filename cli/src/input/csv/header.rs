@@ -54,11 +54,12 @@ impl KeyColumn {
         Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
     }
 
-    /// Returns whether the row right after a header shows that one to be a title such as `Export,ID,4711`: it has a value among its names, and
-    /// the row has none, but the key, spelt as there or on the command line.
+    /// Returns whether a row shows the header to be a title such as `Export,ID,4711`: a value follows the key there, and the row has none, but
+    /// the key, spelt as there or on the command line.
     pub(super) fn is_after_title(&self, title: &Columns, fields: &[String]) -> bool {
-        let names = [self.0.as_deref(), title.key.and_then(|at| title.names.get(at)).map(String::as_str)];
-        title.names.iter().any(|name| is_value(name))
+        let Some([key, next, ..]) = title.key.and_then(|at| title.names.get(at..)) else { return false };
+        let names = [self.0.as_deref(), Some(key)];
+        is_value(next)
             && fields.iter().any(|field| names.contains(&Some(field.trim())))
             && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
     }

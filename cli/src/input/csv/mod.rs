@@ -126,8 +126,6 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
-    /// No row has followed the header yet.
-    is_after_header: bool,
     /// A warning about the last row.
     warning: Option<&'static str>,
 }
@@ -171,7 +169,7 @@ impl Table {
     fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
         self.columns = None;
         self.key.check_header(row)?;
-        (self.columns, self.is_after_header) = (Some(self.key.columns(row)), true);
+        self.columns = Some(self.key.columns(row));
         Ok(())
     }
 
@@ -182,9 +180,9 @@ impl Table {
         }
     }
 
-    /// Returns whether a row ends the rows of these columns. It `is_first` if it comes right after their header.
-    fn is_next_header(&self, columns: &Columns, fields: &[String], is_first: bool) -> bool {
-        columns.end_at(fields, self.is_given) || is_first && self.key.is_after_title(columns, fields)
+    /// Returns whether a row ends the rows of these columns.
+    fn is_next_header(&self, columns: &Columns, fields: &[String]) -> bool {
+        columns.end_at(fields, self.is_given) || self.key.is_after_title(columns, fields)
     }
 
     /// Passes over a row that an earlier run has read. It may be a header.
@@ -193,12 +191,11 @@ impl Table {
         if self.is_empty(row) {
             return;
         }
-        let is_first = std::mem::take(&mut self.is_after_header);
         let is_header = match &self.columns {
             None => true,
             Some(columns) => columns.as_ref().is_ok_and(|columns| {
                 columns.may_end_at(row)
-                    && columns.split(row).is_ok_and(|fields| self.is_next_header(columns, &fields, is_first))
+                    && columns.split(row).is_ok_and(|fields| self.is_next_header(columns, &fields))
             }),
         };
         if is_header {
@@ -216,7 +213,6 @@ impl Table {
         if self.is_empty(row) {
             return Ok(None);
         }
-        let is_first = std::mem::take(&mut self.is_after_header);
         let Some(columns) = &self.columns else {
             self.begin_at(row)?;
             if let Some(columns) = &self.columns {
@@ -235,7 +231,7 @@ impl Table {
         if (columns.names.len() > 1 || self.is_given) && columns.are(&fields, self.is_given) {
             return Ok(None);
         }
-        if self.is_next_header(columns, &fields, is_first) {
+        if self.is_next_header(columns, &fields) {
             self.begin_at(row)?;
             self.warning = Some("it is taken as another header, whose names the rows after it get");
             return Ok(None);

@@ -148,8 +148,7 @@ impl Tail {
             current.last_rows.drain(..).try_for_each(|rows| out(Step::Chunk(rows)))?;
             self.options.status.tell(replaced(&self.path));
         } else if current.seen.is_some_and(|seen| {
-            // A compressed file is read to its end before it counts as seen.
-            seen.len == current.offset || current.content.is_gzip && current.rest.is_none()
+            seen.len == current.offset || current.content.is_gzip && current.seen_end == Some(current.offset)
         }) {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),

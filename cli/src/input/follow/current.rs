@@ -50,6 +50,8 @@ pub(super) struct Current {
     pub(super) tail: Vec<u8>,
     /// The file when it was read last.
     pub(super) seen: Option<Version>,
+    /// The offset after that read, if it left nothing. The length of a compressed file does not tell.
+    pub(super) seen_end: Option<u64>,
     /// See [`Content::changed`].
     pub(super) changed: i128,
     /// When it was modified while it was the log: older files were modified before, and newer ones later. A rotated file may get any time.
@@ -112,6 +114,7 @@ impl Current {
             head,
             tail,
             seen: None,
+            seen_end: None,
             changed: 0,
             modified,
             is_log: false,
@@ -386,7 +389,7 @@ impl Current {
     }
 
     fn see(&mut self, version: Version) {
-        self.seen = Some(version);
+        (self.seen, self.seen_end) = (Some(version), self.rest.is_none().then_some(self.offset));
         if self.is_log {
             self.modified = version.modified;
         }

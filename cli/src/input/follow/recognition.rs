@@ -6,6 +6,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use netchan::Timestamp;
+
 use super::current::header;
 use super::measured::checksum;
 use super::place::{Hash, Place, window_before};
@@ -41,7 +43,8 @@ impl SentLog {
         let is_packed = |content: &Content| {
             content.is_gzip
                 && last.place.line > 1
-                && self.path.parent().is_some_and(|dir| !dir.exists())
+                && rotation::unpacked(log).is_none()
+                && self.has_renamed_directory(log, last.place.modified)
                 && content.version().is_ok_and(|version| last.place.may_have_time(version.modified))
         };
         let is_it = |content: &Content| {
@@ -58,6 +61,13 @@ impl SentLog {
         // What has become of the file behind a new link is found out as after any restart.
         let is_linked = is_here && self.path != log && !self.is_once();
         (found.is_some() || is_linked).then(|| (last, found.map(|(content, _)| content)))
+    }
+
+    /// Returns whether its directory is gone, and that of `log` can be the same one: it was there at `time`, in nanoseconds since 1970.
+    fn has_renamed_directory(&self, log: &Path, time: i64) -> bool {
+        let created = || log.parent()?.metadata().ok()?.created().ok();
+        self.path.parent().is_some_and(|dir| !dir.exists())
+            && created().is_some_and(|created| Timestamp::from(created).0 <= time)
     }
 
     /// The last place of `log`, if this is its list from another path or another command. Blocks.
