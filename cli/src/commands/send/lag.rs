@@ -172,6 +172,11 @@ impl Lag {
         }
     }
 
+    /// Returns whether a log is gone of which nothing was sent.
+    pub(super) fn has_gone(&self) -> bool {
+        !self.unopened_logs(false).is_empty()
+    }
+
     fn mention_gone(&self, status: Status) {
         if let Some(files) = files_are(&self.unopened_logs(false)) {
             status.warn(format_args!(

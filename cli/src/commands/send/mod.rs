@@ -191,7 +191,11 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 }
                 (false, false) => "",
             };
-            let lost = if sending.has_lost() { ". Other lines may be lost, as reported above" } else { "" };
+            let lost = if sending.has_lost() || lag.has_gone() {
+                ". Other lines may be lost, as reported above"
+            } else {
+                ""
+            };
             status.tell(format_args!(
                 "stopped after {}, all safely in the channel{next}{lost}",
                 sending.sent()
