@@ -149,6 +149,10 @@ impl ConnectTimeout {
         self.first.is_none_or(|first| !first.is_zero())
     }
 
+    fn advice_for(&self, why: &Error) -> &str {
+        if why.kind() == ErrorKind::NoChannel { &self.advice } else { "" }
+    }
+
     fn set_connected(&mut self) {
         (self.was_connected, self.missing, self.report_at) = (true, None, None);
     }
@@ -221,7 +225,7 @@ impl ConnectTimeout {
             }
             self.was_reported = true;
             // Status lines report each attempt, but not what to do.
-            let advice = if why.kind() == ErrorKind::NoChannel { self.advice.as_str() } else { "" };
+            let advice = self.advice_for(why);
             if status.is_verbose() && advice.is_empty() {
                 return;
             }
@@ -243,7 +247,7 @@ impl ConnectTimeout {
                 let text = if limit.is_zero() {
                     format!("{target}: {text}; to wait for it, add --wait 30s")
                 } else {
-                    let advice = if why.kind() == ErrorKind::NoChannel { self.advice.as_str() } else { "" };
+                    let advice = self.advice_for(why);
                     format!("{target}: {text}; waited {} for it{advice}", age(limit))
                 };
                 match why.kind() {

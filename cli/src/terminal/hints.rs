@@ -37,7 +37,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             let token = if place.is_some() { ", with the same token" } else { "" };
             let text =
                 format!("{missing}; netchan ls{} lists the existing ones{token}", place.unwrap_or_default());
-            if target.rsplit('/').next() == Some("*") && !target.contains("**") {
+            if leaves_out_deeper_names(target) {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }
             match target.strip_suffix('*').filter(|start| !start.contains('*')) {
@@ -76,6 +76,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         }
         _ => text,
     }
+}
+
+/// Returns true for a pattern whose last level is `*`, where `**` may have been meant.
+pub(crate) fn leaves_out_deeper_names(target: &str) -> bool {
+    target.rsplit('/').next() == Some("*") && !target.contains("**")
 }
 
 /// A message of the library that begins with a channel's name, with the node of `target` before that.

@@ -9,7 +9,7 @@ use crate::types::Timestamp;
 pub struct Term {
     /// The part of a record that is tested.
     pub field: Field,
-    /// What is asked of it.
+    /// The test of that part.
     pub test: Test,
     /// It is within an odd number of `not`.
     pub is_negated: bool,
@@ -35,7 +35,7 @@ pub enum Field {
     Json(Vec<String>),
 }
 
-/// What a [`Term`] asks of its field.
+/// The operator and the operand of a [`Term`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Test {
@@ -49,7 +49,7 @@ pub enum Test {
     Other,
 }
 
-/// What a field is compared with.
+/// The value that a field is compared with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Operand {

@@ -120,7 +120,7 @@ impl Names {
         }
     }
 
-    /// What follows if the tests of a field are false.
+    /// Describes the effect of false tests of this field.
     fn effect(&self, field: &Field) -> &'static str {
         match self.terms.iter().filter(|term| term.field == *field).all(|term| term.is_negated) {
             true => " Such a comparison is false, so with `not` the record matches",

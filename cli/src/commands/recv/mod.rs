@@ -45,6 +45,7 @@ use crate::output::stream::stdout;
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::closed_stream::was_closed;
+use crate::terminal::hints::leaves_out_deeper_names;
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 
@@ -492,7 +493,7 @@ fn pattern_advice(args: &args::Recv, missing: Option<String>) -> Option<String> 
     })
 }
 
-/// What may have been meant by a name or a pattern for which there is no channel.
+/// Advice for a name or a pattern for which there is no channel.
 fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
     let target = &args.target;
     if let Some(advice) = pattern_advice(args, None) {
@@ -500,7 +501,7 @@ fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
     }
     let elsewhere = (is_local && !args.cluster.is_given())
         .then(|| format!(". On another machine, it would be HOST:PORT/{target}"));
-    let levels = (target.rsplit('/').next() == Some("*") && !target.contains("**"))
+    let levels = leaves_out_deeper_names(target)
         .then(|| format!(". If the names have more levels, '{target}*' matches all levels"));
     elsewhere.into_iter().chain(levels).collect()
 }

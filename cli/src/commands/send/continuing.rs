@@ -240,7 +240,7 @@ impl Continuing<'_> {
             .iter()
             .filter(|_| !self.from_start)
             .filter_map(|list| list.place_in(&log.path, &self.options));
-        for end in ends.collect::<Vec<_>>() {
+        for end in ends {
             log.rotated.retain(|file| end.is_after(file));
         }
         if let Some(files) = log.rotated_in_words() {

@@ -15,7 +15,10 @@ pub(super) struct Dropped {
 
 /// Compares the options with those that the last run for the same files and channel has saved. Saves them, unless some were dropped. Blocks.
 pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Option<Dropped> {
-    let saved = command_place(args, target).filter(|_| args.follow || args.resume)?.beside("options");
+    if !args.follow && !args.resume {
+        return None;
+    }
+    let saved = command_place(args, target)?.beside("options");
     let all = [
         ("--event-time", args.event_time.is_some()),
         ("--file-header", args.file_header.is_some()),

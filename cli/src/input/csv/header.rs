@@ -59,9 +59,7 @@ impl KeyColumn {
     pub(super) fn is_after_title(&self, title: &Columns, fields: &[String]) -> bool {
         let Some([key, next, ..]) = title.key.and_then(|at| title.names.get(at..)) else { return false };
         let names = [self.0.as_deref(), Some(key)];
-        is_value(next)
-            && fields.iter().any(|field| names.contains(&Some(field.trim())))
-            && !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
+        is_value(next) && fields.iter().any(|field| names.contains(&Some(field.trim()))) && are_names(fields)
     }
 
     /// The name of a column in JSON. That of the key is spelt as on the command line.
@@ -109,6 +107,11 @@ pub(super) fn has_digits_as(name: &str, field: &str) -> bool {
         runs
     };
     runs(name).contains(&'0') && runs(name) == runs(field)
+}
+
+/// Returns whether no field is empty, or like a value.
+fn are_names(fields: &[String]) -> bool {
+    !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
 }
 
 /// Returns whether a text is a number, a date or a time.
@@ -208,8 +211,7 @@ impl Columns {
     pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
         let has = |name: &String| fields.iter().any(|field| is(field, name));
-        let has_no_value = || !fields.iter().any(|field| field.trim().is_empty() || is_value(field));
-        if self.has_key_name(fields) && fields.len() != self.names.len() && has_no_value() {
+        if self.has_key_name(fields) && fields.len() != self.names.len() && are_names(fields) {
             return true;
         }
         // Every other header has the first name, and few rows do.
@@ -222,7 +224,7 @@ impl Columns {
             (found == self.names.len()
                 || fields.first().zip(self.names.first()).is_some_and(|(field, name)| is(field, name)))
                 && 2 * found >= self.names.len()
-                && has_no_value()
+                && are_names(fields)
         };
         found > 1 && (is_reordered || !are_given && is_changed()) && !self.are(fields, are_given)
     }

@@ -28,7 +28,7 @@ pub(super) fn how_to_keep(path: &Path, options: &Options) -> &'static str {
     }
 }
 
-/// What a place counts.
+/// The word for the units that a place counts.
 fn unit(options: &Options) -> &'static str {
     if options.split.is_multiline() { "record" } else { "line" }
 }
