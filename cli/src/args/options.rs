@@ -121,7 +121,7 @@ fn address(text: &str) -> Result<String, String> {
 /// What a channel keeps.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Limits {
-    /// Delete records older than this (7d, 12h), or `none`
+    /// Delete records older than this (7d, 12h; m is minutes), or `none`
     ///
     /// Records are deleted in segments, so some stay longer. A segment stays whole while --least-records or --least-size needs one of its records.
     #[arg(long, value_name = "AGE", env = "NETCHAN_KEEP_AGE", value_parser = age_limit)]

@@ -119,7 +119,7 @@ earlier with --position. \
 
 Examples:
   netchan recv app --from earliest --no-follow
-  netchan recv build7:4747/app --since 1h30m --json | jq .payload
+  netchan recv build7:4747/app --since 1h30m --json | jq '.payload // (.payload_base64 | @base64d)'
   netchan recv app --last 100 -t                     # with the time before each record
   netchan recv 'logs/**' --from earliest --no-follow --format '%c %s'
   netchan recv app --since 2026-11-21T08:00 --until 2026-11-21T09:00
@@ -167,7 +167,7 @@ pub(crate) struct Recv {
     /// Start with the newest record of each channel, if --filter matches it
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
-    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels without records are named on stderr, with --filter even under --quiet. --last 1 would go back to the last record that matches.
+    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels without records, or without the field of the filter, are named on stderr, with --filter even under --quiet. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
     pub(crate) current: bool,
     /// Stop before the first record of this time or later
@@ -217,7 +217,7 @@ pub(crate) struct Recv {
     /// Print each record as a JSON object, one a line
     ///
     /// The fields are channel, offset, time, event_time, content_type, key, headers and payload. The payload is a string, even if it
-    /// is JSON itself: jq '.payload | fromjson' reads it. Keys and payloads that are not text are in key_base64 and payload_base64.
+    /// is JSON itself: jq '.payload | fromjson' reads it. Keys and payloads that are not UTF-8, such as a line with one Latin-1 letter, are in key_base64 and payload_base64 instead.
     /// `netchan send --json` reads these lines.
     #[arg(long, help_heading = OUTPUT, conflicts_with_all = ["null", "delimiter"])]
     pub(crate) json: bool,
@@ -241,6 +241,7 @@ pub(crate) struct Recv {
     /// Append to this file instead of stdout; DIR/ gets a file for each channel
     ///
     /// With --position as well, a crash repeats no record: the next run first removes from the file what came after the saved position.
+    /// Records that are sent again after the node was restored from a backup are new ones, and are in the file twice.
     ///
     /// To rotate the file, rename it and send SIGHUP to this command, which then begins a new one. A deleted file is created again.
     ///
@@ -405,7 +406,7 @@ pub(crate) struct Start {
     /// Start with the last N records
     ///
     /// Only records that --from, --since, --until and --filter select are counted. With a pattern or partitions, you get the newest N records
-    /// of all of them together. With --each, every channel gives N.
+    /// of all of them together. With --each, every channel gives N. If recv has to wait for another node, it also gets all that is sent meanwhile.
     #[arg(long, value_name = "N", value_parser = last)]
     pub(crate) last: Option<u64>,
 }

@@ -84,7 +84,7 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
     {
         let except = match retention.keep_records.or(retention.keep_bytes) {
             Some(_) => {
-                ", except for each whole segment of which --least-records or --least-size keeps a record. That may be all of them"
+                ", except for each whole segment of which --least-records or --least-size keeps a record, so all may stay"
             }
             None => "",
         };

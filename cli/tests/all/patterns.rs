@@ -311,6 +311,9 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     dir.run_with_stdin("send odd", br#"{"celsius":NaN}"#).success();
     let none = dir.run("recv odd --current --no-follow --filter json.celsius>30").success().stderr;
     assert!(none.contains("no number in json.celsius"), "{none}");
+    dir.run_with_stdin("send warm", br#"{"celsius":40}"#).success();
+    let quiet = dir.run("recv warm --current --no-follow -q --filter json.celcius>30").success().stderr;
+    assert!(quiet.contains("Did you mean celsius?") && quiet.lines().count() == 1, "{quiet}");
     assert!(dir.run("recv odd --current --no-follow").success().stdout.ends_with(b"}\n"));
     dir.run("recv hot --current --since 1h").code(2);
     dir.run("create new").success();

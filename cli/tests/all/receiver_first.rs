@@ -78,3 +78,47 @@ fn a_receiver_that_waits_says_what_may_have_been_meant() {
     let said = dir.spawn("recv a/*").wait_for_line("waiting for one");
     assert!(said.contains("HOST:PORT/a/*") && said.contains("'a/**' matches all levels"), "{said}");
 }
+
+#[test]
+fn a_receiver_of_the_last_records_gets_all_that_is_sent_while_it_waits_for_the_node() {
+    let (dir, far) = (TestDir::new(), TestDir::new());
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    dir.run_with_stdin("send x --listen none", b"70\n71\n").success();
+    let cases = [
+        ("x --current --filter payload>30 --position at", "61 62 63"),
+        ("* --current --format %s", "61 62 20 63"),
+        ("x --last 1 --filter payload>30 --cursor c", "61 62 63"),
+        ("x --last 4", "71 61 62 20 63"),
+    ];
+    let mut receivers = cases.map(|(words, _)| far.spawn(&format!("recv {address}/{words}")));
+    receivers.iter_mut().for_each(|receiver| drop(receiver.wait_for_line("retrying")));
+    // The wait is measured, and has to be one.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    dir.run_with_stdin("send x --listen none", b"61\n62\n20\n").success();
+    let _node = dir.spawn(&format!("serve --listen {address}"));
+    receivers.iter().for_each(|receiver| drop(receiver.wait_for_stdout(1)));
+    dir.run_with_stdin("send x", b"63\n").success();
+    for (receiver, (words, expected)) in receivers.into_iter().zip(cases) {
+        receiver.wait_for_stdout(expected.len() + 1);
+        assert_eq!(receiver.kill().lines().join(" "), expected, "{words}");
+    }
+}
+
+#[test]
+fn a_command_that_cannot_be_run_is_named_before_the_first_record() {
+    let dir = TestDir::new();
+    dir.run("create x").success();
+    std::fs::write(dir.path("alert"), "").unwrap();
+    for (command, expected) in [
+        ("./alret now", "./alret cannot be run: No such file"),
+        ("./alert", "Permission denied"),
+        ("alert", "write ./alert"),
+        ("if true; then cat; fi", ""),
+        ("A=1 cat", ""),
+        ("cat", ""),
+    ] {
+        let said =
+            dir.spawn_with("recv x --from earliest --no-follow --exec", command).wait().success().stderr;
+        assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{command}: {said}");
+    }
+}

@@ -178,6 +178,28 @@ fn a_restored_channel_gets_again_what_a_plain_send_has_sent_since_the_backup() {
 }
 
 #[test]
+fn each_file_of_which_a_restored_channel_has_lost_lines_is_named_once() {
+    let (dir, node, address) = with_node();
+    let away = TestDir::new();
+    let resume = format!("$NC send {address}/x in --resume");
+    run(&away, &format!("mkdir in; echo 0 >in/early; echo 1 >in/stays; {resume}"));
+    node.kill();
+    run(&dir, "cp -a data backup");
+    let (node, _) = serve(&dir, &address);
+    run(&away, &format!("echo 2 >>in/stays; seq 3 5 >in/goes; {resume}; rm in/goes in/early"));
+    assert_eq!(run(&away, &resume), "");
+    run(&away, &format!("echo 6 >>in/stays; {resume}"));
+    node.kill();
+    run(&dir, "rm -r data; mv backup data");
+    let _node = serve(&dir, &address);
+    let said = run(&away, &resume);
+    let has = |name, lost| said.lines().any(|line| line.contains(name) && line.contains(lost));
+    assert!(has("in/stays: ", "at least 2 lines") && has("in/goes is gone", "at least 3 lines"), "{said}");
+    assert_eq!((said.lines().count(), &*received(&dir)), (2, "0 1 2 6"), "{said}");
+    assert_eq!(run(&away, &resume), "");
+}
+
+#[test]
 fn each_line_arrives_once_whichever_command_has_sent_some() {
     let all = "$NC send x d/a.log* --resume";
     for (script, expected) in [

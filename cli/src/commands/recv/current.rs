@@ -13,9 +13,9 @@ use crate::args::time;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
-/// Says if the value is missing, or its event time is late or in the future. `terms` are those of the filter.
+/// Says if the event time of the value is late or in the future. `terms` are those of the filter.
 pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
-    let mut hints = Vec::from_iter(missing_number(record, terms));
+    let mut hints = Vec::new();
     let Some(event_time) = record.event_time() else { return hints };
     let has_event_time =
         terms.iter().any(|term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME));
@@ -43,7 +43,7 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
 }
 
 /// Says if the value is empty, or if the filter passes over it for want of a number.
-fn missing_number(record: &Record, terms: &[Term]) -> Option<String> {
+pub(super) fn missing_number(record: &Record, terms: &[Term]) -> Option<String> {
     if record.payload.trim_ascii().is_empty() {
         return Some("the current value is an empty line".into());
     }

@@ -29,6 +29,8 @@ const MAX_COUNT: u64 = 1_000_000;
 /// How many records of each channel are looked at first. Then it is [`GROWTH`] times as many, and so on.
 const FIRST_REACH: u64 = 1 << 10;
 const GROWTH: u64 = 8;
+/// A node that answers within this time has not kept the command waiting.
+const PROMPT: Duration = Duration::from_millis(250);
 
 /// Receives a part of what the arguments ask for, to its end.
 struct Search<'a> {
@@ -64,6 +66,41 @@ pub(super) async fn find(
         Err(error) if is_absent(&error) => Ok(None),
         found => found.map(|newest| Some((newest.first_positions(), newest.ends))),
     }
+}
+
+/// Like [`find`], for a command that follows another node. If it has to wait for that, it begins no later than with what was sent meanwhile.
+///
+/// # Errors
+/// As for [`find`].
+pub(super) async fn find_after_wait(
+    node: &Node,
+    args: &args::Recv,
+    timeout: &mut ConnectTimeout,
+    status: Status,
+) -> Result<Option<ChannelPositions>> {
+    let (began, Some(count)) = (Instant::now(), args.start.last) else { return Ok(None) };
+    let mut search = Search { node, args, timeout, status };
+    let waited = async {
+        search.resolve(Start::Latest).await?;
+        if began.elapsed() < PROMPT {
+            return Ok(None);
+        }
+        let since = search.resolve(Start::Ago(began.elapsed())).await?;
+        Ok(Some((since, search.resolve(Start::Last(count)).await?)))
+    };
+    let waited = match waited.await {
+        Err(error) if is_absent(&error) => return Ok(None),
+        waited => waited?,
+    };
+    let found = find(node, args, timeout, status).await?.map(|(first, _)| first);
+    let Some((since, last)) = waited else { return Ok(found) };
+    let mut first = found.unwrap_or(last);
+    for (channel, since) in since.iter() {
+        if first.get(channel).is_some_and(|first| since.offset < first.offset) {
+            first.set(channel.clone(), *since);
+        }
+    }
+    Ok(Some(first))
 }
 
 /// Leaves out what was sent after `--last` had counted back: `--no-follow` ends only when it has caught up.

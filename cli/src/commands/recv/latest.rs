@@ -33,7 +33,9 @@ pub(super) async fn mention(
     status: Status,
 ) -> bool {
     let names = Names::new(&args);
-    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() {
+    // A check that cannot fire looks like one that finds all well.
+    let is_check = args.current && args.filter.is_some();
+    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && !is_check {
         return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -48,7 +50,7 @@ pub(super) async fn mention(
         pause = MAX_PAUSE.min(pause * 2);
     }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
-    if args.current {
+    if args.current && !status.is_quiet() {
         let hint = "it has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"";
         let keyed = timeout(ANSWER_TIME, with_several_keys(&node, &args.target, &latest)).await;
         channels_of
@@ -58,6 +60,9 @@ pub(super) async fn mention(
     for (channel, record) in &latest {
         let mut hints = names.hints(record);
         if args.current {
+            // Those hints say why the number is missing.
+            let is_explained = !hints.is_empty();
+            hints.extend(current::missing_number(record, names.terms()).filter(|_| !is_explained));
             hints.extend(current::hints(record, names.terms()));
         }
         for hint in BTreeSet::from_iter(hints) {
@@ -73,7 +78,7 @@ pub(super) async fn mention(
     for (hint, channels) in channels_of {
         let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        status.tell(format_args!("{}{more}: {hint}", named.join(", ")));
+        status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
     }
     has_numbers
 }

@@ -79,6 +79,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     }
     notices::mention_value(&args, status);
     notices::mention_read(&args, status);
+    notices::mention_missing_program(&args, status);
     notices::mention_silence(&args, status);
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
@@ -252,7 +253,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     }
     let (source, bound) = source.map_err(|error| with_advice(error, args))?;
     let (is_receiving, end) = oneshot::channel();
-    let spelling = tokio::spawn(latest::mention(node.clone(), args.clone(), end, status));
+    let looked_for = args::Recv { current: args.current && !continues, ..args.clone() };
+    let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     bound.into_iter().filter(|_| args.no_follow).for_each(|bound| receiving.end_at(bound));
@@ -401,7 +403,11 @@ async fn open(
         // All records of the new channel were sent since.
         start = Start::Earliest;
     }
+    let is_live = !args.no_follow && !args.is_here && args.via.is_none() && args.until.is_none();
     let (start_at, ends) = match saved {
+        None if is_live && args.start.lower_bound().is_none() => {
+            (last::find_after_wait(node, args, timeout, status).await?, None)
+        }
         None if start != Start::Earliest => last::find(node, args, timeout, status).await?.unzip(),
         saved => (saved, None),
     };

@@ -1,10 +1,14 @@
 //! Says at the start where the records may be fewer than the command line suggests.
 
+use std::io;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use netchan::{Filter, LogInfo, Node, Offset, Pattern, Timestamp};
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use regex::Regex;
+use rustix::fs::{Access, access};
 use tokio::time::timeout;
 
 use crate::args::{self, From, time};
@@ -51,6 +55,32 @@ pub(super) fn mention_read(args: &args::Recv, status: Status) {
         |command| Regex::new(r"(^|;|&&|\bwhile)\s*(IFS=\S*\s+)?read\s").is_ok_and(|it| it.is_match(command));
     if args.format.is_none() && !args.json && args.exec.as_deref().is_some_and(reads) {
         status.warn("`read` will fail, since a record has no newline: add --format '%s\\n', or use $(cat)");
+    }
+}
+
+/// The command of an alert may run for the first time when it matters most.
+pub(super) fn mention_missing_program(args: &args::Recv, status: Status) {
+    let is_plain = |word: &str| word.chars().all(|c| c.is_alphanumeric() || "./_-".contains(c));
+    let Some(program) = args.exec.as_deref().and_then(|command| command.split_whitespace().next()) else {
+        return;
+    };
+    let why = match program {
+        _ if !is_plain(program) => None,
+        path if path.contains('/') => {
+            access(path, Access::EXEC_OK).err().map(|error| io::Error::from(error).to_string())
+        }
+        name => {
+            let found =
+                Command::new("sh").args(["-c", "command -v -- \"$0\"", name]).stdin(Stdio::null()).output();
+            found.is_ok_and(|found| !found.status.success()).then(|| match Path::new(name).is_file() {
+                true => format!("it is not in PATH; write ./{name}"),
+                false => "it is not in PATH".to_owned(),
+            })
+        }
+    };
+    if let Some(why) = why {
+        status
+            .warn(format_args!("--exec will fail at the first record, since {program} cannot be run: {why}"));
     }
 }
 

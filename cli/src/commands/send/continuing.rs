@@ -107,7 +107,9 @@ impl Continuing<'_> {
         }
         let from_start = from_start || is_retried;
         let last = sent.as_ref().and_then(|sent| sent.saved().beside("").load()).filter(|_| options.follows);
-        let lost = last.and_then(|last| last.replaced_unsent(&path, &known, &options));
+        let restored = sent.as_ref().filter(|sent| !from_start && sent.lost() > 0);
+        restored.inspect(|sent| self.mention_lost(sent));
+        let lost = last.and_then(|last| last.replaced_unsent(&path, &known, restored.is_some(), &options));
         lost.inspect(|warning| options.status.warn(warning));
         let is_first_run = known.note.is_empty() || from_start;
         let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };

@@ -247,6 +247,13 @@ impl Scanner {
                     Found::Gone(log)
                 }
                 Change::Missing(missing) => Found::Missing(missing),
+                Change::Missed(file) => {
+                    self.status.warn_often("missed", format_args!(
+                        "{} was removed as soon as it appeared, and is not sent: keep each file until it is in the channel",
+                        file.display()
+                    ));
+                    continue;
+                }
                 Change::New { log, known_as, skipped } => {
                     // Before the syncs below: a stop during one of them is to name the log.
                     self.unopened.paths().insert(log.path.clone());

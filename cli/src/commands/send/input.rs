@@ -253,6 +253,11 @@ impl Input {
                 channel.target
             ));
         }
+        if !seals {
+            let has_lost = begins.iter().flat_map(|begin| &begin.sent).any(|list| list.lost() > 0);
+            // Sending reports a channel that is closed.
+            let _ = continuing.mention_gone(senders, has_lost).await;
+        }
         continuing.mention_copies(&new);
         continuing.mention_new(&senders[0], &new).await;
         let ((orders, ordered), (opened, opener_out)) = (thread_channel::channel(), oneshot::channel());

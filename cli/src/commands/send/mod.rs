@@ -4,7 +4,7 @@
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
 //! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
-//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps.
+//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps. These also tell that the channel was [`restored`].
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
 mod acks;
@@ -27,6 +27,7 @@ mod namesake;
 mod order;
 mod regrouping;
 mod rejected;
+mod restored;
 mod resumed;
 mod sender;
 mod sending;

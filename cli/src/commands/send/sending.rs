@@ -577,6 +577,8 @@ impl Sending {
     /// # Errors
     /// They may not be durable.
     pub(super) async fn finish(&mut self) -> Result<()> {
+        // If the node was restored, the lists tell the next run what it has lost.
+        self.files.save();
         for source in self.sources.iter() {
             source.sender.flush().await.map_err(|error| {
                 if self.has_tails || error.kind() == ErrorKind::Sealed {

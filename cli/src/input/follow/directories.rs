@@ -35,6 +35,8 @@ pub(crate) enum Change {
     Gone(PathBuf),
     /// A log of an earlier run is gone, and may not have been sent. It is remembered until its saved place is removed.
     Missing(Missing),
+    /// A new file was removed before it could be followed.
+    Missed(PathBuf),
     /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
     Left(PathBuf),
 }
@@ -107,6 +109,7 @@ struct LeftOut {
 /// A log that is not followed yet, as it was in the last scan.
 #[derive(Debug)]
 struct Waiting {
+    file: Option<Identity>,
     version: Option<Version>,
     obstacle: Option<Obstacle>,
 }
@@ -225,10 +228,11 @@ impl Directories {
         self.candidates = to_open.iter().map(|(log, _)| log.path.clone()).collect();
         for (log, of) in to_open {
             let before = waiting.remove(&log.path);
-            if self.may_open(&log.path, before) {
+            if self.may_open(&log.path, files.get(&log.path).map(|listed| listed.file), before) {
                 changes.push(self.open(log, of, &files));
             }
         }
+        changes.extend(self.missed(waiting, &files));
         self.warn_of_growing(&files);
         self.is_first_scan = false;
         Ok(changes)
@@ -532,12 +536,12 @@ impl Directories {
     }
 
     /// Returns whether a log can be followed now. Otherwise it waits. `before` is what it was in the last scan.
-    fn may_open(&mut self, log: &Path, before: Option<Waiting>) -> bool {
+    fn may_open(&mut self, log: &Path, file: Option<Identity>, before: Option<Waiting>) -> bool {
         let version = log.metadata().ok().map(|metadata| Version::of(&metadata));
-        let Some(Waiting { version: last, obstacle: reported }) =
-            before.or(self.is_first_scan.then_some(Waiting { version, obstacle: None }))
+        let Some(Waiting { version: last, obstacle: reported, .. }) =
+            before.or(self.is_first_scan.then_some(Waiting { file, version, obstacle: None }))
         else {
-            self.waiting.insert(log.to_owned(), Waiting { version, obstacle: None });
+            self.waiting.insert(log.to_owned(), Waiting { file, version, obstacle: None });
             return false;
         };
         let known_as = self.known_as(log);
@@ -583,7 +587,7 @@ impl Directories {
         if let Some(why) = why.filter(|_| obstacle != reported) {
             self.status.warn(format_args!("{} is left out as it is now: {why}", log.display()));
         }
-        self.waiting.insert(log.to_owned(), Waiting { version, obstacle });
+        self.waiting.insert(log.to_owned(), Waiting { file, version, obstacle });
         false
     }
 
@@ -673,6 +677,19 @@ impl Directories {
                 log.display()
             ));
         }
+    }
+
+    /// The new files of the last scan that have no name any more. Others that waited were reported with their obstacle.
+    fn missed(&self, waiting: BTreeMap<PathBuf, Waiting>, files: &BTreeMap<PathBuf, Listed>) -> Vec<Change> {
+        let is_missed = |(path, Waiting { file, version, obstacle }): &(PathBuf, Waiting)| {
+            matches!(obstacle, None | Some(Obstacle::Growing))
+                && version.is_some_and(|version| version.len > 0)
+                && !path.exists()
+                && !rotation::name_after_gzip(path).exists()
+                && !self.logs.contains_key(path)
+                && files.values().all(|listed| Some(listed.file) != *file)
+        };
+        waiting.into_iter().filter(is_missed).map(|(path, _)| Change::Missed(path)).collect()
     }
 
     /// Warns of files that are named like rotations, but are written like logs.

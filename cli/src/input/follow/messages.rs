@@ -113,8 +113,8 @@ pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
         _ => name(Hash::of_split(now)).unwrap_or("with these options"),
     };
     format!(
-        "the last run sent {} {}, and this one sends its next lines {after}. If that is a mistake, stop it and give the earlier option again. \
-         Lines that are in the channel stay as they are; --from-start would send them a second time",
+        "the last run sent {} {}, and those lines stay in the channel as they are. Only lines that are added to it are sent {after}. If that is a mistake, \
+         give the earlier option again; --from-start would send all its lines a second time",
         path.display(),
         name(before).unwrap_or(if name(Hash::of_split(now)).is_none() {
             "with another --multiline or --delimiter"

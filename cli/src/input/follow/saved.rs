@@ -43,15 +43,22 @@ impl Saved {
         Some(Saved { note: note.to_owned(), place, sequence })
     }
 
-    /// The records before this place that the channel lacks. `None` if it has them all, or has no place.
-    fn records_missing_in(&self, known: &Known) -> Option<u64> {
-        let sent = Saved::parse(&known.note)?.sequence.max(known.sequence);
+    /// The records before this place that the channel lacks. `None` if it has them all, or has no place and was not `restored`.
+    fn records_missing_in(&self, known: &Known, is_restored: bool) -> Option<u64> {
+        let placed = Saved::parse(&known.note).map(|saved| saved.sequence).or(is_restored.then_some(0));
+        let sent = placed?.max(known.sequence);
         self.sequence.checked_sub(sent).filter(|missing| *missing > 0)
     }
 
     /// The warning for an export that was replaced, if the channel lacks rows that were read of the versions before.
-    pub(crate) fn replaced_unsent(&self, log: &Path, known: &Known, options: &Options) -> Option<String> {
-        let unsent = self.records_missing_in(known)?;
+    pub(crate) fn replaced_unsent(
+        &self,
+        log: &Path,
+        known: &Known,
+        is_restored: bool,
+        options: &Options,
+    ) -> Option<String> {
+        let unsent = self.records_missing_in(known, is_restored)?;
         let has_rotated = || rotation::rotated(log, &options.files).is_ok_and(|files| !files.is_empty());
         let head = Content::open(log, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
         let has_header = options.table.as_ref().is_some_and(Table::has_header_row);
@@ -80,7 +87,7 @@ impl Saved {
             None if self.sequence > 0 => return None,
             None if self.place.is_blank() => "its lines, if it had any".to_owned(),
             None => "its lines".to_owned(),
-            Some(_) => format!("at least {} of its lines", self.records_missing_in(known)?),
+            Some(_) => format!("at least {} of its lines", self.records_missing_in(known, false)?),
         };
         Some(format!(
             "{} is gone, and the channel lacks {which}. If you have a copy, put it back under this name",

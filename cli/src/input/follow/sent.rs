@@ -47,6 +47,8 @@ pub(crate) struct SentLog {
     is_whole: bool,
     /// A gap ends at the next place.
     is_in_gap: bool,
+    /// Its records that the channel no longer had when the list was opened.
+    lost: u64,
     /// `None` if a change is to be saved at once.
     saved_at: Option<Instant>,
 }
@@ -71,12 +73,14 @@ impl SentLog {
         path: &Path,
         known: &Known,
     ) -> SentLog {
-        let earlier =
-            SentLog::load(saved.clone()).filter(|list| list.channel == channel && !known.note.is_empty());
+        let earlier = SentLog::load(saved.clone()).filter(|list| list.channel == channel);
+        let is_same = |list: &&SentLog| list.producer == Some(producer);
+        let lost = earlier.as_ref().filter(is_same).map_or(0, |list| list.missing_in(known));
+        let earlier = earlier.filter(|_| !known.note.is_empty());
         let empty =
             SentLog { is_whole: known.sequence == 0, ..SentLog::empty(saved.beside(EXTENSION), channel) };
         let mut list =
-            SentLog { producer: Some(producer), path: path.to_owned(), ..earlier.unwrap_or(empty) };
+            SentLog { producer: Some(producer), path: path.to_owned(), lost, ..earlier.unwrap_or(empty) };
         list.correct(known);
         list
     }
@@ -109,6 +113,7 @@ impl SentLog {
             gaps: Vec::new(),
             is_whole: false,
             is_in_gap: false,
+            lost: 0,
             saved_at: None,
         }
     }
@@ -162,6 +167,29 @@ impl SentLog {
     /// Returns whether a command follows the log now.
     pub(crate) fn is_followed(&self) -> bool {
         self.saved.follower().is_some()
+    }
+
+    /// Returns whether the log and its rotated files are gone, and no command has taken it up elsewhere.
+    pub(crate) fn is_gone(&self) -> bool {
+        let has_lines = self.files.last().is_some_and(|last| last.sequence > 0);
+        (has_lines && !self.is_once() && !self.path.exists() && !self.was_left() && !self.is_followed())
+            && rotation::rotated(&self.path, &[]).ok().is_none_or(|files| files.is_empty())
+    }
+
+    /// When the file was modified that was sent last.
+    pub(crate) fn modified(&self) -> Option<i64> {
+        self.files.last().map(|last| last.place.modified)
+    }
+
+    /// The acknowledged records that a channel lacks which knows this of the producer.
+    pub(crate) fn missing_in(&self, known: &Known) -> u64 {
+        let last = self.files.last().filter(|_| !known.is_forgotten());
+        last.map_or(0, |last| (last.sequence + last.more).saturating_sub(known.sequence))
+    }
+
+    /// The acknowledged records that the channel lacked when this run began.
+    pub(crate) fn lost(&self) -> u64 {
+        self.lost
     }
 
     /// Takes over what the channel knows of the producer: more after a kill, less after a restore.

@@ -3,6 +3,7 @@
 mod executing;
 
 use std::future::{Future, poll_fn};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
@@ -102,6 +103,8 @@ pub(super) struct Receiving {
     status: Status,
     /// As the user named it.
     target: String,
+    /// That of `--output`.
+    output: Option<PathBuf>,
     /// The next run continues where this one ends, whatever --from says.
     keeps_place: bool,
     /// Where it began. Empty if `--last` has looked through the earlier records too.
@@ -153,6 +156,7 @@ impl Receiving {
             progress,
             status,
             target: args.target.clone(),
+            output: args.output.clone(),
             keeps_place: args.position.is_some() || args.cursor.is_some(),
         }
     }
@@ -400,7 +404,18 @@ impl Receiving {
         let source = &self.source;
         self.writer.write(|| source.positions())?;
         match events::print_missing(error, &self.target, self.status) {
-            Ok(exit) => self.exit = self.exit.max(exit),
+            Ok(exit) => {
+                if let (Exit::Truncated, Some(output)) = (exit, &self.output) {
+                    self.status.warn_often(
+                        "kept",
+                        format_args!(
+                            "{} keeps those records, and has them twice if they are sent again",
+                            output.display()
+                        ),
+                    );
+                }
+                self.exit = self.exit.max(exit);
+            }
             Err(error) if self.source.continues_after_errors() => self.ended = Some(error),
             Err(error) => {
                 if error.kind() == ErrorKind::NoChannel {

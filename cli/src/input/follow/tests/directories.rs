@@ -55,6 +55,7 @@ impl Followed {
         for _ in 0..3 {
             changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
                 Change::Missing(missing) => format!("?{}", name(&missing.log)),
+                Change::Missed(file) => format!("!{}", name(&file)),
                 Change::Gone(log) | Change::Left(log) => format!("-{}", name(&log)),
                 Change::New { log, known_as, .. } => {
                     let rotated: String = log.rotated.iter().map(|file| format!("<{}", name(file))).collect();
@@ -161,4 +162,15 @@ fn the_logs_of_a_volume_that_is_mounted_late_are_remembered() {
     assert_eq!(dir.after("mv a b"), "-a +b=a");
     assert_eq!(dir.restarted_after("mv b .."), "");
     assert_eq!(dir.after("mv ../b ."), "+b=a");
+}
+
+#[test]
+fn a_file_that_is_gone_at_the_second_look_is_named_unless_it_was_renamed() {
+    let mut followed = Followed::new("");
+    assert_eq!(followed.after("true"), "");
+    for name in ["brief", "draft"] {
+        fs::write(followed.logs().join(name), name).unwrap();
+    }
+    assert_eq!(followed.run.as_mut().unwrap().scan().unwrap(), []);
+    assert_eq!(followed.after("rm brief; mv draft final"), "!brief +final");
 }

@@ -1,0 +1,86 @@
+//! Names the files whose lines a channel has lost, as by a restored backup: this machine's lists have more than the channel then.
+
+use std::cmp::Reverse;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use super::continuing::Continuing;
+use super::logs::command_place;
+use super::sender::ChannelSender;
+use crate::input::follow::SentLog;
+use crate::terminal::units::counted;
+
+/// Files that are gone, and that the channel is asked about. Each takes a connection.
+const MAX_GONE: usize = 256;
+
+impl Continuing<'_> {
+    /// Warns that the channel has lost lines of a log that this run sends.
+    pub(super) fn mention_lost(&self, list: &SentLog) {
+        self.options.status.warn(format_args!(
+            "{}: {}. They are sent again, as far as the file still has them",
+            list.path.display(),
+            self.loss(list.lost())
+        ));
+    }
+
+    /// Warns of each file that is gone from the given directories, and of which the channel has lost lines. Unless the channel
+    /// `has_lost` lines of other files, the newest one tells for all. `senders` are those of this run.
+    ///
+    /// # Errors
+    /// The channel cannot be asked.
+    pub(super) async fn mention_gone(&self, senders: &[ChannelSender], mut has_lost: bool) -> Result<()> {
+        for mut list in self.gone(senders).await? {
+            let known = self.ask(&self.channel.open_as(list.producer).await?).await?;
+            let lost = list.missing_in(&known);
+            if lost == 0 && !has_lost {
+                break;
+            } else if lost > 0 {
+                has_lost = true;
+                self.options.status.warn(format_args!(
+                    "{} is gone, and {}. If you have a copy, put it back under this name",
+                    list.path.display(),
+                    self.loss(lost)
+                ));
+                // It is reported once.
+                list.correct(&known);
+                list.save();
+                list.saved().beside("").remove();
+            }
+        }
+        Ok(())
+    }
+
+    /// The lists of the files that are gone, the newest first. A question about a producer takes it from the sender that has it.
+    async fn gone(&self, senders: &[ChannelSender]) -> Result<Vec<SentLog>> {
+        let (args, mut own) = (self.channel.args, Vec::new());
+        let Some((saved, first)) = command_place(args, self.channel.target).zip(senders.first()) else {
+            return Ok(Vec::new());
+        };
+        for sender in senders {
+            own.push(sender.producer().await?.id);
+        }
+        let channel = self.channel.id(first).await?;
+        let dirs: Vec<PathBuf> = args.files.iter().filter_map(|file| directory_of(file)).collect();
+        let mut gone: Vec<SentLog> = SentLog::all(&saved)
+            .filter(|list| list.channel == channel && dirs.iter().any(|dir| list.path.starts_with(dir)))
+            .filter(|list| list.producer.is_some_and(|id| !own.contains(&id)) && list.is_gone())
+            .collect();
+        gone.sort_by_key(|list| Reverse(list.modified()));
+        gone.truncate(MAX_GONE);
+        Ok(gone)
+    }
+
+    fn loss(&self, count: u64) -> String {
+        format!(
+            "{} has lost at least {} of it, by a restored backup or a power failure",
+            self.channel.target,
+            counted(count, self.options.split.word())
+        )
+    }
+}
+
+/// The directory that a FILE is, or the one that it is in or that its pattern begins with.
+fn directory_of(file: &Path) -> Option<PathBuf> {
+    std::path::absolute(file).ok()?.ancestors().find(|dir| dir.is_dir())?.canonicalize().ok()
+}
