@@ -483,6 +483,33 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn the_versions_of_an_export_that_is_gone_after_an_outage_keep_their_order() {
+    for is_renamed in [true, false] {
+        let dir = with_directory();
+        let address = format!("127.0.0.1:{}", free_port());
+        let mut sender = dir.spawn(&format!("send {address}/x --follow logs --csv"));
+        sender.wait_for_line("retrying");
+        for text in ["id\n1\n", "id\n2\n", "id\n3\n"] {
+            fs::write(dir.path(if is_renamed { "logs/a.tmp" } else { "logs/a.csv" }), text).unwrap();
+            if is_renamed {
+                rename(&dir, "a.tmp", "a.csv");
+            }
+            wait_for_copy(&sender, text);
+        }
+        fs::remove_file(dir.path("logs/a.csv")).unwrap();
+        let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+        let ids = dir.run(&format!("recv {address}/x --from earliest --count 3 --format %j{{id}}")).success();
+        assert_eq!(ids.lines(), ["1", "2", "3"]);
+        append(&dir, "a.csv", "id\n4\n");
+        let ids = dir.run(&format!("recv {address}/x --from 3 --count 1 --format %j{{id}}")).success();
+        assert_eq!(ids.lines(), ["4"]);
+        let said = sender.kill().stderr;
+        assert!(!said.contains("lost"), "{said}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn a_copy_of_an_export_is_sent_after_the_rows_that_the_channel_has() {
     let dir = with_directory();
     let address = format!("127.0.0.1:{}", free_port());

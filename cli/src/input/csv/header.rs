@@ -8,6 +8,8 @@ use super::{SEPARATORS, clean, fields, is_empty};
 const MIN_ID: usize = 3;
 /// Characters of an ID in hexadecimal digits.
 const MIN_HEX: usize = 8;
+/// Names of a row that a message lists.
+const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 7] = ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt"];
 
 /// The column of the key, if there is one. The header is then the first row that has it, and need not be guessed.
@@ -25,10 +27,19 @@ impl KeyColumn {
     pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
         match &self.0 {
             None if is_title(row) => Err("it is a title above the header".into()),
-            Some(key) if !self.is_of_header(&Columns::parse(row)?) => Err(format!(
-                "a header with the column {key} (--key-field) must come first. Unless this is a title, correct the option or the header, add one, or give --columns"
-            )),
-            _ => Ok(()),
+            None => Ok(()),
+            Some(key) => match Columns::parse(row)? {
+                columns if self.is_of_header(&columns) => Ok(()),
+                Columns { names, .. } if (2..=MAX_LISTED).contains(&names.len()) && are_names(&names) => {
+                    Err(format!(
+                        "a header with the column {key} (--key-field) must come first, and this row has {}. Unless it is a title, correct the option or the header",
+                        names.join(", ")
+                    ))
+                }
+                _ => Err(format!(
+                    "a header with the column {key} (--key-field) must come first, and none has so far. Unless this is a title, correct the option or the header, add one, or give --columns"
+                )),
+            },
         }
     }
 

@@ -145,6 +145,17 @@ impl History {
         files.len() > 1 && files.last().is_some_and(|seen| !seen.is_read)
     }
 
+    /// Returns whether another file has had the name of the log last.
+    pub(super) fn has_other_than(&self, id: FileId) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).last().is_some_and(|last| last.id != id)
+    }
+
+    /// Forgets the files of a log that is gone. Returns how many were not read.
+    pub(super) fn take_unread(&self) -> usize {
+        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.drain(..).filter(|seen| !seen.is_read && seen.head.0 > 0).count()
+    }
+
     /// Returns whether the file was seen while it was the log.
     pub(super) fn has_seen(&self, content: &Content) -> bool {
         let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -45,9 +45,15 @@ impl Tail {
         let gone = self.history.read(&file.content, &self.path, is_log);
         // If the log was truncated since it was opened, what it had is among them, and is read from its copy.
         let gone = gone.saturating_sub(usize::from(gone > 0 && !file.is_intact()?));
+        self.report_deleted(gone, out)
+    }
+
+    /// Tells of so many files of the log that are `gone` unread.
+    pub(super) fn report_deleted(&self, gone: usize, out: Out<'_>) -> Result<()> {
         if gone == 0 {
             return Ok(());
         }
+        let keep = messages::how_to_keep(&self.path, &self.options);
         let (were, they, their) = if gone == 1 { ("was", "it", "its") } else { ("were", "they", "their") };
         let files = match rows::is_export(&self.path, &self.options) {
             true => format!("{} {were} replaced or removed", counted(gone as u64, "version")),

@@ -17,14 +17,25 @@ impl Tail {
         let Some((mut rest, reached)) = self.versions.take() else {
             return Ok(());
         };
-        if rest.is_empty()
+        let is_replaced = self.first_file.as_ref().is_some_and(|first| self.history.has_other_than(first.id));
+        if rest.is_empty() && !is_replaced
             || self.is_left.load(Ordering::Relaxed)
             || !rows::is_export(&self.path, &self.options)
             || !rotation::rotated(&self.path, &self.options.files)?.is_empty()
         {
             return Ok(());
         }
-        let log = self.open_log()?.map(|(content, _)| content).or(self.first_file.take());
+        let (log, first) = (self.open_log()?.map(|(content, _)| content), self.first_file.take());
+        let is_gone = log.is_none() && is_replaced;
+        let log = match first {
+            // The file that is still open is the oldest version then, not the newest.
+            Some(first) if is_gone => {
+                let own = rest.iter().take_while(|copy| is_start_of(copy, &first)).count();
+                rest.splice(..own, [first]);
+                None
+            }
+            first => log.or(first),
+        };
         // An export may be caught while it is written, or come again with more rows.
         let mut all = Vec::new();
         while let Some(copy) = rest.pop() {
@@ -60,6 +71,9 @@ impl Tail {
             let (offset, line) = start.unwrap_or_default();
             Current::new(copy, name.clone(), offset, line)?.read(&self.options, End::Last, out)?;
         }
-        Ok(())
+        match is_gone {
+            true => self.report_deleted(self.history.take_unread(), out),
+            false => Ok(()),
+        }
     }
 }
