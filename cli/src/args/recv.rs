@@ -85,7 +85,7 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   Give each row a UNIQUE column, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos, others)'
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos, earlier)'
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
@@ -99,10 +99,11 @@ Loading a database:
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
       WHERE body IS NOT ''
-      ON CONFLICT (id) DO UPDATE SET others = coalesce(others || char(10), '') || excluded.body
-        WHERE NOT instr(body || coalesce(others, ''), excluded.body)\"
+      ON CONFLICT (id) DO UPDATE
+        SET body = excluded.body, earlier = coalesce(earlier || char(10), '') || body
+        WHERE NOT instr(body || coalesce(earlier, ''), excluded.body)\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export, the first stays, and `others` collects each other one, for you to decide (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+a body that it has never had, as from a corrected export or a row that was cut off, the row gets that, and `earlier` keeps those before it; an old export that comes again changes nothing (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
 JSON with NaN or Infinity is stored under its key, if it was sent with --key-field. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

@@ -269,7 +269,7 @@ impl Table {
             );
         } else if columns.may_be_totals(&fields) {
             self.warning = Some(
-                "it looks like a line of totals, but is sent as a row. A receiver leaves it out with --filter, as in \"key != 'Total'\"",
+                "it looks like a line of totals, but is sent as a row. A receiver leaves it out with --filter, as in \"not key == 'Total'\"",
             );
         } else if columns.fit_each_line_of(row) {
             self.warning = Some(
