@@ -83,7 +83,11 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
                 &error,
                 &format!("{error}; a filter cannot see the name of the channel: select channels by CHANNEL, which may be a pattern"),
             ),
-            Some(name) => marked(text, &error, &format!("{error}; a field of JSON records is json.{name}")),
+            Some(name) => {
+                let near = ["time", "payload", "offset", "size", "key"].into_iter().find(|field| strsim::osa_distance(field, name) == 1);
+                let near = near.map(|field| format!("did you mean {field}? Otherwise, ")).unwrap_or_default();
+                marked(text, &error, &format!("{error}; {near}a field of JSON records is json.{name}"))
+            }
             None => marked(text, &error, &error.to_string()),
         },
     })
@@ -117,7 +121,7 @@ fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
 }
 
 fn is_word(text: &str) -> bool {
-    text.starts_with(char::is_alphabetic) && is_plain_text(text) && !text.trim_end().contains(' ')
+    text.starts_with(char::is_alphanumeric) && is_plain_text(text) && !text.trim_end().contains(' ')
 }
 
 /// Returns true for words without operators or quotes, as one gives them to grep.
@@ -208,6 +212,8 @@ mod tests {
             ("payload < 10m", "column 11: expected a time, a number"),
             ("key == today", "line 1, column 8: expected a text in quotes"),
             ("payload contains ERROR", "for this text, write 'ERROR'"),
+            ("payload contains 500", "for this text, write '500'"),
+            ("tim < 10m ago", "did you mean time?"),
             ("channel == 'a'", "cannot see the name of the channel"),
             ("event_time > 1h", "the event time is header.event-time"),
             ("time >", "line 1, column 7: expected a time"),

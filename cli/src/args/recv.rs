@@ -101,10 +101,10 @@ Loading a database:
       WHERE body IS NOT ''
       ON CONFLICT (id) DO UPDATE
         SET body = excluded.body, earlier = coalesce(earlier || char(10), '') || body
-        WHERE NOT instr(body || coalesce(earlier, ''), excluded.body)\"
+        WHERE body <> excluded.body\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-a body that it has never had, as from a corrected export or a row that was cut off, the row gets that, and `earlier` keeps those before it; an old export that comes again changes nothing (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
-JSON with NaN or Infinity is stored under its key, if it was sent with --key-field. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
+another body, as from a corrected export or after a row that was cut off, the one that was sent last wins, even from an old export, and `earlier` keeps those that it has replaced (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+JSON with NaN or Infinity is stored under its key, if it has one. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
@@ -177,13 +177,13 @@ pub(crate) struct Recv {
     /// receiving starts with the first record, unless another start is given.
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
-    /// Timestamp that --since and --until refer to
+    /// Timestamp that --since and --until refer to [default: time]
     ///
     /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
     /// It needs --since or --until; --last then counts the selected records in the order in which they were sent. `--by event-time` cannot be combined with --merge, --position or --cursor.
-    #[arg(long, value_name = "CLOCK", value_enum, default_value = "time", hide_short_help = true)]
-    pub(crate) by: By,
+    #[arg(long, value_name = "CLOCK", value_enum, hide_short_help = true)]
+    pub(crate) by: Option<By>,
     /// The earliest time that --since or --until select, by whichever clock.
     #[arg(skip)]
     pub(crate) wanted_from: Option<netchan::Timestamp>,

@@ -55,6 +55,7 @@ Examples:
   netchan send shops orders.csv --key-delimiter , --partitions 4   # each shop stays in order
   echo '{\"user\":{\"id\":7}}' | netchan send orders --key-field user.id
   echo '{\"t\":1767690000000}' | netchan send app --event-time 't{ms}' --content-type application/json
+  echo '{\"t\":\"?\"}' | netchan send app --event-time t --allow-bad-time
   netchan send app app.log --event-time '%d/%b/%Y:%H:%M:%S %z'   # the times in its lines
   netchan recv orders --from earliest --no-follow --json | netchan send copy --json
   netchan send orders orders.jsonl --json --skip-invalid=bad.jsonl
@@ -111,7 +112,7 @@ pub(crate) struct Send {
     /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
-    /// It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
+    /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
     /// a backup; the next run sends the missing lines that the files still have.
     ///
     /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it (and fails if
@@ -144,7 +145,7 @@ pub(crate) struct Send {
     pub(crate) resume: bool,
     /// With --follow or --resume: the FILEs are complete, so a last line without a newline is sent too
     ///
-    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv), even if it was renamed into place, so lines of later files may come before it. If the line does grow later, a warning comes. A row of --csv or an unfinished JSON object is then read again, whole; of another line the rest is sent. To avoid this, have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
+    /// For exports of spreadsheets. --follow sends such a line when its file has not changed for 5 seconds (60 within the quotes of --csv), even if it was renamed into place, so lines of later files may come before it. If the line does grow later, a warning comes. A row of --csv or an unfinished JSON object is then read again, whole; of another line, or if a whole row was added, the rest is sent as the next one. To avoid this, have a slow program write NAME.tmp, and rename that. The record has the header `unterminated`, by which `recv` restores the file byte for byte.
     #[arg(long, requires = "continued", hide_short_help = true)]
     pub(crate) complete: bool,
     /// With --follow or --resume: send every FILE from its first line again
@@ -196,7 +197,7 @@ pub(crate) struct Send {
     /// The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}. Values stay texts, trimmed if the header has a space after each
     /// separator. Fields are separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes.
     ///
-    /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case: rows above it, such as a
+    /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case (the JSON spells it as the option does): rows above it, such as a
     /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
     /// An empty or repeated name gets the number of its column, as in item_3.
     ///
@@ -240,13 +241,16 @@ pub(crate) struct Send {
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
     /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
-    /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid.
+    /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
-    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. The command names the
+    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. In a log whose lines begin with their times, so does one that only quotes a time in the future, or from over two hours before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
+    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before
+    #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
+    pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json
     #[arg(long, help_heading = RECORDS, value_name = "TYPE", hide_short_help = true)]
     pub(crate) content_type: Option<Box<str>>,

@@ -8,6 +8,7 @@ use netchan::{LogInfo, Names, Node, Target, parse_names};
 use super::existing;
 use crate::args::Home;
 use crate::exit::Exit;
+use crate::terminal::events::reason;
 use crate::terminal::status::Status;
 
 /// One channel, which may not exist, or those that match a pattern.
@@ -69,7 +70,10 @@ impl Selection {
         for (target, _) in channels {
             if let Err(error) = act(target).await {
                 failed += 1;
-                status.warn(format_args!("{target}: {error:#}"));
+                let target = target.to_string();
+                let why =
+                    error.downcast_ref().map_or_else(|| format!("{error:#}"), |error| reason(error, &target));
+                status.warn(format_args!("{target}: {why}"));
             }
         }
         if failed > 0 {

@@ -1,6 +1,6 @@
 //! Gives lines the times that stand in them, as the header `event-time`.
 //!
-//! A line without a time, such as one of a stack trace, gets that of the line before.
+//! A line without a time, such as one of a stack trace, gets that of the line before. So does one that only quotes a time. So does one that only quotes a time.
 
 use jiff::tz::TimeZone;
 use netchan_proto::{AsRecord, NewRecord, Timestamp};
@@ -11,6 +11,8 @@ use crate::input::json;
 
 /// Nanoseconds by which the clock of a writer may be ahead.
 const AHEAD: i64 = 300_000_000_000;
+/// Nanoseconds by which the lines of a log may be out of order, as at the end of summer time.
+const BEHIND: i64 = 2 * 3_600_000_000_000;
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
 /// Where a number of seconds ends up that is read as a smaller unit, in nanoseconds.
@@ -22,6 +24,8 @@ const HEADER_TIME: usize = "2026-01-02T03:04:05.123456789Z".len();
 #[derive(Debug)]
 pub(crate) struct LineTimes {
     place: Place,
+    /// A field with another value than a time counts as missing.
+    allows_bad: bool,
     /// The time of the line before.
     last: Option<Timestamp>,
     /// The encoded headers of a record with the time `in_headers`.
@@ -42,8 +46,17 @@ pub(crate) struct LineTimes {
 /// Where the time stands in a line.
 #[derive(Debug)]
 enum Place {
-    InText { format: Box<TimeFormat>, zone: TimeZone, known: Known },
-    Field { path: Vec<String>, unit: TimeUnit },
+    /// `leading` is the last time that began a line.
+    InText {
+        format: Box<TimeFormat>,
+        zone: TimeZone,
+        known: Known,
+        leading: Option<Timestamp>,
+    },
+    Field {
+        path: Vec<String>,
+        unit: TimeUnit,
+    },
 }
 
 /// How many lines had which time.
@@ -60,7 +73,12 @@ pub(crate) struct Counts {
 impl LineTimes {
     /// Times in this format, wherever they stand.
     pub(crate) fn in_text(format: Box<TimeFormat>) -> LineTimes {
-        LineTimes::new(Place::InText { format, zone: TimeZone::system(), known: Known::default() })
+        LineTimes::new(Place::InText {
+            format,
+            zone: TimeZone::system(),
+            known: Known::default(),
+            leading: None,
+        })
     }
 
     /// Times in the field at this path, of lines that are JSON objects.
@@ -68,9 +86,15 @@ impl LineTimes {
         LineTimes::new(Place::Field { path, unit })
     }
 
+    /// Sets whether a field with another value than a time counts as missing.
+    pub(crate) fn allowing_bad(self, allows_bad: bool) -> LineTimes {
+        LineTimes { allows_bad, ..self }
+    }
+
     fn new(place: Place) -> LineTimes {
         LineTimes {
             place,
+            allows_bad: false,
             last: None,
             headers: Vec::new(),
             in_headers: None,
@@ -86,7 +110,12 @@ impl LineTimes {
 
     /// Begins with the lines after `before`, which were sent earlier; nothing if it is another file.
     pub(crate) fn begin(&mut self, before: &[u8]) {
-        self.last = before.rsplit(|byte| *byte == b'\n').find_map(|line| self.find(line).ok().flatten());
+        if let Place::InText { leading, .. } = &mut self.place {
+            *leading = None;
+        }
+        self.last = before
+            .split(|byte| *byte == b'\n')
+            .fold(None, |last, line| self.find(line).ok().flatten().or(last));
         self.run = 0;
     }
 
@@ -105,7 +134,12 @@ impl LineTimes {
     /// # Errors
     /// The field has another value than a time.
     pub(crate) fn next(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
-        if let Some(time) = self.find(line)? {
+        let (found, garbled) = match self.find(line) {
+            Err(why) if self.allows_bad => (None, Some(why)),
+            Err(why) => return Err(format!("{why} (--allow-bad-time sends such lines)")),
+            Ok(found) => (found, None),
+        };
+        if let Some(time) = found {
             self.counts.own += 1;
             if let Place::Field { path, .. } = &self.place
                 && YEAR_1970.contains(&time.0)
@@ -148,7 +182,9 @@ impl LineTimes {
             self.counts.none += 1;
             (self.run == 1, "the lines up to the first time are sent without an event time")
         };
-        if is_first || self.last.is_some() && self.run == MANY {
+        if let Some(why) = garbled {
+            self.warning = Some(format!("{why}; {effect}"));
+        } else if is_first || self.last.is_some() && self.run == MANY {
             let missing = match &self.place {
                 Place::InText { format, .. } => format!("no time in the format '{}'", format.text()),
                 Place::Field { path, .. } => format!("no field '{}' (or no valid JSON)", path.join(".")),
@@ -189,8 +225,8 @@ impl LineTimes {
     }
 
     fn find(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
-        let (format, zone, known) = match &mut self.place {
-            Place::InText { format, zone, known } => (format, zone, known),
+        let (format, zone, known, leading) = match &mut self.place {
+            Place::InText { format, zone, known, leading } => (format, zone, known, leading),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
                 let text = json::at_path(line, path).ok().flatten().filter(|text| !text.is_empty());
@@ -200,7 +236,18 @@ impl LineTimes {
         let mut from = 0;
         while let Some(at) = format.next_start(line, from) {
             if let Some(time) = format.parse(&line[at..], zone, known) {
-                return Ok(time::from_jiff(time));
+                // The time may be in brackets.
+                let (time, is_leading) = (time::from_jiff(time), at <= 1);
+                let is_quoted = |(time, last): (Timestamp, Timestamp)| {
+                    time < last.plus_nanos(-BEHIND) || time > last.max(time::now()).plus_nanos(AHEAD)
+                };
+                if !is_leading && time.zip(*leading).is_some_and(is_quoted) {
+                    return Ok(None);
+                }
+                if is_leading {
+                    *leading = time;
+                }
+                return Ok(time);
             }
             from = at + 1;
         }
@@ -215,7 +262,7 @@ mod tests {
 
     fn times(format: &str) -> LineTimes {
         let format = Box::new(TimeFormat::new(format).unwrap());
-        LineTimes::new(Place::InText { format, zone: TimeZone::UTC, known: Known::default() })
+        LineTimes::new(Place::InText { format, zone: TimeZone::UTC, known: Known::default(), leading: None })
     }
 
     #[test]

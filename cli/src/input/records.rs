@@ -35,6 +35,8 @@ pub(crate) struct RecordDefaults {
     pub(crate) headers: Vec<(String, String)>,
     /// The event time, or the field that has it.
     pub(crate) event_time: Option<EventTime>,
+    /// Another value than a time in that field counts as missing.
+    pub(crate) allows_bad_time: bool,
     pub(crate) content_type: Option<String>,
 }
 
@@ -51,6 +53,7 @@ pub(crate) struct RecordBuilder {
     headers: Vec<(String, String)>,
     /// The event time, where it is not the same for all records.
     event_time: Option<EventTime>,
+    allows_bad_time: bool,
     /// Records with these headers alone, encoded once: for a terminated piece, and for one without a delimiter.
     terminated: NewRecord,
     unterminated: NewRecord,
@@ -75,7 +78,7 @@ impl AsRecord for Built<'_> {
 impl RecordBuilder {
     /// Builds records from pieces of this format. `is_lines` if they end with a newline.
     pub(crate) fn new(format: LineFormat, is_lines: bool, defaults: RecordDefaults) -> RecordBuilder {
-        let RecordDefaults { key, mut headers, event_time, content_type } = defaults;
+        let RecordDefaults { key, mut headers, event_time, allows_bad_time, content_type } = defaults;
         let event_time = match event_time {
             // `now`: the time at which each record is sent.
             Some(EventTime::When(When::Ago(ago))) if ago.is_zero() => event_time,
@@ -97,7 +100,17 @@ impl RecordBuilder {
         let has_fields = format != LineFormat::Payload || matches!(event_time, Some(EventTime::Field(..)));
         let is_text = is_lines && has_fields;
         let needs_utf8 = is_text || is_lines && matches!(event_time, Some(EventTime::InText(_)));
-        RecordBuilder { format, is_text, needs_utf8, key, headers, event_time, terminated, unterminated }
+        RecordBuilder {
+            format,
+            is_text,
+            needs_utf8,
+            key,
+            headers,
+            event_time,
+            allows_bad_time,
+            terminated,
+            unterminated,
+        }
     }
 
     /// Gives every record one more header.
@@ -141,7 +154,9 @@ impl RecordBuilder {
     pub(crate) fn line_times(&self) -> Option<LineTimes> {
         match &self.event_time {
             Some(EventTime::InText(format)) => Some(LineTimes::in_text(format.clone())),
-            Some(EventTime::Field(path, unit)) => Some(LineTimes::in_field(path.clone(), *unit)),
+            Some(EventTime::Field(path, unit)) => {
+                Some(LineTimes::in_field(path.clone(), *unit).allowing_bad(self.allows_bad_time))
+            }
             _ => None,
         }
     }

@@ -425,6 +425,7 @@ fn a_misspelt_field_is_named_also_while_receiving_goes_on() {
         .wait_for_line("no field celcius. Did you mean celsius");
     dir.run_with_stdin("send garbled", b"{\"celsius\":31}\nERR\n").success();
     dir.spawn("recv garbled --filter json.celcius>30").wait_for_line("Did you mean celsius");
+    dir.spawn("recv garbled --filter json.celsius>30").wait_for_line("the latest record is no JSON");
     dir.run_with_stdin("send comma", b"{\"celsius\":\"33,5\"}\n").success();
     dir.spawn("recv comma --filter json.celsius>30")
         .wait_for_line("json.celsius is \"33,5\" in the latest record");

@@ -83,7 +83,8 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let (commands, script) =
         (part("after a crash:\n", "  with this in"), part("load.sh:\n", "  This removes"));
     fs::write(dir.path("load.sh"), script).unwrap();
-    let orders = b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
+    let orders =
+        b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     shell(&dir, &commands.replace("netchan", "$NC")).success();
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
@@ -97,9 +98,9 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     assert_eq!(ids.lines(), ["9"]);
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
-    assert_eq!(rows.lines(), ["7|{\"ID\":7,\"again\":1}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);
+    assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);
     let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, earlier FROM orders WHERE earlier NOT NULL'");
-    assert_eq!(changed.lines(), ["7|{\"id\":7}"]);
+    assert_eq!(changed.lines(), ["7|{\"id\":7}", "{\"ID\":7,\"again\":1}"]);
 }
 
 #[test]

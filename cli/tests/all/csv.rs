@@ -273,8 +273,10 @@ fn a_row_with_the_name_of_the_key_in_its_column_is_another_header_or_is_named() 
     let rows = dir.run("recv x --from earliest --no-follow --format %k%j{city}").success();
     assert_eq!(rows.lines(), ["w1", "w2Rome", "idJava"]);
     assert!(said.contains("row 5: it is sent as values"), "{said}");
+    let titled = dir.run_with_stdin("send y --csv --key-field id --listen none", b"Sorted by,ID\nID,item\n");
+    assert!(titled.stderr.contains("remove the title"), "{}", titled.stderr);
     let summed = dir.run_with_stdin("send y --csv --key-field id --listen none", b"id,n\n1,3\nTotal:,3\n");
-    assert!(summed.stderr.contains("row 3: it looks like a line of totals"), "{}", summed.stderr);
+    assert!(summed.stderr.contains("not key == 'Total:'"), "{}", summed.stderr);
 }
 
 #[test]
@@ -366,8 +368,7 @@ fn a_value_like_the_name_of_the_key_is_no_header_and_a_padded_title_is_none_eith
     let dir = TestDir::new();
     for (channel, table, keys) in [
         ("c", "Export,id,4711\nid,item,qty\n1,tea,1\n2,tea,2\n", ["1", "2"]),
-        ("f", "Sorted by,id\nid,item\ng1,tea\ng2,tea\n", ["g1", "g2"]),
-        ("g", "lang,id\nen,ann\nid,bob\n", ["ann", "bob"]),
+        ("f", "lang,id\nid,ann\nen,bob\n", ["ann", "bob"]),
         ("d", "id,lang,2024\nbob,id,n\nann,en,y\n", ["bob", "ann"]),
         ("e", "id,_rev,_at,2024\na,1,x,5\nb,1,x,5\n", ["a", "b"]),
         ("a", "id,state,2024\nann,TX,y\nbob,ID,n\n", ["ann", "bob"]),

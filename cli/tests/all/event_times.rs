@@ -185,3 +185,29 @@ fn a_range_without_records_is_said_to_go_by_the_time_of_sending_if_they_have_eve
         assert_eq!(done.stderr.contains("--by event-time"), has_advice, "{}", done.stderr);
     }
 }
+
+#[test]
+fn a_line_with_a_garbled_time_is_sent_if_that_is_allowed() {
+    let (dir, lines) = (TestDir::new(), b"{\"t\":1767690000}\n{\"t\":\"garb\"}\n");
+    let refused = dir.run_with_stdin("send y --event-time t", lines).code(1).stderr;
+    assert!(refused.contains("--allow-bad-time"), "{refused}");
+    let said = dir.run_with_stdin("send x --event-time t --allow-bad-time", lines).success().stderr;
+    assert!(said.contains("line 2") && said.contains("garb"), "{said}");
+    let times = dir.run("recv x --from earliest --no-follow --format %e{s}").success();
+    assert_eq!(times.lines(), ["1767690000"; 2]);
+}
+
+#[test]
+fn a_time_that_a_stack_trace_quotes_is_not_that_of_its_line() {
+    let dir = TestDir::new();
+    let lines =
+        b"2026-01-05T10:00:00Z failed\n  where day > 2019-01-01T00:00:00Z\nexpires 2199-01-01T00:00:00Z\n\
+                  worker 2026-01-05T10:00:07Z ok\n2020-01-01T00:00:00Z clock reset\n";
+    dir.run_with_stdin("send x --event-time %Y-%m-%dT%H:%M:%S", lines).success();
+    let times = dir.run("recv x --from earliest --no-follow --format %e{s}").success();
+    assert_eq!(times.lines(), ["1767607200", "1767607200", "1767607200", "1767607207", "1577836800"]);
+    let range = "recv x --since 1h --until now --no-follow";
+    let found = dir.run(range).success();
+    assert!(found.lines().len() == 5 && found.stderr.contains("--by event-time"), "{}", found.stderr);
+    assert_eq!(dir.run(&format!("{range} --by time")).success().stderr, "");
+}

@@ -595,6 +595,7 @@ fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
     append(&dir, "b.log", "2\n");
     wait_until("the file is seen", || has_saved(&dir, "b.log"));
     fs::remove_file(dir.path("logs/b.log")).unwrap();
+    sender.wait_for_line("b.log was moved or removed before the channel had it");
     sender.signal("TERM");
     sender.wait_for_line("b.log is gone, and not sent yet");
 }

@@ -115,6 +115,7 @@ fn a_command_that_cannot_be_run_is_named_before_the_first_record() {
         ("alert", "write ./alert"),
         ("if true; then cat; fi", ""),
         ("A=1 cat", ""),
+        ("alert 2>/dev/null || cat", ""),
         ("cat", ""),
     ] {
         let said =

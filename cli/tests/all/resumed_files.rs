@@ -341,7 +341,7 @@ fn a_last_line_that_grows_after_it_was_sent_as_complete_gives_a_warning() {
         std::fs::write(dir.path("e.csv"), text).unwrap();
         dir.run("send x e.csv --resume --complete --listen none").success().stderr
     });
-    assert!(sent[1].contains("gets its rest as the next one"), "{sent:?}");
+    assert!(sent[1].contains("what was added is the next"), "{sent:?}");
     std::fs::write(dir.path("mac.csv"), "1\r2\r3\r4").unwrap();
     assert!(dir.run("send x mac.csv --listen none").success().stderr.contains(r"--delimiter '\r'"));
 }

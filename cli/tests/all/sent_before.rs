@@ -186,16 +186,19 @@ fn each_file_of_which_a_restored_channel_has_lost_lines_is_named_once() {
     node.kill();
     run(&dir, "cp -a data backup");
     let (node, _) = serve(&dir, &address);
-    run(&away, &format!("echo 2 >>in/stays; seq 3 5 >in/goes; {resume}; rm in/goes in/early"));
+    run(
+        &away,
+        &format!("echo 2 >>in/stays; seq 3 5 >in/goes; seq 7 8 >in/moves; {resume}; rm in/goes in/early"),
+    );
     assert_eq!(run(&away, &resume), "");
     run(&away, &format!("echo 6 >>in/stays; {resume}"));
     node.kill();
     run(&dir, "rm -r data; mv backup data");
     let _node = serve(&dir, &address);
-    let said = run(&away, &resume);
+    let said = run(&away, &format!("cp in/moves in/z; rm in/moves; {resume} -q"));
     let has = |name, lost| said.lines().any(|line| line.contains(name) && line.contains(lost));
-    assert!(has("in/stays: ", "at least 2 lines") && has("in/goes is gone", "at least 3 lines"), "{said}");
-    assert_eq!((said.lines().count(), &*received(&dir)), (2, "0 1 2 6"), "{said}");
+    assert!(has("in/stays, ", "sent again") && has("in/goes is gone", "at least 3 lines"), "{said}");
+    assert_eq!((said.lines().count(), &*received(&dir)), (2, "0 1 2 6 7 8"), "{said}");
     assert_eq!(run(&away, &resume), "");
 }
 

@@ -33,9 +33,9 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
     hints.extend(advice.map(|advice| {
         format!("the current value was sent late, or had no time and got that of the line before{advice}")
     }));
-    if (has_event_time || limit.is_none()) && is_future(event_time, time::now()) {
+    if has_event_time && is_future(event_time, time::now()) {
         hints.push(
-            "the event time of the current value is in the future, so that it does not look old when it is"
+            "the event time of the current value is in the future, so that the filter takes it as fresh until then"
                 .into(),
         );
     }
@@ -47,6 +47,12 @@ pub(super) fn missing_number(record: &Record, terms: &[Term]) -> Option<String> 
     if record.payload.trim_ascii().is_empty() {
         return Some("the current value is an empty line".into());
     }
+    let field = field_without_number(record, terms)?;
+    Some(format!("the current value has no number in {field}, so that the comparison is false"))
+}
+
+/// The JSON field that the filter compares with a limit, if it passes over this record for want of a number there.
+pub(super) fn field_without_number(record: &Record, terms: &[Term]) -> Option<String> {
     let path = terms.iter().find_map(|term| match &term.field {
         Field::Json(path) if term.test.bound() == Some(&Operand::Number) => Some((path, term.is_negated)),
         _ => None,
@@ -57,6 +63,5 @@ pub(super) fn missing_number(record: &Record, terms: &[Term]) -> Option<String> 
     let is_plain = |name: &String| !name.contains('.') && name.parse::<u32>().is_err();
     let is_number = Filter::parse(&format!("{field} < 0 or {field} >= 0")).ok()?;
     let view = View { payload: &record.payload, ..View::default() };
-    (path.iter().all(is_plain) && is_number.matches(&view) == Ok(false))
-        .then(|| format!("the current value has no number in {field}, so that the comparison is false"))
+    (path.iter().all(is_plain) && is_number.matches(&view) == Ok(false)).then_some(field)
 }

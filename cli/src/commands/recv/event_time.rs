@@ -15,7 +15,7 @@ use crate::terminal::status::Status;
 /// # Errors
 /// Says which arguments contradict each other.
 pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv, String> {
-    if args.by == By::Time {
+    if args.by != Some(By::EventTime) {
         if args.start.last.is_some() {
             // The search and the receiver must end at the same time.
             args.until = args.until.map(|until| When::At(until.at(time::now())));
@@ -49,7 +49,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
         status.warn(format_args!("--since {} is in the future: {next}", time::in_message(since)));
     }
     args.filter = Some(filter(since, until, args.filter.as_ref())?);
-    args.by = By::Time;
+    args.by = Some(By::Time);
     Ok(args)
 }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::current;
 use super::misspelt::Names;
 use super::notices::ANSWER_TIME;
-use crate::args::{self, By};
+use crate::args;
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
@@ -60,13 +60,21 @@ pub(super) async fn mention(
     for (channel, record) in &latest {
         let mut hints = names.hints(record);
         if args.current {
-            // Those hints say why the number is missing.
+            // Those hints say why the value is missing.
             let is_explained = !hints.is_empty();
-            hints.extend(current::missing_number(record, names.terms()).filter(|_| !is_explained));
+            let missing = current::missing_number(record, names.terms());
+            let blank = || names.blank(record).filter(|_| args.filter.is_none());
+            hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             hints.extend(current::hints(record, names.terms()));
+        } else if !is_json(record) {
+            let field = current::field_without_number(record, names.terms());
+            hints.extend(field.map(|field| {
+                format!("the latest record is no JSON, so that the comparison of {field} is false")
+            }));
         }
-        for hint in BTreeSet::from_iter(hints) {
-            channels_of.entry(hint).or_default().push(channel.clone());
+        for hint in hints {
+            let channels = channels_of.entry(hint).or_default();
+            channels.extend((channels.last() != Some(channel)).then(|| channel.clone()));
         }
     }
     if channels_of.is_empty()
@@ -104,17 +112,18 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
     }
 }
 
-/// After a range of times without a record: says so if the records have event times, which may have been meant.
-pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, status: Status) {
-    if args.start.since.is_none() || args.until.is_none() || args.by != By::Time || args.via.is_some() {
+/// After a range of times: says so if the records have event times, which may have been meant.
+pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
+    if args.start.since.is_none() || args.until.is_none() || args.by.is_some() || args.via.is_some() {
         return;
     }
     let mut latest = Vec::new();
     let _ = timeout(ANSWER_TIME, add_latest(node, args, false, &mut latest)).await;
     if latest.iter().any(|(_, record)| record.event_time().is_some()) {
-        status.tell(
-            "nothing was found by the time of sending; --by event-time goes by the times in the records",
-        );
+        let found = if is_empty { "nothing was found" } else { "these records were selected" };
+        status.tell(format_args!(
+            "{found} by the time of sending; --by event-time goes by the times in the records, and --by time hides this notice"
+        ));
     }
 }
 
@@ -144,19 +153,19 @@ async fn add_latest(
             channels.iter().take(MAX_CHANNELS).map(|info| at_node_of(target, info.name.as_str())).collect();
     }
     for name in names {
-        let mut last = last_records(node, &name, 1).await.unwrap_or_default().pop();
-        let is_json = |record: &Record| serde_json::from_slice::<IgnoredAny>(&record.payload).is_ok();
-        if !args.current && wants_json && last.as_ref().is_some_and(|last| !is_json(last)) {
-            last = last_records(node, &name, RECENT)
-                .await
-                .unwrap_or_default()
-                .into_iter()
-                .rfind(is_json)
-                .or(last);
+        let mut last = last_records(node, &name, 1).await.unwrap_or_default();
+        if !args.current && wants_json && last.iter().any(|last| !is_json(last)) {
+            last.extend(
+                last_records(node, &name, RECENT).await.unwrap_or_default().into_iter().rfind(is_json),
+            );
         }
-        latest.extend(last.map(|record| (name.trim_start_matches("./").to_owned(), record)));
+        latest.extend(last.into_iter().map(|record| (name.trim_start_matches("./").to_owned(), record)));
     }
     Some(())
+}
+
+fn is_json(record: &Record) -> bool {
+    serde_json::from_slice::<IgnoredAny>(&record.payload).is_ok()
 }
 
 async fn last_records(node: &Node, channel: &str, count: u64) -> Result<Vec<Record>, netchan::Error> {

@@ -102,6 +102,14 @@ impl Names {
         of_terms.chain(printed.filter_map(|path| missing_field(&json, path))).collect()
     }
 
+    /// Says if the format prints JSON fields, and this object has none of them.
+    pub(super) fn blank(&self, record: &Record) -> Option<String> {
+        let json: Value = serde_json::from_slice(&record.payload).ok().filter(Value::is_object)?;
+        let first = self.printed.first()?.join(".");
+        let is_blank = self.printed.iter().all(|path| value_at(&json, path).is_null());
+        is_blank.then(|| format!("the current value has nothing in the field {first}"))
+    }
+
     fn hint(&self, term: &Term, record: &Record, json: &Value) -> Option<String> {
         // A filter that has both suits channels of both kinds.
         let has_both = self.terms.iter().any(compares_payload)

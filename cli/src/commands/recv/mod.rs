@@ -297,13 +297,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if ended.is_ok() {
         receiving.explain_nothing(has_fields);
     }
-    if receiving.is_empty()
-        && ended.is_ok()
-        && !is_explained
-        && args.position.is_none()
-        && args.cursor.is_none()
-    {
-        latest::mention_event_times(&node, args, status).await;
+    if ended.is_ok() && !is_explained && args.position.is_none() && args.cursor.is_none() {
+        latest::mention_event_times(&node, args, receiving.is_empty(), status).await;
     }
     let exit = receiving.exit();
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();

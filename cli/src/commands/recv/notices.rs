@@ -60,8 +60,10 @@ pub(super) fn mention_read(args: &args::Recv, status: Status) {
 
 /// The command of an alert may run for the first time when it matters most.
 pub(super) fn mention_missing_program(args: &args::Recv, status: Status) {
+    // It may have another way, or define a function.
+    let command = args.exec.as_deref().filter(|command| !command.contains("||") && !command.contains("()"));
     let is_plain = |word: &str| word.chars().all(|c| c.is_alphanumeric() || "./_-".contains(c));
-    let Some(program) = args.exec.as_deref().and_then(|command| command.split_whitespace().next()) else {
+    let Some(program) = command.and_then(|command| command.split_whitespace().next()) else {
         return;
     };
     let why = match program {
@@ -79,8 +81,7 @@ pub(super) fn mention_missing_program(args: &args::Recv, status: Status) {
         }
     };
     if let Some(why) = why {
-        status
-            .warn(format_args!("--exec will fail at the first record, since {program} cannot be run: {why}"));
+        status.warn(format_args!("--exec: {program} cannot be run: {why}"));
     }
 }
 

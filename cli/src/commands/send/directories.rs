@@ -249,7 +249,7 @@ impl Scanner {
                 Change::Missing(missing) => Found::Missing(missing),
                 Change::Missed(file) => {
                     self.status.warn_often("missed", format_args!(
-                        "{} was removed as soon as it appeared, and is not sent: keep each file until it is in the channel",
+                        "{} was gone as soon as it appeared, and is not sent, unless it has another name now: keep each file until it is in the channel",
                         file.display()
                     ));
                     continue;

@@ -369,6 +369,7 @@ pub(super) fn record_builder(args: &args::Send) -> RecordBuilder {
         key: args.key.clone(),
         headers: args.headers.clone(),
         event_time: args.event_time.clone(),
+        allows_bad_time: args.allow_bad_time,
         content_type: args.content_type.clone().map(String::from),
     };
     RecordBuilder::new(format, split(args).is_lines(), defaults)

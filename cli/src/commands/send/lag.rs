@@ -1,9 +1,9 @@
-//! SIGUSR1: says how far sending is behind the files.
+//! Says how far sending is behind the files: at SIGUSR1, and when a file goes that is not sent.
 //!
 //! Bytes count until their records are durable in the channel, so that a channel out of reach is noticed too.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use netchan::AckFuture;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
 
 use super::continuing::Begin;
 use super::directories::{Paths, Unopened};
@@ -76,6 +77,7 @@ impl Lag {
                 reported.report(&all.unwrap_or_default(), skips_invalid, status);
             }
         });
+        tokio::spawn(lag.clone().mention_removed(status));
         Ok(lag)
     }
 
@@ -144,6 +146,31 @@ impl Lag {
         }
     }
 
+    /// Names each file whose lines only this command still has, once it has been so at two looks.
+    async fn mention_removed(self, status: Status) {
+        let mut is_named = BTreeMap::new();
+        loop {
+            sleep(LONG_WAIT).await;
+            let mut removed = self.unopened_logs(false);
+            for file in self.files().values_mut() {
+                file.forget_durable();
+                removed
+                    .extend((!file.pending.is_empty() && !has_files(&file.path)).then(|| file.path.clone()));
+            }
+            let before = std::mem::take(&mut is_named);
+            for log in removed {
+                if before.get(&log) == Some(&false) {
+                    status.warn_often("removed", format_args!(
+                        "{} was moved or removed before the channel had it: what this command still holds of it is lost if it ends first",
+                        log.display()
+                    ));
+                }
+                let was_seen = before.contains_key(&log);
+                is_named.insert(log, was_seen);
+            }
+        }
+    }
+
     /// Names the logs that have appeared while the channel did not answer.
     pub(super) fn mention_unopened(&self, status: Status) {
         if let Some(files) = files_are(&self.unopened_logs(true)) {
@@ -186,8 +213,6 @@ impl Lag {
     }
 
     fn unopened_logs(&self, exist: bool) -> Vec<PathBuf> {
-        let has_files =
-            |log: &PathBuf| log.exists() || !Log::alone(log.clone()).with_all_rotated(&[]).rotated.is_empty();
         let mut logs = self.unopened.paths().clone();
         let is_unsent =
             |file: &&File| !file.is_reached && file.durable.as_ref().is_some_and(Place::is_before_content);
@@ -252,6 +277,11 @@ impl Lag {
     fn files(&self) -> MutexGuard<'_, BTreeMap<usize, File>> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns whether the log or one of its rotated files exists.
+fn has_files(log: &Path) -> bool {
+    log.exists() || !Log::alone(log.to_owned()).with_all_rotated(&[]).rotated.is_empty()
 }
 
 impl File {

@@ -163,6 +163,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     lag.mention_unopened(status);
     if !matches!(end, Ok(Ok(End::Complete | End::Stopped(_)))) {
         lag.mention_dropped(status);
+        sending.save_lists();
     }
     let end = end.map_err(|error| anyhow!("{error:#}. {}", sending.unconfirmed()))?;
     if let Ok(End::Complete | End::Stopped(_)) = &end {

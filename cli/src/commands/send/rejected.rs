@@ -16,7 +16,9 @@ pub(super) struct Rejected {
 impl Rejected {
     pub(super) fn of(log: &SentLog, args: &args::Send) -> Rejected {
         let args::Send { csv, columns, json, key, key_field, event_time, .. } = args;
-        let options = format!("{csv} {columns:?} {json} {} {key_field:?} {event_time:?}", key.is_some());
+        let lenient = if args.allow_bad_time { " lenient" } else { "" };
+        let options =
+            format!("{csv} {columns:?} {json} {} {key_field:?} {event_time:?}{lenient}", key.is_some());
         Rejected { saved: log.saved().beside("rejected"), options: Sha256::digest(options).into() }
     }
 

@@ -8,19 +8,20 @@ use anyhow::Result;
 use super::continuing::Continuing;
 use super::logs::command_place;
 use super::sender::ChannelSender;
-use crate::input::follow::SentLog;
+use crate::input::follow::{Options, SentLog};
 use crate::terminal::units::counted;
 
 /// Files that are gone, and that the channel is asked about. Each takes a connection.
 const MAX_GONE: usize = 256;
+const CAUSE: &str = "by a restored backup or a power failure";
 
 impl Continuing<'_> {
     /// Warns that the channel has lost lines of a log that this run sends.
     pub(super) fn mention_lost(&self, list: &SentLog) {
         self.options.status.warn(format_args!(
-            "{}: {}. They are sent again, as far as the file still has them",
-            list.path.display(),
-            self.loss(list.lost())
+            "{} has lost lines of {}, {CAUSE}. They are sent again, as far as the file and its rotations still have them",
+            self.channel.target,
+            list.path.display()
         ));
     }
 
@@ -30,18 +31,22 @@ impl Continuing<'_> {
     /// # Errors
     /// The channel cannot be asked.
     pub(super) async fn mention_gone(&self, senders: &[ChannelSender], mut has_lost: bool) -> Result<()> {
-        for mut list in self.gone(senders).await? {
+        for mut list in self.others(senders).await?.into_iter().filter(SentLog::is_gone).take(MAX_GONE) {
             let known = self.ask(&self.channel.open_as(list.producer).await?).await?;
             let lost = list.missing_in(&known);
             if lost == 0 && !has_lost {
                 break;
             } else if lost > 0 {
                 has_lost = true;
-                self.options.status.warn(format_args!(
-                    "{} is gone, and {}. If you have a copy, put it back under this name",
-                    list.path.display(),
-                    self.loss(lost)
-                ));
+                let Options { files, split, status, .. } = &self.options;
+                if !files.iter().any(|file| list.is_start_of(file)) {
+                    status.warn(format_args!(
+                        "{} is gone, and {} has lost at least {} of it, {CAUSE}. If you have a copy, send that",
+                        list.path.display(),
+                        self.channel.target,
+                        counted(lost, split.word())
+                    ));
+                }
                 // It is reported once.
                 list.correct(&known);
                 list.save();
@@ -51,8 +56,8 @@ impl Continuing<'_> {
         Ok(())
     }
 
-    /// The lists of the files that are gone, the newest first. A question about a producer takes it from the sender that has it.
-    async fn gone(&self, senders: &[ChannelSender]) -> Result<Vec<SentLog>> {
+    /// The lists of files in the given directories that this run does not send, the newest first. A question about a producer takes it from the sender that has it.
+    async fn others(&self, senders: &[ChannelSender]) -> Result<Vec<SentLog>> {
         let (args, mut own) = (self.channel.args, Vec::new());
         let Some((saved, first)) = command_place(args, self.channel.target).zip(senders.first()) else {
             return Ok(Vec::new());
@@ -62,21 +67,12 @@ impl Continuing<'_> {
         }
         let channel = self.channel.id(first).await?;
         let dirs: Vec<PathBuf> = args.files.iter().filter_map(|file| directory_of(file)).collect();
-        let mut gone: Vec<SentLog> = SentLog::all(&saved)
+        let mut lists: Vec<SentLog> = SentLog::all(&saved)
             .filter(|list| list.channel == channel && dirs.iter().any(|dir| list.path.starts_with(dir)))
-            .filter(|list| list.producer.is_some_and(|id| !own.contains(&id)) && list.is_gone())
+            .filter(|list| list.producer.is_some_and(|id| !own.contains(&id)))
             .collect();
-        gone.sort_by_key(|list| Reverse(list.modified()));
-        gone.truncate(MAX_GONE);
-        Ok(gone)
-    }
-
-    fn loss(&self, count: u64) -> String {
-        format!(
-            "{} has lost at least {} of it, by a restored backup or a power failure",
-            self.channel.target,
-            counted(count, self.options.split.word())
-        )
+        lists.sort_by_key(|list| Reverse(list.modified()));
+        Ok(lists)
     }
 }
 

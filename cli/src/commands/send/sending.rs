@@ -577,8 +577,6 @@ impl Sending {
     /// # Errors
     /// They may not be durable.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        // If the node was restored, the lists tell the next run what it has lost.
-        self.files.save();
         for source in self.sources.iter() {
             source.sender.flush().await.map_err(|error| {
                 if self.has_tails || error.kind() == ErrorKind::Sealed {
@@ -593,6 +591,11 @@ impl Sending {
             self.acks_error = acks.finish().await.err();
         }
         Ok(())
+    }
+
+    /// Saves what is acknowledged, after an error. If the node was restored, this tells the next run what that has lost.
+    pub(super) fn save_lists(&mut self) {
+        self.files.save();
     }
 
     /// Has this machine remember the files that were sent whole, for a later `--resume` or `--follow`. All records must be durable.

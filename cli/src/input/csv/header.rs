@@ -30,7 +30,10 @@ impl KeyColumn {
             None => Ok(()),
             Some(key) => match Columns::parse(row)? {
                 columns if self.is_of_header(&columns) => Ok(()),
-                Columns { names, .. } if (2..=MAX_LISTED).contains(&names.len()) && are_names(&names) => {
+                Columns { names, .. }
+                    if (2..=MAX_LISTED).contains(&names.len())
+                        && !names.concat().contains(char::is_numeric) =>
+                {
                     Err(format!(
                         "a header with the column {key} (--key-field) must come first, and this row has {}. Unless it is a title, correct the option or the header",
                         names.join(", ")
@@ -66,18 +69,12 @@ impl KeyColumn {
         Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
     }
 
-    /// Returns whether a row shows the header to be a title. It has no value, but the key, spelt as there or on the command line. Either
-    /// a value follows the key in the title, as in `Export,ID,4711`. Or the title ends with the key, as `Sorted by,id` does, and the row `is_first` below it and begins with the key.
-    pub(super) fn is_after_title(&self, title: &Columns, fields: &[String], is_first: bool) -> bool {
-        let Some([key, rest @ ..]) = title.key.and_then(|at| title.names.get(at..)) else { return false };
+    /// Returns whether a row shows the header to be a title such as `Export,ID,4711`: a value follows the key there, and the row has none, but
+    /// the key, spelt as there or on the command line.
+    pub(super) fn is_after_title(&self, title: &Columns, fields: &[String]) -> bool {
+        let Some([key, next, ..]) = title.key.and_then(|at| title.names.get(at..)) else { return false };
         let names = [self.0.as_deref(), Some(key)];
-        let may_be_title = is_first
-            && rest.is_empty()
-            && title.names.len() > 1
-            && fields.first().is_some_and(|first| names.contains(&Some(first.trim())));
-        (may_be_title || rest.first().is_some_and(|next| is_value(next)))
-            && fields.iter().any(|field| names.contains(&Some(field.trim())))
-            && are_names(fields)
+        is_value(next) && fields.iter().any(|field| names.contains(&Some(field.trim()))) && are_names(fields)
     }
 
     /// The name of a column in JSON. That of the key is spelt as on the command line.
@@ -224,10 +221,12 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// Returns whether the key of a row is a word that spreadsheets have before their sums.
-    pub(super) fn may_be_totals(&self, fields: &[String]) -> bool {
-        let key = self.key.and_then(|at| fields.get(at)).map(|key| key.trim().trim_end_matches(':'));
-        key.is_some_and(|key| TOTALS.iter().any(|word| key.eq_ignore_ascii_case(word)))
+    /// The key of a row, if it is a word that spreadsheets have before their sums.
+    pub(super) fn key_of_totals<'a>(&self, fields: &'a [String]) -> Option<&'a String> {
+        let is_it = |key: &&String| {
+            TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
+        };
+        fields.get(self.key?).filter(is_it)
     }
 
     /// Returns whether a row is the header of other columns. It has only their names, but fewer, or in another order or case. Or it has nothing like a value, and the name of the

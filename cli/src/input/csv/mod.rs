@@ -4,6 +4,8 @@
 
 mod header;
 
+use std::borrow::Cow;
+
 pub(crate) use self::header::KeyColumn;
 use self::header::{Columns, has_digits_as, is_value};
 use super::encoding::{not_utf8, trim};
@@ -123,13 +125,11 @@ pub(crate) struct Table {
     /// They are those of all files, which need no header.
     is_given: bool,
     key: KeyColumn,
-    /// A row has come after the header.
-    has_rows: bool,
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
     /// A warning about the last row.
-    warning: Option<&'static str>,
+    warning: Option<Cow<'static, str>>,
 }
 
 /// A row that was taken as the header, and may be none.
@@ -169,7 +169,7 @@ impl Table {
 
     /// Takes a row as the header of those after it. Without the key it is none, and they are invalid.
     fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
-        (self.columns, self.has_rows) = (None, false);
+        self.columns = None;
         self.key.check_header(row)?;
         self.columns = Some(self.key.columns(row));
         Ok(())
@@ -183,9 +183,8 @@ impl Table {
     }
 
     /// Returns whether a row ends the rows of these columns.
-    fn is_next_header(&self, columns: &Columns, fields: &[String], is_first: bool) -> bool {
-        columns.end_at(fields, self.is_given)
-            || self.key.is_after_title(columns, fields, is_first && !self.is_given)
+    fn is_next_header(&self, columns: &Columns, fields: &[String]) -> bool {
+        columns.end_at(fields, self.is_given) || self.key.is_after_title(columns, fields)
     }
 
     /// Passes over a row that an earlier run has read. It may be a header.
@@ -198,16 +197,13 @@ impl Table {
             None => true,
             Some(columns) => columns.as_ref().is_ok_and(|columns| {
                 columns.may_end_at(row)
-                    && columns
-                        .split(row)
-                        .is_ok_and(|fields| self.is_next_header(columns, &fields, !self.has_rows))
+                    && columns.split(row).is_ok_and(|fields| self.is_next_header(columns, &fields))
             }),
         };
         if is_header {
             // That run has reported it.
             let _ = self.begin_at(row);
         }
-        self.has_rows = !is_header;
     }
 
     /// Returns the object for a row; `None` for the header, and for an empty row.
@@ -231,16 +227,15 @@ impl Table {
             }
             return Ok(None);
         };
-        let is_first = !std::mem::replace(&mut self.has_rows, true);
         let columns = columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
         let fields = columns.split(row)?;
         // Exports that were put together. In a single column it may be a value.
         if (columns.names.len() > 1 || self.is_given) && columns.are(&fields, self.is_given) {
             return Ok(None);
         }
-        if self.is_next_header(columns, &fields, is_first) {
+        if self.is_next_header(columns, &fields) {
             self.begin_at(row)?;
-            self.warning = Some("it is taken as another header, whose names the rows after it get");
+            self.warning = Some("it is taken as another header, whose names the rows after it get".into());
             return Ok(None);
         }
         let names = &columns.names;
@@ -265,16 +260,16 @@ impl Table {
         }
         if columns.may_be_header(&fields) {
             self.warning = Some(
-                "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there",
+                "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
             );
-        } else if columns.may_be_totals(&fields) {
-            self.warning = Some(
-                "it looks like a line of totals, but is sent as a row. A receiver leaves it out with --filter, as in \"not key == 'Total'\"",
-            );
+        } else if let Some(key) = columns.key_of_totals(&fields) {
+            let advice = format!("A receiver leaves it out with --filter \"not key == '{key}'\"");
+            self.warning =
+                Some(format!("it looks like a line of totals, but is sent as a row. {advice}").into());
         } else if columns.fit_each_line_of(row) {
             self.warning = Some(
                 "it is sent as one row with newlines in a quoted field, but each of its lines looks like a row. If the quotes are stray ones, \
-                 correct the file",
+                 correct the file".into(),
             );
         }
         let pair = |(name, field): (&String, String)| {
@@ -294,7 +289,7 @@ impl Table {
     }
 
     /// The warning about the last row.
-    pub(crate) fn take_warning(&mut self) -> Option<&'static str> {
+    pub(crate) fn take_warning(&mut self) -> Option<Cow<'static, str>> {
         self.warning.take()
     }
 

@@ -130,11 +130,11 @@ impl Current {
         let (number, word) = (self.line, options.split.word());
         let is_read_again = options.needs_utf8 && !options.split.is_multiline() && self.go_back(options)?;
         options.status.warn(format_args!(
-            "{word} {number} of {} has grown since it was taken as complete: {}. Write files that take long under a name that ends in .tmp",
+            "{word} {number} of {} has grown since it was taken as complete: {}. If it was cut off, write such files under a name that ends in .tmp",
             self.path.display(),
             match is_read_again {
                 true => format!("it is read again, and the channel has the shorter {word} too, if that was valid"),
-                false => format!("the channel has the shorter {word}, and gets its rest as the next one"),
+                false => format!("it stays in the channel as it was, and what was added is the next {word}"),
             }
         ));
         Ok(())

@@ -176,6 +176,12 @@ impl SentLog {
             && rotation::rotated(&self.path, &[]).ok().is_none_or(|files| files.is_empty())
     }
 
+    /// Returns whether `file` begins with what was sent of the last file.
+    pub(crate) fn is_start_of(&self, file: &Path) -> bool {
+        let last = self.files.last().zip(Content::open(file, true).ok());
+        last.is_some_and(|(last, content)| last.is_start_of(&content))
+    }
+
     /// When the file was modified that was sent last.
     pub(crate) fn modified(&self) -> Option<i64> {
         self.files.last().map(|last| last.place.modified)
