@@ -121,7 +121,9 @@ fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
 }
 
 fn is_word(text: &str) -> bool {
-    text.starts_with(char::is_alphanumeric) && is_plain_text(text) && !text.trim_end().contains(' ')
+    (text.starts_with(char::is_alphabetic) || text.trim_end().parse::<u64>().is_ok())
+        && is_plain_text(text)
+        && !text.trim_end().contains(' ')
 }
 
 /// Returns true for words without operators or quotes, as one gives them to grep.

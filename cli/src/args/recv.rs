@@ -89,7 +89,7 @@ Loading a database:
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
-    sqlite3 -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
+    sqlite3 -newline '' -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
       SELECT coalesce(nullif(iif(json_valid(body),
           coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
           iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL)), ''),
@@ -101,9 +101,10 @@ Loading a database:
       WHERE body IS NOT ''
       ON CONFLICT (id) DO UPDATE
         SET body = excluded.body, earlier = coalesce(earlier || char(10), '') || body
-        WHERE body <> excluded.body\"
+        WHERE body <> excluded.body
+      RETURNING iif(earlier NOT NULL, 'order ' || id || ' was replaced: ' || body || char(10), '')\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export or after a row that was cut off, the one that was sent last wins, even from an old export, and `earlier` keeps those that it has replaced (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+another body, as from a corrected export or after a row that was cut off, the one that was sent last wins: the script prints that, and `earlier` keeps what was replaced. That holds for two orders with one ID too, and for an old export that is edited, and so sent again whole (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
 JSON with NaN or Infinity is stored under its key, if it has one. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

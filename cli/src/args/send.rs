@@ -89,7 +89,7 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp,
     /// .part or the like wait for their final names.
     ///
-    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. A later run takes the files of directories in the order in which they were last written. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
     /// is moved within the given directories goes on where it was. If a link to a directory in FILE's path is pointed elsewhere, the files there are followed too.
     #[arg(value_name = "FILE")]
@@ -213,7 +213,7 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, append the corrected lines to their FILE. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the whole file is sent again, as by --from-start, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, put the corrected lines into a new FILE (with --csv, below the header), or append them to theirs if that ends with a newline. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the whole file is sent again, as by --from-start, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
     /// Key of all records that have no other

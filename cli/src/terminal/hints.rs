@@ -42,7 +42,9 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             }
             match target.strip_suffix('*').filter(|start| !start.contains('*')) {
                 Some(start) => {
-                    format!("{text}. * matches within one level: for the names below, use '{start}/**'")
+                    format!(
+                        "{text}. * matches within one level: for names with more levels, use '{start}/**'"
+                    )
                 }
                 None => text,
             }
@@ -65,7 +67,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             let place = with_place.map(|target| format!(", or write {target} for the token of that place"));
             let how = match text.contains("wrong token") {
                 true => {
-                    "copy its token file to this machine, and check --token-file and the NETCHAN_TOKEN variables"
+                    "copy its token file to this machine, and check --token-file, the NETCHAN_TOKEN variables and the configuration file"
                 }
                 false => "give it with --token-file FILE",
             };

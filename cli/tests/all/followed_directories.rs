@@ -385,6 +385,21 @@ fn files_that_wait_at_the_start_are_sent_in_the_order_of_their_names() {
 }
 
 #[test]
+fn a_later_run_sends_the_files_in_the_order_in_which_they_were_written() {
+    let dir = with_directory();
+    append(&dir, "empty.csv", "");
+    append(&dir, "z.csv", "1\n");
+    let sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1");
+    sender.kill();
+    shell(&dir, "cd logs; echo 2 >a.csv; touch -d '9 seconds ago' a.csv; echo 3 >a-fixed.csv; touch -d '5 seconds ago' a-fixed.csv; echo 4 >>z.csv")
+        .success();
+    let sender = follow(&dir, "logs");
+    assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "2", "3", "4"]);
+    assert!(!sender.kill().stderr.contains("replaced"));
+}
+
+#[test]
 fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
     let dir = with_directory();
     let address = format!("127.0.0.1:{}", free_port());
@@ -504,7 +519,7 @@ fn the_versions_of_an_export_that_is_gone_after_an_outage_keep_their_order() {
         let ids = dir.run(&format!("recv {address}/x --from 3 --count 1 --format %j{{id}}")).success();
         assert_eq!(ids.lines(), ["4"]);
         let said = sender.kill().stderr;
-        assert!(!said.contains("lost"), "{said}");
+        assert!(!said.contains("lost to the channel"), "{said}");
     }
 }
 

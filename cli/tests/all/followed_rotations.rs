@@ -336,6 +336,18 @@ fn lines_that_are_the_same_after_each_rotation_arrive_each_time() {
 }
 
 #[test]
+fn a_log_of_which_each_line_was_edited_is_named_too() {
+    let dir = TestDir::new();
+    append(&dir, "app.log", "one\ntwo\n");
+    let mut sender = dir.spawn("send x --follow app.log --listen none");
+    wait_for(&dir, "x", "one two");
+    append(&dir, "edited", "ONE\nTWO\n");
+    rename(&dir, "edited", "app.log");
+    sender.wait_for_line("If it is an edited version");
+    wait_for(&dir, "x", "one two ONE TWO");
+}
+
+#[test]
 fn an_edited_log_is_sent_again_with_a_warning() {
     let dir = TestDir::new();
     append(&dir, "app.log", "one\ntwo\nthree\n");

@@ -26,7 +26,7 @@ use crate::connect::holder;
 use crate::input::content::Content;
 use crate::input::follow::{
     Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, Tail, Versions, Watcher,
-    has_table_name,
+    has_table_name, modified,
 };
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
@@ -151,7 +151,15 @@ pub(super) fn followed(
         target: target.clone(),
         status,
     };
-    let found = scanner.scan()?;
+    let is_later_run = scanner.directories.were_followed() && !args.from_start;
+    let mut found = scanner.scan()?;
+    if is_later_run {
+        // A running command would have sent them so, and a corrected export is to come after the wrong one.
+        found.sort_by_cached_key(|found| match found {
+            Found::New(input) => modified(&input.log.path),
+            Found::Gone(_) | Found::Missing(_) => None,
+        });
+    }
     // The caller opens the logs of the first scan.
     scanner.unopened.paths().clear();
     let (mut tails, others) = (Vec::new(), scanner.directories.logs());

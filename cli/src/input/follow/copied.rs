@@ -216,6 +216,18 @@ impl Tail {
             self.options.status.warn(edited(&self.path));
         } else if rows::is_export(&self.path, &self.options) && current.content.is_deleted() {
             self.options.status.tell(replaced(&self.path));
+        } else if current.path == self.path
+            && current.content.is_deleted()
+            && current.offset > 0
+            && !self.path.is_symlink()
+        {
+            self.options.status.warn_often(
+                "replaced",
+                format_args!(
+                    "{}. If it is an edited version, its lines are in the channel twice",
+                    replaced(&self.path)
+                ),
+            );
         } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \

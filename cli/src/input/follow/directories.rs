@@ -187,6 +187,11 @@ impl Directories {
         });
     }
 
+    /// Returns whether an earlier run has followed the directories. To be called before they are saved.
+    pub(crate) fn were_followed(&self) -> bool {
+        self.all.iter().all(|watched| watched.saved.is_some())
+    }
+
     /// The logs that are followed, or will be, with the named ones.
     pub(crate) fn logs(&self) -> Vec<PathBuf> {
         let new = self.candidates.iter().filter(|log| !self.logs.contains_key(*log));
@@ -409,7 +414,7 @@ impl Directories {
                 || Content::open(path, true).is_ok_and(|file| packed::damage(&file, path).is_none());
             if is_followed && is_complete() {
                 self.status.warn(format_args!(
-                    "{} is not followed: it counts as an earlier file of {}, whose lines are sent as those of that log",
+                    "{} is not followed: it counts as an earlier file of {}. If it has lines which that never had, give it another name",
                     path.display(),
                     plain.display()
                 ));

@@ -436,7 +436,7 @@ impl Tail {
         {
             ensure!(self.options.follows, advice);
             (self.lost, self.unreadable) = (Some(advice), Some(modified));
-        } else if is_replaced && !is_rotated && !is_unsent {
+        } else if is_replaced && !is_rotated && !is_unsent && !place.is_blank() {
             self.options.status.tell(replaced(&self.path));
         } else if !place.is_blank() && !is_unsent {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
