@@ -89,7 +89,7 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp,
     /// .part or the like wait for their final names.
     ///
-    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. A later run takes the files of directories in the order in which they were last written. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. In directories, a later run first takes the files that have grown, then the others in the order in which they were written. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log'. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
     /// is moved within the given directories goes on where it was. If a link to a directory in FILE's path is pointed elsewhere, the files there are followed too.
     #[arg(value_name = "FILE")]
@@ -244,7 +244,7 @@ pub(crate) struct Send {
     /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
-    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. In a log whose lines begin with their times, so does one that only quotes a time in the future, or from over two hours before. The command names the
+    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,

@@ -1,6 +1,6 @@
 //! Gives lines the times that stand in them, as the header `event-time`.
 //!
-//! A line without a time, such as one of a stack trace, gets that of the line before. So does one that only quotes a time. So does one that only quotes a time.
+//! A line without a time, such as one of a stack trace, gets that of the line before. So does an indented one that only quotes a time.
 
 use jiff::tz::TimeZone;
 use netchan_proto::{AsRecord, NewRecord, Timestamp};
@@ -46,12 +46,12 @@ pub(crate) struct LineTimes {
 /// Where the time stands in a line.
 #[derive(Debug)]
 enum Place {
-    /// `leading` is the last time that began a line.
+    /// `unindented` is the time of the last line that was not indented.
     InText {
         format: Box<TimeFormat>,
         zone: TimeZone,
         known: Known,
-        leading: Option<Timestamp>,
+        unindented: Option<Timestamp>,
     },
     Field {
         path: Vec<String>,
@@ -77,7 +77,7 @@ impl LineTimes {
             format,
             zone: TimeZone::system(),
             known: Known::default(),
-            leading: None,
+            unindented: None,
         })
     }
 
@@ -110,8 +110,8 @@ impl LineTimes {
 
     /// Begins with the lines after `before`, which were sent earlier; nothing if it is another file.
     pub(crate) fn begin(&mut self, before: &[u8]) {
-        if let Place::InText { leading, .. } = &mut self.place {
-            *leading = None;
+        if let Place::InText { unindented, .. } = &mut self.place {
+            *unindented = None;
         }
         self.last = before
             .split(|byte| *byte == b'\n')
@@ -225,8 +225,8 @@ impl LineTimes {
     }
 
     fn find(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
-        let (format, zone, known, leading) = match &mut self.place {
-            Place::InText { format, zone, known, leading } => (format, zone, known, leading),
+        let (format, zone, known, unindented) = match &mut self.place {
+            Place::InText { format, zone, known, unindented } => (format, zone, known, unindented),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
                 let text = json::at_path(line, path).ok().flatten().filter(|text| !text.is_empty());
@@ -236,16 +236,14 @@ impl LineTimes {
         let mut from = 0;
         while let Some(at) = format.next_start(line, from) {
             if let Some(time) = format.parse(&line[at..], zone, known) {
-                // The time may be in brackets.
-                let (time, is_leading) = (time::from_jiff(time), at <= 1);
-                let is_quoted = |(time, last): (Timestamp, Timestamp)| {
+                let time = time::from_jiff(time);
+                let is_far = |(time, last): (Timestamp, Timestamp)| {
                     time < last.plus_nanos(-BEHIND) || time > last.max(time::now()).plus_nanos(AHEAD)
                 };
-                if !is_leading && time.zip(*leading).is_some_and(is_quoted) {
+                if !line.first().is_some_and(u8::is_ascii_whitespace) {
+                    *unindented = time;
+                } else if !line[..at].trim_ascii().is_empty() && time.zip(*unindented).is_some_and(is_far) {
                     return Ok(None);
-                }
-                if is_leading {
-                    *leading = time;
                 }
                 return Ok(time);
             }
@@ -262,7 +260,12 @@ mod tests {
 
     fn times(format: &str) -> LineTimes {
         let format = Box::new(TimeFormat::new(format).unwrap());
-        LineTimes::new(Place::InText { format, zone: TimeZone::UTC, known: Known::default(), leading: None })
+        LineTimes::new(Place::InText {
+            format,
+            zone: TimeZone::UTC,
+            known: Known::default(),
+            unindented: None,
+        })
     }
 
     #[test]

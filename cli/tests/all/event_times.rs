@@ -201,7 +201,7 @@ fn a_line_with_a_garbled_time_is_sent_if_that_is_allowed() {
 fn a_time_that_a_stack_trace_quotes_is_not_that_of_its_line() {
     let dir = TestDir::new();
     let lines =
-        b"2026-01-05T10:00:00Z failed\n  where day > 2019-01-01T00:00:00Z\nexpires 2199-01-01T00:00:00Z\n\
+        b"2026-01-05T10:00:00Z failed\n  where day > 2019-01-01T00:00:00Z\n\texpires 2199-01-01T00:00:00Z\n\
                   worker 2026-01-05T10:00:07Z ok\n2020-01-01T00:00:00Z clock reset\n";
     dir.run_with_stdin("send x --event-time %Y-%m-%dT%H:%M:%S", lines).success();
     let times = dir.run("recv x --from earliest --no-follow --format %e{s}").success();

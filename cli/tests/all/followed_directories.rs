@@ -390,13 +390,38 @@ fn a_later_run_sends_the_files_in_the_order_in_which_they_were_written() {
     append(&dir, "empty.csv", "");
     append(&dir, "z.csv", "1\n");
     let sender = follow(&dir, "logs");
+    wait_until("the place after the line", || has_saved(&dir, "place1 1 "));
     wait_for(&dir, "x", "1");
     sender.kill();
     shell(&dir, "cd logs; echo 2 >a.csv; touch -d '9 seconds ago' a.csv; echo 3 >a-fixed.csv; touch -d '5 seconds ago' a-fixed.csv; echo 4 >>z.csv")
         .success();
     let sender = follow(&dir, "logs");
-    assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "2", "3", "4"]);
+    assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "4", "2", "3"]);
     assert!(!sender.kill().stderr.contains("replaced"));
+}
+
+#[test]
+fn an_export_that_is_written_over_a_renamed_one_is_sent() {
+    for is_running in [true, false] {
+        let dir = with_directory();
+        append(&dir, "today.csv", "id\n1\n");
+        let mut sender = follow(&dir, "logs --csv --key-field id");
+        let keys = |count| dir.run(&format!("recv x --from earliest --count {count} --format %k")).success();
+        keys(1);
+        shell(&dir, "cd logs; printf 'id\\n2\\n' >new.tmp; ln today.csv old.tmp; mv new.tmp today.csv; mv old.tmp yesterday.csv").success();
+        sender.wait_for_line("yesterday.csv is not followed");
+        keys(2);
+        let mut sender = Some(sender);
+        if let Some(sender) = sender.take_if(|_| !is_running) {
+            sender.signal("TERM");
+            sender.wait().code(143);
+        }
+        fs::write(dir.path("logs/yesterday.csv"), "id\n3\n").unwrap();
+        let _sender = sender.unwrap_or_else(|| follow(&dir, "logs --csv --key-field id"));
+        assert_eq!(keys(3).lines(), ["1", "2", "3"]);
+        append(&dir, "today.csv", "4\n");
+        assert_eq!(keys(4).lines(), ["1", "2", "3", "4"]);
+    }
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
         Some(limit) => (event_time < limit && limit <= record.timestamp)
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
-            .then_some(", and may not be the newest reading: %e in --format prints its event time"),
+            .then_some(": --current goes by the order of sending, not by event times (%e)"),
     };
     hints.extend(advice.map(|advice| {
         format!("the current value was sent late, or had no time and got that of the line before{advice}")

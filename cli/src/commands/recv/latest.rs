@@ -122,7 +122,7 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
     if latest.iter().any(|(_, record)| record.event_time().is_some()) {
         let found = if is_empty { "nothing was found" } else { "these records were selected" };
         status.tell(format_args!(
-            "{found} by the time of sending; --by event-time goes by the times in the records, and --by time hides this notice"
+            "{found} by the time of sending; --by event-time goes by the times in the lines, and --by time hides this notice"
         ));
     }
 }

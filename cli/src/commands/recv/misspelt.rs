@@ -179,7 +179,7 @@ fn other_type(json: &Value, path: &[String], test: &Test) -> Option<String> {
                 "{field} is compared with text, letter by letter: to compare times, leave out the quotes."
             ))
         }
-        (Value::String(value), Operand::Number) if is_ordered && has_digit(value) && !is_number(value) => {
+        (Value::String(value), Operand::Number) if is_ordered && !is_number(value) => {
             Some(format!("{field} is {value:?} in the latest record, which is not a number such as 33.5."))
         }
         (Value::Number(number), Operand::Time(time)) => Some(unix_time(&field, &number.to_string(), *time)),
@@ -283,6 +283,7 @@ mod tests {
             ("json.day < 2026-01-01T00:00:00Z", "not a time"),
             ("json.ok == 'true'", "leave out the quotes"),
             ("json.text == true", "a value in quotes"),
+            ("json.text > 3", "not a number"),
             ("json.all > 3", "json.all[0]"),
         ] {
             assert!(hint(filter).is_some_and(|hint| hint.contains(expected)), "{filter}: {:?}", hint(filter));

@@ -2,7 +2,7 @@
 //!
 //! Bytes count until their records are durable in the channel, so that a channel out of reach is noticed too.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -151,17 +151,16 @@ impl Lag {
         let mut is_named = BTreeMap::new();
         loop {
             sleep(LONG_WAIT).await;
-            let mut removed = self.unopened_logs(false);
+            let mut waiting = self.unsent_logs(true);
             for file in self.files().values_mut() {
                 file.forget_durable();
-                removed
-                    .extend((!file.pending.is_empty() && !has_files(&file.path)).then(|| file.path.clone()));
+                waiting.extend((!file.pending.is_empty()).then(|| file.path.clone()));
             }
             let before = std::mem::take(&mut is_named);
-            for log in removed {
+            for log in waiting.into_iter().filter(|log| before.get(log) == Some(&true) || !has_files(log)) {
                 if before.get(&log) == Some(&false) {
                     status.warn_often("removed", format_args!(
-                        "{} was moved or removed before the channel had it: what this command still holds of it is lost if it ends first",
+                        "{} was moved or removed before the channel had it: unless it is still among the given files, it is lost if this command ends first",
                         log.display()
                     ));
                 }
@@ -213,13 +212,18 @@ impl Lag {
     }
 
     fn unopened_logs(&self, exist: bool) -> Vec<PathBuf> {
+        self.unsent_logs(!exist).into_iter().filter(|log| has_files(log) == exist).collect()
+    }
+
+    /// The logs that have appeared while the channel did not answer, and `with_first` those from the start that it has nothing of.
+    fn unsent_logs(&self, with_first: bool) -> BTreeSet<PathBuf> {
         let mut logs = self.unopened.paths().clone();
         let is_unsent =
             |file: &&File| !file.is_reached && file.durable.as_ref().is_some_and(Place::is_before_content);
         logs.extend(
-            self.files().values().filter(|file| !exist && is_unsent(file)).map(|file| file.path.clone()),
+            self.files().values().filter(|file| with_first && is_unsent(file)).map(|file| file.path.clone()),
         );
-        logs.into_iter().filter(|log| has_files(log) == exist).collect()
+        logs
     }
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.

@@ -39,7 +39,7 @@ impl Continuing<'_> {
             } else if lost > 0 {
                 has_lost = true;
                 let Options { files, split, status, .. } = &self.options;
-                if !files.iter().any(|file| list.is_start_of(file)) {
+                if !files.iter().any(|file| list.has_last_in(lost, file)) {
                     status.warn(format_args!(
                         "{} is gone, and {} has lost at least {} of it, {CAUSE}. If you have a copy, send that",
                         list.path.display(),

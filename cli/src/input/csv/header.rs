@@ -32,7 +32,8 @@ impl KeyColumn {
                 columns if self.is_of_header(&columns) => Ok(()),
                 Columns { names, .. }
                     if (2..=MAX_LISTED).contains(&names.len())
-                        && !names.concat().contains(char::is_numeric) =>
+                        && are_names(&names)
+                        && !names[0].contains(char::is_numeric) =>
                 {
                     Err(format!(
                         "a header with the column {key} (--key-field) must come first, and this row has {}. Unless it is a title, correct the option or the header",

@@ -212,6 +212,11 @@ impl Tail {
         if is_kept {
             return Ok(());
         }
+        // xz and its like give their file the time of the original, in seconds.
+        let modified = current.content.version()?.modified;
+        let is_packed = |file: &Path| {
+            rotation::modified(file).is_some_and(|time| time.abs_diff(modified) < 1_000_000_000)
+        };
         if current.has_lines_in(log, &self.options)? {
             self.options.status.warn(edited(&self.path));
         } else if rows::is_export(&self.path, &self.options) && current.content.is_deleted() {
@@ -219,6 +224,7 @@ impl Tail {
         } else if current.path == self.path
             && current.content.is_deleted()
             && current.offset > 0
+            && !rotated.iter().any(|file| is_packed(&file.path))
             && !self.path.is_symlink()
         {
             self.options.status.warn_often(

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use super::identity::Identity;
-use super::place::WINDOW;
+use super::place::{Hash, WINDOW, begins_with};
 use super::registry::{self, Entry};
 use super::rotation::{self, Name};
 use super::{Directory, Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles, rows};
@@ -102,6 +102,8 @@ struct Followed {
 #[derive(Debug)]
 struct LeftOut {
     file: Identity,
+    /// It is an export that was renamed: the length and the hash of its first bytes. With others it is a new one.
+    head: Option<(u64, Hash)>,
     /// Only its name makes it a rotation of this log: since when, and its length.
     doubt: Option<(PathBuf, Instant, u64)>,
 }
@@ -211,6 +213,7 @@ impl Directories {
         }
         let earlier: Vec<Identity> = self.left_out.values().map(|left_out| left_out.file).collect();
         self.left_out.retain(|path, left_out| files.get(path).is_some_and(|now| now.file == left_out.file));
+        self.forget_rewritten(&files);
         let mut changes = self.close_overwritten(&files);
         changes.extend(self.follow_moves(&files));
         changes.extend(self.close_gone(&files));
@@ -223,7 +226,10 @@ impl Directories {
                 {
                     self.copies.insert(path.clone());
                 }
-                self.left_out.insert(path, LeftOut { file: listed.file, doubt: None });
+                let start = || Content::open(&path, true).and_then(|file| file.bytes(0, WINDOW)).ok();
+                let head = self.former_log(&path, listed.file).and_then(|_| start());
+                let head = head.map(|head| (head.len() as u64, Hash::of(&head)));
+                self.left_out.insert(path, LeftOut { file: listed.file, head, doubt: None });
             }
         }
         self.check_named()?;
@@ -319,6 +325,46 @@ impl Directories {
             .filter(|(path, _)| !is_known(*path))
             .map(|(path, listed)| (path.clone(), *listed))
             .collect()
+    }
+
+    /// The export that a file was before it got a name such as `yesterday.csv`.
+    fn former_log(&self, path: &Path, file: Identity) -> Option<&Followed> {
+        let is_it = |(log, followed): &(&PathBuf, &Followed)| {
+            followed.entry.files.contains(&file)
+                && log.as_path() != path
+                && log.extension() == path.extension()
+                && log.extension().is_some_and(|extension| extension != "log")
+                && !rotation::is_rotated(path, log)
+        };
+        self.logs.iter().find(is_it).map(|(_, followed)| followed)
+    }
+
+    /// Forgets which export a renamed file was, once another one is written into it.
+    fn forget_rewritten(&mut self, files: &BTreeMap<PathBuf, Listed>) {
+        let is_rewritten = |(path, listed): &(&PathBuf, &Listed)| match self.left_out.get(*path) {
+            Some(left_out) => left_out.head.is_some_and(|head| {
+                Content::open(path, true)
+                    .and_then(|file| begins_with(&file, head))
+                    .is_ok_and(|is_same| !is_same)
+            }),
+            None => self.is_first_scan && !self.logs.contains_key(*path) && self.was_rewritten(path, listed),
+        };
+        let rewritten: Vec<_> = files.iter().filter(is_rewritten).collect();
+        for (path, listed) in rewritten {
+            self.left_out.remove(path);
+            self.logs.values_mut().for_each(|log| log.entry.files.retain(|file| *file != listed.file));
+        }
+    }
+
+    /// Returns whether that has happened since the last run.
+    fn was_rewritten(&self, path: &Path, listed: &Listed) -> bool {
+        let saved =
+            self.former_log(path, listed.file).and_then(|log| (self.rules.place_of)(&log.entry.known_as));
+        let Some((last, saved)) = saved.and_then(|saved| Some((saved.load()?, saved))) else { return false };
+        listed.version.modified > last.place.modified
+            && !last.place.is_blank()
+            && !Known::local(last.note).is_in(path)
+            && SentLog::load(saved).is_some_and(|list| list.has_nothing_of(path))
     }
 
     /// Forgets the logs over which the file of another log was moved, as by `mv latest.log previous.log`.
@@ -535,7 +581,7 @@ impl Directories {
             {
                 doubtful.rotated.push(path.clone());
             }
-            self.left_out.insert(path.clone(), LeftOut { file: listed.file, doubt });
+            self.left_out.insert(path.clone(), LeftOut { file: listed.file, head: None, doubt });
         }
         doubtful.not_followed().inspect(|warning| self.status.warn(warning));
     }
@@ -644,7 +690,7 @@ impl Directories {
         let appeared = if self.is_first_scan { Vec::new() } else { log.rotated.clone() };
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
-        self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, doubt: None })));
+        self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, head: None, doubt: None })));
         if self.copies.remove(&log.path) {
             log.rotated.clear();
         }

@@ -220,6 +220,12 @@ impl Place {
             Some((content, _)) => (Some(content.id), rest(content)),
             None => (None, 0),
         };
+        let newer = place.beside.as_ref().filter(|beside| beside.relation == Relation::Newer);
+        let is_in_log =
+            |beside: &&Beside| Content::open(log, true).and_then(|log| beside.is_in(&log)).unwrap_or(false);
+        if let Some(beside) = newer.filter(is_in_log) {
+            return Ok(rest + len.saturating_sub(beside.offset));
+        }
         let series =
             Series::look(log, others, last, |file| (file.modified <= place.modified).then_some(Age::Older))?;
         let len_of = |file: &Neighbour| file.open(true).and_then(|(content, _)| content.len());

@@ -375,7 +375,7 @@ impl Tail {
             )
         } else {
             format!(
-                "{log} was renamed to {file}: if it was rotated to more such names since, those files are not sent. Rotate to names \
+                "{log} was renamed to {file}: if it was rotated to more such names since, those files are not sent, unless their directory is given. Rotate to names \
                  with a number or a date, as app.log.1"
             )
         });

@@ -176,9 +176,12 @@ impl SentLog {
             && rotation::rotated(&self.path, &[]).ok().is_none_or(|files| files.is_empty())
     }
 
-    /// Returns whether `file` begins with what was sent of the last file.
-    pub(crate) fn is_start_of(&self, file: &Path) -> bool {
-        let last = self.files.last().zip(Content::open(file, true).ok());
+    /// Returns whether `file` has the last `count` records that were sent.
+    pub(crate) fn has_last_in(&self, count: u64, file: &Path) -> bool {
+        let before = self.files.iter().rev().nth(1).map_or(0, |before| before.sequence);
+        let last =
+            self.files.last().filter(|last| count <= (last.sequence + last.more).saturating_sub(before));
+        let last = last.zip(Content::open(file, true).ok());
         last.is_some_and(|(last, content)| last.is_start_of(&content))
     }
 
