@@ -203,8 +203,8 @@ pub(crate) fn cannot_read(path: &Path) -> String {
         false if path.as_os_str().as_encoded_bytes().contains(&b'*') => {
             " (only --follow takes a pattern in quotes; without quotes, the shell found no such file)"
         }
-        false => " (an argument is a file: pipe a text, as with echo)",
-        true => "",
+        false if path.extension().is_none() => " (an argument is a file: pipe a text, as with echo)",
+        _ => "",
     };
     format!("{} cannot be read{advice}", path.display())
 }

@@ -390,8 +390,8 @@ fn a_later_run_sends_the_files_in_the_order_in_which_they_were_written() {
     append(&dir, "empty.csv", "");
     append(&dir, "z.csv", "1\n");
     let sender = follow(&dir, "logs");
-    wait_until("the place after the line", || has_saved(&dir, "place1 1 "));
     wait_for(&dir, "x", "1");
+    wait_until("the place after the line", || has_saved(&dir, "place1 1 "));
     sender.kill();
     shell(&dir, "cd logs; echo 2 >a.csv; touch -d '9 seconds ago' a.csv; echo 3 >a-fixed.csv; touch -d '5 seconds ago' a-fixed.csv; echo 4 >>z.csv")
         .success();
@@ -727,4 +727,18 @@ fn a_compressed_export_that_is_overwritten_is_replaced_without_a_loss() {
     sender.wait_for_line("a.csv.gz was replaced");
     wait_for(&dir, "x", r#"{"id":"1"} {"id":"2"}"#);
     assert!(!sender.kill().stderr.contains("lost"));
+}
+
+#[test]
+fn a_wildcard_that_patterns_do_not_have_is_named() {
+    follow(&with_directory(), "logs/a[pc]*.log").wait_for_line("only * is a wildcard");
+}
+
+#[test]
+fn the_last_row_of_an_old_export_comes_before_the_next_export() {
+    let dir = with_directory();
+    shell(&dir, "cd logs; printf 'id\\n1\\n2' >a.csv; printf 'id\\n3\\n' >b.csv; touch -d '1 hour ago' *")
+        .success();
+    let _sender = follow(&dir, "logs --csv --key-field id --complete");
+    assert_eq!(dir.run("recv x --from earliest --count 3 --format %k").success().lines(), ["1", "2", "3"]);
 }

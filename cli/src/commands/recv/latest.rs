@@ -50,7 +50,7 @@ pub(super) async fn mention(
         pause = MAX_PAUSE.min(pause * 2);
     }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
-    if args.current && !status.is_quiet() {
+    if args.current {
         let hint = "it has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"";
         let keyed = timeout(ANSWER_TIME, with_several_keys(&node, &args.target, &latest)).await;
         channels_of

@@ -104,6 +104,12 @@ pub(super) fn followed(
     wait_for_other_sender(args, target, status);
     let (mut all, mut files, mut given) = (Vec::new(), Vec::new(), Vec::new());
     for file in &args.files {
+        if file.as_os_str().as_bytes().iter().any(|byte| b"?[{".contains(byte)) && !file.exists() {
+            status.warn(format_args!(
+                "{}: ?, [ and {{ are taken as they are, and only * is a wildcard. Without quotes, the shell gives the files that match now",
+                file.display()
+            ));
+        }
         match directory(file)? {
             Some(dir) => {
                 all.push(Directory { path: resolved(&dir.path)?, ..dir.clone() });
@@ -361,7 +367,8 @@ impl Opener<'_> {
         }
         let mut sent = continuing.sent_log(&sender, (&log.path, &known_as), &known).await?;
         let earlier = continuing.earlier(sent.as_mut(), &known, &mut beginning, unreached.as_deref()).await?;
-        let is_new = known.sequence == 0 && earlier.is_none();
+        let is_new =
+            known.sequence == 0 && earlier.is_none() && sent.as_ref().is_none_or(|list| list.lost() == 0);
         let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known, sent).await?;
         match is_new {

@@ -145,7 +145,7 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
         ),
         ErrorKind::OtherLog => anyhow!(
             "the channel was deleted and created again, or its node was restored from a backup without it. The next run is a first \
-             run: to send the rotated files too, give them to it (`FILE* --resume`) ({error})"
+             run, and says how to add the rotated files"
         ),
         ErrorKind::Sealed => anyhow!("{error}; {SEALED}"),
         ErrorKind::Deleted => anyhow!(

@@ -213,7 +213,8 @@ impl Input {
                 Some(log) if !is_unknown => continued.push(log.to_owned()),
                 None if is_unknown => {
                     unknown.push(path.clone());
-                    new.extend(has_lines.then(|| path.clone()));
+                    let is_lost = sent.as_ref().is_some_and(|list| list.lost() > 0);
+                    new.extend((has_lines && !is_lost).then(|| path.clone()));
                 }
                 _ => {}
             }

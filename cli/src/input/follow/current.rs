@@ -275,7 +275,7 @@ impl Current {
             self.pass_line_end(options)?;
         }
         let rows = options.split.row_ends(header(&self.content, self.offset, options)?.as_deref());
-        if !self.is_named {
+        if !self.is_named || self.rest.is_some() && self.is_earlier_version(options) {
             self.hand_over_name(options, out)?;
         }
         (self.rest, self.rest_due, self.last_rows) = (None, None, Vec::new());
@@ -385,7 +385,17 @@ impl Current {
             self.table = Some(table);
         }
         self.is_named = self.table.is_some() || options.table.is_none();
-        out(Step::File { name: self.path.display().to_string(), lines: self.line, table: self.table.clone() })
+        let version = if self.is_earlier_version(options) { " (earlier version)" } else { "" };
+        out(Step::File {
+            name: format!("{}{version}", self.path.display()),
+            lines: self.line,
+            table: self.table.clone(),
+        })
+    }
+
+    /// Returns whether another table has its path now.
+    fn is_earlier_version(&self, options: &Options) -> bool {
+        options.split.is_rows() && self.content.is_deleted() && self.path.exists()
     }
 
     fn see(&mut self, version: Version) {

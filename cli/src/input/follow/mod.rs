@@ -411,11 +411,12 @@ impl Tail {
             // Whoever takes an export away holds it to be complete, and only this command still has its last row.
             let is_taken =
                 !current.is_log && !self.path.exists() && rows::is_export(&self.path, &self.options);
-            let is_quiet = current.is_quiet(match (is_taken, current.is_in_quotes) {
+            let quiet_time = |current: &Current| match (is_taken, current.is_in_quotes) {
                 (true, _) => pauses.reopen.min(REOPEN_TIME),
                 (false, true) => QUOTE_TIME,
                 (false, false) => pauses.line,
-            })?;
+            };
+            let is_quiet = current.is_quiet(quiet_time(current))?;
             let end = match next {
                 Next::None if self.options.is_complete && (is_quiet || !self.options.follows) => End::Last,
                 Next::None => End::Waiting,
@@ -427,6 +428,12 @@ impl Tail {
                 Next::File(content, path) => (content, path),
                 Next::Soon => return Ok(Reached::Rotation),
                 Next::None if !current.is_intact()? => continue,
+                // The last line of an old file comes before the lines of the next one, which may correct it.
+                Next::None
+                    if end == End::Waiting && is_complete && current.is_quiet(quiet_time(current))? =>
+                {
+                    continue;
+                }
                 Next::None if current.rest_due.is_some() => return Ok(Reached::OpenRecord),
                 Next::None => return Ok(Reached::End),
             };
