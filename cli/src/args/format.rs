@@ -127,7 +127,11 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
         },
         'j' => match braces(rest)?.and_then(|path| path.parse().ok()) {
             Some(FieldPath(path)) => Part::Field(Field::Json(path), encoding(rest)?),
-            None => return Err("%j needs the name of a JSON field, as in %j{user.id}".into()),
+            None => {
+                return Err(
+                    "%j needs the name of a JSON field, as in %j{user.id}, without a dot before it".into()
+                );
+            }
         },
         'c' => Part::Field(Field::Channel, known_encoding(rest)),
         'o' => Part::Field(Field::Offset, known_encoding(rest)),

@@ -66,6 +66,7 @@ Filter (--filter):
   Fields:      key, payload, size, offset, time (of sending), header.NAME, json.PATH (json.user.tags[0], json.\"pm2.5\")
   Operators:   == != < <= > >=   ^= begins with   $= ends with   ~ glob of the whole value
   Text:        FIELD contains 'error'; FIELD matches 'err(or)?', a regular expression
+  Letters:     \\w, \\d and \\b know only ASCII: for a word such as Müller, write \\S+
   Lines:       in a record of several lines, (?m)^ is the start of any line, and (?s) lets . match newlines: matches '(?s)ERROR.*Timeout'
   Any case:    FIELD icontains 'error'; FIELD imatches 'err(or)?'
   Also:        FIELD exists; FIELD in (A, B)

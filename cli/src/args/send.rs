@@ -195,7 +195,7 @@ pub(crate) struct Send {
     /// Read CSV: send each row as a JSON object, with the names of the header
     ///
     /// The header `id,item` and the row `7,tea` give {"id":"7","item":"tea"}. Values stay texts, trimmed if the header has a space after each
-    /// separator. Fields are separated by commas, semicolons, tabs or |, as in the header, and may have newlines if they are in quotes.
+    /// separator. Fields are separated by commas, semicolons, tabs or |, whichever the header has most of, and may have newlines if they are in quotes.
     ///
     /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case (the JSON spells it as the option does): rows above it, such as a
     /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.

@@ -81,7 +81,7 @@ impl fmt::Display for FilterProblem {
             FilterProblem::RegexTooLarge => write!(
                 f,
                 "the regular expressions are too complex (more than {MAX_FILTER_REGEX} bytes when compiled): \
-                 use * or + in place of counts such as {{20}}"
+                 use * or + in place of counts such as {{20}}, and \\S in place of large classes such as \\p{{L}}"
             ),
             FilterProblem::NotText => write!(f, "expected UTF-8"),
         }

@@ -112,6 +112,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && text.contains(r"\\") {
         return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
     }
+    if text.contains("matches") && !text.is_ascii() && (text.contains(r"\w") || text.contains(r"\b")) {
+        return Some(r"\w and \b know only the letters of ASCII; \S matches any other too".to_owned());
+    }
     if text.starts_with("payload == '") {
         return Some("== compares the whole payload; `contains` finds a text in it".to_owned());
     }

@@ -194,7 +194,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 (false, false) => "",
             };
             let lost = if sending.has_lost() || lag.has_gone() {
-                ". Other lines were reported above, and may be lost unless they were added since"
+                ". An earlier warning names lines that may be missing"
             } else {
                 ""
             };

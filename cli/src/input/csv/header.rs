@@ -157,7 +157,10 @@ impl Columns {
         // With one column, a comma in a row is a mistake.
         let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
             let count = names.as_ref().map_or(0, Vec::len);
-            (count > 1 && *separator != b'|', count, count < 2 && *separator == b',')
+            // A comma in a name has a space after it.
+            let is_prose =
+                *separator == b',' && names.iter().flatten().skip(1).all(|name| name.starts_with(' '));
+            (count > 1 && *separator != b'|', count > 1 && !is_prose, count, count < 2 && *separator == b',')
         };
         let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
