@@ -48,7 +48,7 @@ Patterns:
   logs/* matches logs/web; logs/** also logs, logs/a/b.
   Channels that are created later are received too, from their first record.
   Given by its name, a channel that is deleted ends recv with an error, and a position in it is not valid in a new one.
-  If a channel of a pattern is deleted and created again, recv warns, but does not exit with 3: it cannot tell whether the old one had unread records.
+  If a channel of a pattern is deleted, or created again, recv warns, but does not exit with 3: it cannot tell whether the old one had unread records.
 
 Format (--format):
   %s  payload                       %S  size of the payload in bytes

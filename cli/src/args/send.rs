@@ -96,7 +96,7 @@ pub(crate) struct Send {
     pub(crate) files: Vec<PathBuf>,
     /// Send each line once as the FILEs grow, over restarts and log rotations
     ///
-    /// The first run begins with the first line of FILE, or after what a plain `send` has sent of it. Each later run continues where the last
+    /// The channel is created at once, also if FILE is not there yet. The first run begins with the first line of FILE, or after what a plain `send` has sent of it. Each later run continues where the last
     /// one ended, even if that was killed; after `netchan rm` of the channel it is a first run again. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds.
     ///
     /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume` adds them

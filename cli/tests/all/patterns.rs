@@ -348,3 +348,16 @@ fn the_last_records_of_each_channel_are_counted_among_the_selected_ones() {
     }
     assert_eq!(last("--from 2"), ["a 3001 9", "a 3002 3", "b 2 6", "b 3 8", "c 2 9"]);
 }
+
+#[test]
+fn a_channel_that_was_deleted_between_two_runs_is_named_once() {
+    let dir = TestDir::new();
+    send(&dir, "s/a", &["1"]);
+    send(&dir, "s/b", &["2"]);
+    let run = || dir.run("recv s/* --from earliest --no-follow --position at").success().stderr;
+    assert_eq!(run(), "");
+    dir.run("rm s/b --yes").success();
+    let said = run();
+    assert!(said.contains("s/b was deleted since the last run") && !said.contains("s/a"), "{said}");
+    assert_eq!(run(), "");
+}

@@ -66,7 +66,9 @@ pub(super) async fn mention(
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             hints.extend(current::hints(record, names.terms()));
-        } else if !is_json(record) {
+        } else if !is_json(record)
+            && !latest.iter().any(|(other, record)| other == channel && !names.hints(record).is_empty())
+        {
             let field = current::field_without_number(record, names.terms());
             hints.extend(field.map(|field| {
                 format!("the latest record is no JSON, so that the comparison of {field} is false")

@@ -237,6 +237,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         Some(since) => notices::mention_deleted(&node, args, since, status).await,
         None => false,
     };
+    notices::mention_gone(&node, args, writer.saved_positions(), status).await;
     let mut timeout = connect_timeout(args, is_remote, &node)?;
     let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
     let source = tokio::select! {

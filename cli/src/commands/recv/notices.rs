@@ -1,17 +1,19 @@
 //! Says at the start where the records may be fewer than the command line suggests.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use netchan::{Filter, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan::{ChannelPositions, Filter, LogInfo, Node, Offset, Pattern, Timestamp};
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use regex::Regex;
 use rustix::fs::{Access, access};
 use tokio::time::timeout;
 
 use crate::args::{self, From, time};
+use crate::output::position::BEFORE_FIRST;
 use crate::terminal::status::Status;
 
 /// How long to wait for the node. Receiving says why it does not answer.
@@ -195,6 +197,23 @@ pub(super) async fn mention_deleted(
     };
     status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
     false
+}
+
+/// Names the channels of a pattern that have a `saved` position, and are gone.
+pub(super) async fn mention_gone(
+    node: &Node,
+    args: &args::Recv,
+    saved: Option<ChannelPositions>,
+    status: Status,
+) {
+    let Some(saved) = saved.filter(|_| Pattern::is_meant(&args.target) && args.via.is_none()) else { return };
+    let Ok(Ok(channels)) = timeout(ANSWER_TIME, node.channels(&args.target)).await else { return };
+    let names: BTreeSet<_> = channels.iter().map(|info| &info.name).collect();
+    for (channel, _) in saved.iter().filter(|(name, at)| **at != BEFORE_FIRST && !names.contains(name)) {
+        status.warn_often("deleted", format_args!(
+            "{channel} was deleted since the last run, with any records that were not received, or this token may not read it"
+        ));
+    }
 }
 
 /// Says so if all records were stored after `--until`, as those of a copy or of an old file are.

@@ -39,12 +39,12 @@ pub(super) fn cannot_list(path: &Path) -> String {
 
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0}: lines may be lost: the file of which {1} sent{2} is gone, or was edited, and later files may be gone too. The files that are \
-         left are sent from their first lines, so an edited one repeats lines. {FILL_GAP} {0}. To avoid this, {3}",
+        "{0}: lines may be lost: the file that the last run read is gone, or was edited ({1} sent of it{2}). If it was edited, it is \
+         sent again from its first line. Otherwise its later lines are missing, and later files may be too. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
         format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
         modified
-            .map(|time| format!(", up to {},", in_message(Timestamp(time / SECOND * SECOND))))
+            .map(|time| format!(", up to {}", in_message(Timestamp(time / SECOND * SECOND))))
             .unwrap_or_default(),
         how_to_keep(path, options),
     )
