@@ -127,7 +127,7 @@ pub(crate) struct Send {
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv, --columns or --multiline each time.
     /// A last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
-    /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it has other rows. If FILE was edited instead, so that the first or
+    /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it shares no rows with the last one. If FILE was edited instead, so that the first or
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
     /// names them in a file of up to 64 MiB that is no .log. At a rotated file in xz, bzip2 or zstd the command fails until you unpack it.
     ///
@@ -198,7 +198,7 @@ pub(crate) struct Send {
     /// separator. Fields are separated by commas, semicolons, tabs or |, whichever the header has most of, and may have newlines if they are in quotes.
     ///
     /// The header is not sent. With --key-field it is the first row of each FILE that has that column, in any case (the JSON spells it as the option does): rows above it, such as a
-    /// title, are invalid, and so are all rows of a FILE without it. Otherwise it is the first row. See --columns for FILEs that have none.
+    /// title, are invalid, and so are all rows of a FILE without it. A row such as ID,4711 is a title too, but another title with that name may be taken for the header, with a warning: remove it. Without --key-field the header is the first row. See --columns for FILEs that have none.
     /// An empty or repeated name gets the number of its column, as in item_3.
     ///
     /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
@@ -248,7 +248,7 @@ pub(crate) struct Send {
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
-    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before
+    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before, if there is one
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json

@@ -203,7 +203,13 @@ pub(crate) fn cannot_read(path: &Path) -> String {
         false if path.as_os_str().as_encoded_bytes().contains(&b'*') => {
             " (only --follow takes a pattern in quotes; without quotes, the shell found no such file)"
         }
-        false if path.extension().is_none() => " (an argument is a file: pipe a text, as with echo)",
+        false
+            if !path
+                .extension()
+                .is_some_and(|it| it.as_encoded_bytes().first().is_some_and(u8::is_ascii_alphabetic)) =>
+        {
+            " (an argument is a file: pipe a text, as with echo)"
+        }
         _ => "",
     };
     format!("{} cannot be read{advice}", path.display())

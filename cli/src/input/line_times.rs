@@ -238,7 +238,8 @@ impl LineTimes {
             if let Some(time) = format.parse(&line[at..], zone, known) {
                 let time = time::from_jiff(time);
                 let is_far = |(time, last): (Timestamp, Timestamp)| {
-                    time < last.plus_nanos(-BEHIND) || time > last.max(time::now()).plus_nanos(AHEAD)
+                    let latest = time::now().plus_nanos(AHEAD);
+                    last <= latest && (time < last.plus_nanos(-BEHIND) || time > latest)
                 };
                 if !line.first().is_some_and(u8::is_ascii_whitespace) {
                     *unindented = time;

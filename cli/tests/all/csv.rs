@@ -275,6 +275,8 @@ fn a_row_with_the_name_of_the_key_in_its_column_is_another_header_or_is_named() 
     assert!(said.contains("row 5: it is sent as values"), "{said}");
     let titled = dir.run_with_stdin("send y --csv --key-field id --listen none", b"Sorted by,ID\nID,item\n");
     assert!(titled.stderr.contains("remove the title"), "{}", titled.stderr);
+    let yearly = dir.run_with_stdin("send y --csv --key-field id --listen none", b"id,2025\n1,3\n");
+    assert!(yearly.stderr.contains("give it as --columns"), "{}", yearly.stderr);
     let summed = dir.run_with_stdin("send y --csv --key-field id --listen none", b"id,n\n1,3\nTotal:,3\n");
     assert!(summed.stderr.contains("not key == 'Total:'"), "{}", summed.stderr);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use netchan::{Filter, Record};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
-use netchan_proto::filter::terms::{Field, Operand, Term, Test};
+use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
 use crate::args::time;
@@ -33,12 +33,7 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
     hints.extend(advice.map(|advice| {
         format!("the current value was sent late, or had no time and got that of the line before{advice}")
     }));
-    let finds_future = terms.iter().any(|term| {
-        matches!(&term.field, Field::Header(name) if name == EVENT_TIME)
-            && !term.is_negated
-            && matches!(term.test, Test::Greater(_))
-    });
-    if has_event_time && !finds_future && is_future(event_time, time::now()) {
+    if has_event_time && is_future(event_time, time::now()) {
         hints.push(
             "the event time of the current value is in the future, so that the filter takes it as fresh until then; `or header.event-time > now` finds such values"
                 .into(),

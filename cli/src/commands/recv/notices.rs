@@ -83,7 +83,7 @@ pub(super) fn mention_missing_program(args: &args::Recv, status: Status) {
         }
     };
     if let Some(why) = why {
-        status.warn(format_args!("--exec: {program} cannot be run: {why}"));
+        status.warn(format_args!("--exec: {program} cannot be run: {why}; receiving all the same"));
     }
 }
 

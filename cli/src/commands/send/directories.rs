@@ -25,8 +25,8 @@ use crate::args;
 use crate::connect::holder;
 use crate::input::content::Content;
 use crate::input::follow::{
-    Change, Directories, Directory, Known, Log, Missing, Rules, SCAN_INTERVAL, SavedPlace, Tail, Versions,
-    Watcher, has_table_name, modified,
+    Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, SavedPlace, Tail, Versions, Watcher,
+    has_table_name, modified,
 };
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
@@ -104,7 +104,8 @@ pub(super) fn followed(
     wait_for_other_sender(args, target, status);
     let (mut all, mut files, mut given) = (Vec::new(), Vec::new(), Vec::new());
     for file in &args.files {
-        if file.as_os_str().as_bytes().iter().any(|byte| b"?[{".contains(byte)) && !file.exists() {
+        let mut missing = file.ancestors().take_while(|path| !path.exists()).filter_map(Path::file_name);
+        if missing.any(|name| name.as_bytes().iter().any(|byte| b"?[{".contains(byte))) {
             status.warn(format_args!(
                 "{}: ?, [ and {{ are taken as they are, and only * is a wildcard. Without quotes, the shell gives the files that match now",
                 file.display()
@@ -162,8 +163,12 @@ pub(super) fn followed(
     if is_later_run {
         // A running command would have sent them so, and a corrected export is to come after the wrong one.
         found.sort_by_cached_key(|found| match found {
-            // The time of a file that has only grown is that of its last line, not of its next one.
-            Found::New(input) if !has_grown(input) => modified(&input.log.path),
+            Found::New(input) => {
+                // The time of a file that has only grown is that of its last line, not of its next one.
+                let last = input.saved.as_ref().and_then(SavedPlace::load);
+                let has_grown = last.is_some_and(|last| last.is_continued_in(&input.log.path));
+                Some((!has_grown, modified(&input.log.path)))
+            }
             _ => None,
         });
     }
@@ -197,12 +202,6 @@ pub(super) fn followed(
     let (paths, unopened) = (scanner.paths.subscribe(), scanner.unopened.clone());
     let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(missing, &out))?;
     Ok((tails, Some(Changes { found, paths, unopened })))
-}
-
-/// Returns whether the file still begins with the lines that an earlier run has sent.
-fn has_grown(input: &TailInput) -> bool {
-    let last = input.saved.as_ref().and_then(SavedPlace::load).filter(|last| last.sequence > 0);
-    last.is_some_and(|last| Known::local(last.note).is_in(&input.log.path))
 }
 
 /// Blocks while the same command runs already: the two would take the files from each other.

@@ -30,6 +30,9 @@ impl KeyColumn {
             None => Ok(()),
             Some(key) => match Columns::parse(row)? {
                 columns if self.is_of_header(&columns) => Ok(()),
+                columns if self.is_in(&columns) => Err(format!(
+                    "it has only {key} and a number, as a title has. If it is the header, give it as --columns"
+                )),
                 Columns { names, .. }
                     if (2..=MAX_LISTED).contains(&names.len())
                         && are_names(&names)
@@ -157,9 +160,9 @@ impl Columns {
         // With one column, a comma in a row is a mistake.
         let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
             let count = names.as_ref().map_or(0, Vec::len);
-            // A comma in a name has a space after it.
-            let is_prose =
-                *separator == b',' && names.iter().flatten().skip(1).all(|name| name.starts_with(' '));
+            // A comma in a name has a space after it, and another separator comes first then.
+            let is_prose = *separator == b','
+                && matches!(names.as_deref(), Ok([first, rest @ ..]) if first.contains([';', '\t']) && rest.iter().all(|name| name.starts_with(' ')));
             (count > 1 && *separator != b'|', count > 1 && !is_prose, count, count < 2 && *separator == b',')
         };
         let best = splits.max_by_key(count);

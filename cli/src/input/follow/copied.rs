@@ -215,7 +215,8 @@ impl Tail {
         // xz and its like give their file the time of the original, in seconds.
         let modified = current.content.version()?.modified;
         let is_packed = |file: &Path| {
-            rotation::modified(file).is_some_and(|time| time.abs_diff(modified) < 1_000_000_000)
+            rotation::without_packing(rotation::name(file)) != rotation::name(file)
+                && rotation::modified(file).is_some_and(|time| time.abs_diff(modified) < 1_000_000_000)
         };
         if current.has_lines_in(log, &self.options)? {
             self.options.status.warn(edited(&self.path));

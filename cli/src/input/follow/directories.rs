@@ -341,27 +341,35 @@ impl Directories {
 
     /// Forgets which export a renamed file was, once another one is written into it.
     fn forget_rewritten(&mut self, files: &BTreeMap<PathBuf, Listed>) {
-        let is_rewritten = |(path, listed): &(&PathBuf, &Listed)| match self.left_out.get(*path) {
-            Some(left_out) => left_out.head.is_some_and(|head| {
+        let is_rewritten = |(path, listed): &(&PathBuf, &Listed)| {
+            let has_other_head = |head| {
                 Content::open(path, true)
                     .and_then(|file| begins_with(&file, head))
                     .is_ok_and(|is_same| !is_same)
-            }),
-            None => self.is_first_scan && !self.logs.contains_key(*path) && self.was_rewritten(path, listed),
+            };
+            let may_be_so = match self.left_out.get(*path) {
+                Some(left_out) => left_out.head.is_some_and(has_other_head),
+                None => self.is_first_scan && !self.logs.contains_key(*path),
+            };
+            may_be_so && self.has_unsent_content(path, listed)
         };
         let rewritten: Vec<_> = files.iter().filter(is_rewritten).collect();
         for (path, listed) in rewritten {
+            self.status.warn(format_args!(
+                "{} was written anew, and is sent from its first line: any rows that it had before are in the channel twice",
+                path.display()
+            ));
             self.left_out.remove(path);
             self.logs.values_mut().for_each(|log| log.entry.files.retain(|file| *file != listed.file));
         }
     }
 
-    /// Returns whether that has happened since the last run.
-    fn was_rewritten(&self, path: &Path, listed: &Listed) -> bool {
+    /// Returns whether a renamed export begins like nothing that was sent under its earlier name.
+    fn has_unsent_content(&self, path: &Path, listed: &Listed) -> bool {
         let saved =
             self.former_log(path, listed.file).and_then(|log| (self.rules.place_of)(&log.entry.known_as));
         let Some((last, saved)) = saved.and_then(|saved| Some((saved.load()?, saved))) else { return false };
-        listed.version.modified > last.place.modified
+        (!self.is_first_scan || listed.version.modified > last.place.modified)
             && !last.place.is_blank()
             && !Known::local(last.note).is_in(path)
             && SentLog::load(saved).is_some_and(|list| list.has_nothing_of(path))

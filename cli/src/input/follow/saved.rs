@@ -50,6 +50,12 @@ impl Saved {
         self.sequence.checked_sub(sent).filter(|missing| *missing > 0)
     }
 
+    /// Returns whether `log` is the file with this place, and still begins with the lines that were sent.
+    pub(crate) fn is_continued_in(&self, log: &Path) -> bool {
+        let is_it = |file: Content| self.place.file.is_of(&file) && self.place.is_in(&file).unwrap_or(false);
+        self.sequence > 0 && Content::open(log, true).is_ok_and(is_it)
+    }
+
     /// The warning for an export that was replaced, if the channel lacks rows that were read of the versions before.
     pub(crate) fn replaced_unsent(
         &self,
