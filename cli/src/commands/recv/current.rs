@@ -31,7 +31,7 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
             .then_some(": --current goes by the order of sending, not by event times (%e)"),
     };
     hints.extend(advice.map(|advice| {
-        format!("the current value was sent late, or had no time and got that of the line before{advice}")
+        format!("the current value was sent late, has a wrong time, or had none and got that of the line before{advice}")
     }));
     if has_event_time && is_future(event_time, time::now()) {
         hints.push(

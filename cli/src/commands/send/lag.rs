@@ -269,7 +269,7 @@ impl Lag {
                 Ok(0) if file.has_lost => status.warn(format_args!("{path}: {when_sent}, apart from what was reported as lost")),
                 Ok(0) => status.warn(format_args!("{path}: {when_sent}")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
-                    "{path}: up to {} are not in the channel, which has not been reached yet. Rotated files that are deleted before that are not counted, and are lost",
+                    "{path}: up to {} are not in the channel, which has not been reached yet. Rotated files that are deleted before that are neither counted nor sent",
                     bytes(left)
                 )),
                 Ok(left) => status.warn(format_args!("{path}: {} are not in the channel yet", bytes(left))),
