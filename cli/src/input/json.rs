@@ -269,6 +269,9 @@ fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
 }
 
 fn at_path_of_valid(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+    if line.starts_with(b"\0\0") {
+        return Err("it begins with NUL bytes, as a power failure leaves them".into());
+    }
     let mut value: &RawValue = serde_json::from_slice(line).map_err(|error| message(&error))?;
     if !value.get().starts_with('{') {
         return Err("it is JSON, but not an object".into());

@@ -643,3 +643,9 @@ fn an_alert_on_a_field_that_no_channel_has_says_so() {
     assert_says(&said("s/a --filter json.temp>30 --position at"), &["no value for json.temp", "\"celsius\""]);
     assert_eq!(said("s/* --filter json.celsius>30"), "");
 }
+
+#[test]
+fn nul_bytes_before_a_json_object_are_named() {
+    let said = TestDir::new().run_with_stdin("send x --key-field id", b"\0\0\0{\"id\":1}\n").code(1).stderr;
+    assert_says(&said, &["begins with NUL bytes"]);
+}

@@ -163,7 +163,15 @@ impl Columns {
             // A comma in a name has a space after it, and another separator comes first then.
             let is_prose = *separator == b','
                 && matches!(names.as_deref(), Ok([first, rest @ ..]) if first.contains([';', '\t']) && rest.iter().all(|name| name.starts_with(' ')));
-            (count > 1 && *separator != b'|', count > 1 && !is_prose, count, count < 2 && *separator == b',')
+            // A separator within the quotes of a name leaves these in the parts.
+            let is_whole = names.iter().flatten().all(|name| !name.contains('"') || name.starts_with(' '));
+            (
+                count > 1 && *separator != b'|',
+                count > 1 && is_whole,
+                count > 1 && !is_prose,
+                count,
+                count < 2 && *separator == b',',
+            )
         };
         let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));

@@ -37,6 +37,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a\tb\n5\" disk\tÄ€\n", r#"{"a":"5\" disk","b":"Ä€"}"#),
         ("a;b, c, d\n1;x, y\n", r#"{"a":"1","b, c, d":"x, y"}"#),
         ("a, b, c;d\n1, 2, 3;4\n", r#"{"a":"1","b":"2","c;d":"3;4"}"#),
+        ("a,\"b; c;d\"\n1,\"x; y\"\n", r#"{"a":"1","b; c;d":"x; y"}"#),
         ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
         ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
         ("a|b|c,d\n|,\n,\n", r#"{"a|b|c":"|","d":""}"#),
