@@ -58,7 +58,7 @@ Format (--format):
   %j{PATH}  field of a JSON payload, such as %j{user.id} or %j{\"pm2.5\"}; nothing if it is missing, NaN or Infinity, or the JSON is damaged
   %t  time of the record            %e  event time, or %t if the record has none
   \\n \\r \\t \\e \\0 \\\\ \\xHH          characters
-  %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}.
+  %s, %k, %c, %o, %S, %h{NAME} and %j{PATH} are encoded with {base64}, {hex}, {json} or {csv} after them: %s{base64}. {json} replaces bytes that are not UTF-8.
   %t and %e print RFC 3339 in UTC; {s}, {ms}, {us} or {ns} after them print a number since 1970, and a strftime format \
 prints local time: %t{%H:%M:%S}.
 
@@ -103,7 +103,7 @@ Loading a database:
       ON CONFLICT (id) DO UPDATE
         SET body = excluded.body, earlier = coalesce(earlier || char(10), '') || body
         WHERE body <> excluded.body
-      RETURNING iif(earlier NOT NULL, 'order ' || id || ' was replaced: ' || body || char(10), '')\"
+      RETURNING iif(earlier NOT NULL, 'order ' || id || ' replaced by ' || body || char(10), '')\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
 another body, as from a corrected export or after a row that was cut off, the one that was sent last wins: the script prints that, and `earlier` keeps what was replaced. That holds for two orders with one ID too, and for an old export that is edited, and so sent again whole (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
 JSON with NaN or Infinity is stored under its key, if it has one. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.

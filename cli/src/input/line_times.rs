@@ -13,6 +13,8 @@ use crate::input::json;
 const AHEAD: i64 = 300_000_000_000;
 /// Nanoseconds by which the lines of a log may be out of order, as at the end of summer time.
 const BEHIND: i64 = 2 * 3_600_000_000_000;
+/// Nanoseconds of a step back that no mix of time zones explains.
+const DAY: i64 = 86_400_000_000_000;
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
 /// Where a number of seconds ends up that is read as a smaller unit, in nanoseconds.
@@ -170,6 +172,16 @@ impl LineTimes {
                     "the offset of the zone {zone} is not known, so such times count as local: to name the zone, run the command with \
                      a variable such as TZ=America/Chicago"
                 ));
+            }
+            if matches!(self.place, Place::InText { .. })
+                && self.last.is_some_and(|last| time < last.plus_nanos(-DAY))
+            {
+                self.warning.get_or_insert_with(|| {
+                    format!(
+                        "the event time goes back to {}. If the line only quotes that, --multiline keeps it with its entry",
+                        time::rfc3339(time)
+                    )
+                });
             }
             (self.last, self.run) = (Some(time), 0);
             return Ok(self.last);

@@ -87,10 +87,7 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
         b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     let replaced = shell(&dir, &commands.replace("netchan", "$NC")).success().lines();
-    assert_eq!(
-        replaced,
-        ["order 7 was replaced: {\"ID\":7,\"again\":1}", "order 7 was replaced: {\"id\":7}"]
-    );
+    assert_eq!(replaced, ["order 7 replaced by {\"ID\":7,\"again\":1}", "order 7 replaced by {\"id\":7}"]);
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
     dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();

@@ -203,7 +203,8 @@ fn a_time_that_a_stack_trace_quotes_is_not_that_of_its_line() {
     let lines =
         b"2026-01-05T10:00:00Z failed\n  where day > 2019-01-01T00:00:00Z\n\texpires 2199-01-01T00:00:00Z\n\
                   worker 2026-01-05T10:00:07Z ok\n2020-01-01T00:00:00Z clock reset\n";
-    dir.run_with_stdin("send x --event-time %Y-%m-%dT%H:%M:%S", lines).success();
+    let said = dir.run_with_stdin("send x --event-time %Y-%m-%dT%H:%M:%S", lines).success().stderr;
+    assert!(said.contains("line 5: the event time goes back to 2020") && !said.contains("2019"), "{said}");
     let times = dir.run("recv x --from earliest --no-follow --format %e{s}").success();
     assert_eq!(times.lines(), ["1767607200", "1767607200", "1767607200", "1767607207", "1577836800"]);
     let range = "recv x --since 1h --until now --no-follow";
