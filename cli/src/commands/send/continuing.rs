@@ -107,7 +107,7 @@ impl Continuing<'_> {
         }
         let from_start = from_start || is_retried;
         let last = sent.as_ref().and_then(|sent| sent.saved().beside("").load()).filter(|_| options.follows);
-        let restored = sent.as_ref().filter(|sent| !from_start && sent.lost() > 0);
+        let restored = sent.as_ref().filter(|sent| !from_start && sent.has_lost());
         restored.inspect(|sent| self.mention_lost(sent));
         let lost = last.and_then(|last| last.replaced_unsent(&path, &known, restored.is_some(), &options));
         lost.inspect(|warning| options.status.warn(warning));

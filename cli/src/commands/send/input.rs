@@ -213,7 +213,7 @@ impl Input {
                 Some(log) if !is_unknown => continued.push(log.to_owned()),
                 None if is_unknown => {
                     unknown.push(path.clone());
-                    let is_lost = sent.as_ref().is_some_and(|list| list.lost() > 0);
+                    let is_lost = sent.as_ref().is_some_and(|list| list.has_lost());
                     new.extend((has_lines && !is_lost).then(|| path.clone()));
                 }
                 _ => {}
@@ -255,7 +255,7 @@ impl Input {
             ));
         }
         if !seals {
-            let has_lost = begins.iter().flat_map(|begin| &begin.sent).any(|list| list.lost() > 0);
+            let has_lost = begins.iter().flat_map(|begin| &begin.sent).any(|list| list.has_lost());
             // Sending reports a channel that is closed.
             let _ = continuing.mention_gone(senders, has_lost).await;
         }

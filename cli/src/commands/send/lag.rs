@@ -148,7 +148,7 @@ impl Lag {
 
     /// Names each file whose lines only this command still has, once it has been so at two looks.
     async fn mention_removed(self, status: Status) {
-        let mut is_named = BTreeMap::new();
+        let (mut gone, mut named) = (BTreeSet::new(), BTreeSet::new());
         loop {
             sleep(LONG_WAIT).await;
             let mut waiting = self.unsent_logs(true);
@@ -156,17 +156,16 @@ impl Lag {
                 file.forget_durable();
                 waiting.extend((!file.pending.is_empty()).then(|| file.path.clone()));
             }
-            let before = std::mem::take(&mut is_named);
-            for log in waiting.into_iter().filter(|log| before.get(log) == Some(&true) || !has_files(log)) {
-                if before.get(&log) == Some(&false) {
-                    status.warn_often("removed", format_args!(
-                        "{} was moved or removed before the channel had it: unless it is still among the given files, it is lost if this command ends first",
-                        log.display()
-                    ));
-                }
-                let was_seen = before.contains_key(&log);
-                is_named.insert(log, was_seen);
+            named.retain(|log| waiting.contains(log));
+            waiting.retain(|log| !named.contains(log) && !has_files(log));
+            for log in waiting.intersection(&gone) {
+                status.warn_often("removed", format_args!(
+                    "{} was moved or removed before the channel had it: unless it is still among the given files, it is lost if this command ends first",
+                    log.display()
+                ));
+                named.insert(log.clone());
             }
+            gone = waiting;
         }
     }
 

@@ -47,8 +47,8 @@ pub(crate) struct SentLog {
     is_whole: bool,
     /// A gap ends at the next place.
     is_in_gap: bool,
-    /// Its records that the channel no longer had when the list was opened.
-    lost: u64,
+    /// The channel lacked some of its records when the list was opened.
+    has_lost: bool,
     /// `None` if a change is to be saved at once.
     saved_at: Option<Instant>,
 }
@@ -75,12 +75,12 @@ impl SentLog {
     ) -> SentLog {
         let earlier = SentLog::load(saved.clone()).filter(|list| list.channel == channel);
         let is_same = |list: &&SentLog| list.producer == Some(producer);
-        let lost = earlier.as_ref().filter(is_same).map_or(0, |list| list.missing_in(known));
+        let has_lost = earlier.as_ref().filter(is_same).is_some_and(|list| list.missing_in(known) > 0);
         let earlier = earlier.filter(|_| !known.note.is_empty());
         let empty =
             SentLog { is_whole: known.sequence == 0, ..SentLog::empty(saved.beside(EXTENSION), channel) };
         let mut list =
-            SentLog { producer: Some(producer), path: path.to_owned(), lost, ..earlier.unwrap_or(empty) };
+            SentLog { producer: Some(producer), path: path.to_owned(), has_lost, ..earlier.unwrap_or(empty) };
         list.correct(known);
         list
     }
@@ -113,7 +113,7 @@ impl SentLog {
             gaps: Vec::new(),
             is_whole: false,
             is_in_gap: false,
-            lost: 0,
+            has_lost: false,
             saved_at: None,
         }
     }
@@ -196,9 +196,9 @@ impl SentLog {
         last.map_or(0, |last| (last.sequence + last.more).saturating_sub(known.sequence))
     }
 
-    /// The acknowledged records that the channel lacked when this run began.
-    pub(crate) fn lost(&self) -> u64 {
-        self.lost
+    /// Returns whether the channel lacked acknowledged records when this run began.
+    pub(crate) fn has_lost(&self) -> bool {
+        self.has_lost
     }
 
     /// Takes over what the channel knows of the producer: more after a kill, less after a restore.
