@@ -3,6 +3,7 @@
 //! The library's messages say what happened. Only the program knows which flag or command helps.
 
 use std::ffi::OsString;
+use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
@@ -14,9 +15,35 @@ use crate::args;
 pub(crate) const SEALED: &str =
     "a seal cannot be undone: send to another channel, or delete this one with netchan rm";
 
+/// An error, and a sentence about what the command had done before it.
+#[derive(Debug)]
+struct WithOutcome {
+    error: anyhow::Error,
+    outcome: String,
+}
+
+impl fmt::Display for WithOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {}", one_line(&self.error), self.outcome)
+    }
+}
+
+impl std::error::Error for WithOutcome {}
+
+/// Adds what the command had done before `error`, which still gets its hint.
+pub(crate) fn with_outcome(error: anyhow::Error, outcome: impl Into<String>) -> anyhow::Error {
+    WithOutcome { error, outcome: outcome.into() }.into()
+}
+
 /// The error in one line, with a hint if there is one. `target` is the channel or node that the user named, and
 /// `with_place` another name of it, from the configuration file.
 pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place: Option<&str>) -> String {
+    if let Some(WithOutcome { error, outcome }) = error.downcast_ref() {
+        // A sender has no start to choose.
+        let has_hint = error.downcast_ref().map(Error::kind) != Some(ErrorKind::OtherLog);
+        let text = if has_hint { with_hint(error, target, with_place) } else { one_line(error) };
+        return format!("{text}. {outcome}");
+    }
     let text = one_line(error);
     let Some(error) = error.downcast_ref::<Error>() else { return text };
     match (error.kind(), target) {
@@ -200,6 +227,13 @@ mod tests {
         assert!(hint(ErrorKind::NoChannel, "a:1/x/y").contains("netchan ls a:1 lists"));
         assert!(hint(ErrorKind::NoChannel, "[::1]:1/x").contains("netchan ls [::1]:1 lists"));
         assert!(hint(ErrorKind::NoChannel, "build7.invalid/x").contains("build7.invalid:4747/x"));
+    }
+
+    #[test]
+    fn an_error_with_an_outcome_keeps_its_hint() {
+        let error = with_outcome(Error::new(ErrorKind::Auth, "x").into(), "Nothing was sent");
+        let text = with_hint(&error, Some("x"), None);
+        assert!(text.ends_with("--token-file FILE. Nothing was sent"), "{text}");
     }
 
     #[test]

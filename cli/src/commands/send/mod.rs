@@ -40,7 +40,7 @@ use std::future::Future;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use netchan::{ErrorKind, Node, Target};
 use tokio::spawn;
 use tokio::time::{sleep, timeout};
@@ -62,7 +62,7 @@ use crate::exit::Exit;
 use crate::metrics;
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
-use crate::terminal::hints::with_hint;
+use crate::terminal::hints::with_outcome;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -127,8 +127,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
 
     let (begins, steps, opener) = tokio::select! {
         reading = input.read(&mut senders, channel, &builder, status) => reading?,
-        error = &mut lost => bail!("{error:#}. Nothing was sent"),
-        error = stand_in.failed() => bail!("{error:#}. Nothing was sent"),
+        error = &mut lost => return Err(with_outcome(error, "Nothing was sent")),
+        error = stand_in.failed() => return Err(with_outcome(error, "Nothing was sent")),
         exit = stop.wait() => {
             lag.mention_unopened(status);
             status.warn("stopped before anything was sent");
@@ -165,7 +165,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         lag.mention_dropped(status);
         sending.save_lists();
     }
-    let end = end.map_err(|error| anyhow!("{error:#}. {}", sending.unconfirmed()))?;
+    let end = end.map_err(|error| with_outcome(error, sending.unconfirmed()))?;
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
     }
@@ -399,19 +399,17 @@ async fn deliver(
     match (sent, durable) {
         (Ok(None), Ok(())) => Ok(End::Complete),
         (Ok(None), Err(error)) => {
-            // A refused connection is reported without the number of a record, and with its hint.
+            // A refused connection is reported without the number of a record.
             let refused = if sending.sender().is_unreached() {
                 timeout(Duration::ZERO, sending.sender().reached()).await.ok()
             } else {
                 None
             };
-            let text = match refused {
-                Some(Err(refused)) if refused.kind() == ErrorKind::Auth => {
-                    with_hint(&refused.into(), Some(&args.target), None)
-                }
-                _ => format!("{error:#}"),
+            let error = match refused {
+                Some(Err(refused)) if refused.kind() == ErrorKind::Auth => refused.into(),
+                _ => error,
             };
-            Err(anyhow!("{text}. {}", sending.unconfirmed()))
+            Err(with_outcome(error, sending.unconfirmed()))
         }
         (Ok(Some(exit)), durable) => durable.map(|()| End::Stopped(exit)),
         // The node has lost what was durable.
@@ -423,13 +421,13 @@ async fn deliver(
         (Err(error), Ok(())) => {
             // This stores the place of an invalid line. Without it the next run begins at an earlier place, and loses nothing.
             let _ = timeout(CONFIRMATION, sending.close()).await;
-            Err(anyhow!("{error:#}. {}{}", sending.confirmed(), sending.advice()))
+            Err(with_outcome(error, sending.confirmed() + &sending.advice()))
         }
         (Err(error), Err(full)) => {
             let is_full = |error: &netchan::Error| error.kind() == ErrorKind::DiskFull;
             // The later error says which directory is full.
             let error = if error.downcast_ref().is_some_and(is_full) { full } else { error };
-            Err(anyhow!("{error:#}. Sent by this run: {}", sending.unconfirmed()))
+            Err(with_outcome(error, format!("Sent by this run: {}", sending.unconfirmed())))
         }
     }
 }
