@@ -649,3 +649,28 @@ fn nul_bytes_before_a_json_object_are_named() {
     let said = TestDir::new().run_with_stdin("send x --key-field id", b"\0\0\0{\"id\":1}\n").code(1).stderr;
     assert_says(&said, &["begins with NUL bytes"]);
 }
+
+#[test]
+fn a_current_value_that_cannot_be_compared_with_a_limit_is_named() {
+    let dir = TestDir::new();
+    for (line, filter, expected) in [
+        ("46 C", "payload > 30", "no number in payload"),
+        ("ERROR", "json.t < 10m ago", "no time in json.t"),
+        (r#"{"pm2.5":null}"#, r#"json."pm2.5" > 30"#, r#"no number in json."pm2.5""#),
+        (r#"{"v":[]}"#, "json.v[0] > 30", "no number in json.v[0]"),
+        ("21", "payload > 30 or json.v > 30", ""),
+        (r#"{"wet":5}"#, "json.celsius > 30 or json.wet > 80", ""),
+        ("46 C", "not payload <= 30", ""),
+    ] {
+        dir.run_with_stdin("send x", format!("{line}\n").as_bytes()).success();
+        let said = dir.spawn_with("recv x --current --no-follow --filter", filter).wait().success().stderr;
+        assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{filter}: {said}");
+    }
+}
+
+#[test]
+fn an_alert_that_waits_for_a_first_level_is_told_the_pattern() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/a", b"1\n").success();
+    dir.spawn("recv s --filter payload>30").wait_for_line("'s/**' receives s/a");
+}

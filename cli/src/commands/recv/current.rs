@@ -42,26 +42,56 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
     hints
 }
 
-/// Says if the value is empty, or if the filter passes over it for want of a number.
-pub(super) fn missing_number(record: &Record, terms: &[Term]) -> Option<String> {
+/// Says if the value is empty, or if the filter passes over it for want of a number or a time.
+pub(super) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
     if record.payload.trim_ascii().is_empty() {
         return Some("the current value is an empty line".into());
     }
-    let field = field_without_number(record, terms)?;
-    Some(format!("the current value has no number in {field}, so that the comparison is false"))
+    let Unreadable { field, kind } = unreadable(record, terms)?;
+    Some(format!("the current value has no {kind} in {field}, so that the comparison is false"))
 }
 
-/// The JSON field that the filter compares with a limit, if it passes over this record for want of a number there.
-pub(super) fn field_without_number(record: &Record, terms: &[Term]) -> Option<String> {
-    let path = terms.iter().find_map(|term| match &term.field {
-        Field::Json(path) if term.test.bound() == Some(&Operand::Number) => Some((path, term.is_negated)),
-        _ => None,
-    });
-    let (path, false) = path? else { return None };
-    // The filter reads more than valid JSON, so it is asked itself.
-    let field = format!("json.{}", path.join("."));
-    let is_plain = |name: &String| !name.contains('.') && name.parse::<u32>().is_err();
-    let is_number = Filter::parse(&format!("{field} < 0 or {field} >= 0")).ok()?;
+/// A field that does not have the kind of value that it is compared with.
+pub(super) struct Unreadable {
+    pub(super) field: String,
+    /// `number` or `time`.
+    pub(super) kind: &'static str,
+}
+
+/// Finds a comparison with a limit that cannot be true for this record. If the filter compares several fields with numbers, or with times, one
+/// is enough: it may be for several kinds of sensors.
+pub(super) fn unreadable(record: &Record, terms: &[Term]) -> Option<Unreadable> {
     let view = View { payload: &record.payload, ..View::default() };
-    (path.iter().all(is_plain) && is_number.matches(&view) == Ok(false)).then_some(field)
+    [("number", "0"), ("time", "1970-01-01T00:00:00Z")].into_iter().find_map(|(kind, limit)| {
+        let is_of_kind = |term: &&Term| match term.test.bound() {
+            Some(Operand::Number) => kind == "number",
+            Some(Operand::Time(_)) => kind == "time",
+            _ => false,
+        };
+        let mut fields = terms
+            .iter()
+            .filter(is_of_kind)
+            .filter_map(|term| Some((spelling(&term.field)?, term.is_negated)));
+        let (field, _) = fields.clone().next()?;
+        // The filter reads more than valid JSON, so it is asked itself.
+        let is_unreadable = |(field, is_negated): (String, bool)| {
+            let any = Filter::parse(&format!("{field} < {limit} or {field} >= {limit}"));
+            !is_negated && any.is_ok_and(|any| any.matches(&view) == Ok(false))
+        };
+        fields.all(is_unreadable).then_some(Unreadable { field, kind })
+    })
+}
+
+/// The payload or one of its fields, as a filter has it.
+fn spelling(field: &Field) -> Option<String> {
+    let step = |name: &String| match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        true if name.parse::<u32>().is_ok() => format!("[{name}]"),
+        true => format!(".{name}"),
+        false => format!(".{name:?}"),
+    };
+    match field {
+        Field::Payload => Some("payload".into()),
+        Field::Json(path) => Some(format!("json{}", path.iter().map(step).collect::<String>())),
+        _ => None,
+    }
 }

@@ -5,12 +5,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netchan::{Node, Pattern, Received, Record, Start};
+use netchan::{Node, Pattern, Received, Record, Start, Target};
 use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::current;
+use super::current::{self, Unreadable};
 use super::misspelt::Names;
 use super::notices::ANSWER_TIME;
 use crate::args;
@@ -47,6 +47,13 @@ pub(super) async fn mention(
         if timeout(pause, &mut end).await.is_ok() {
             return false;
         }
+        if pause == FIRST_PAUSE
+            && !args.no_follow
+            && !Pattern::is_meant(&args.target)
+            && let Some(advice) = channels_below(&node, &args.target).await
+        {
+            status.tell(advice);
+        }
         pause = MAX_PAUSE.min(pause * 2);
     }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
@@ -62,16 +69,16 @@ pub(super) async fn mention(
         if args.current {
             // Those hints say why the value is missing.
             let is_explained = !hints.is_empty();
-            let missing = current::missing_number(record, names.terms());
+            let missing = current::missing_value(record, names.terms());
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             hints.extend(current::hints(record, names.terms()));
         } else if !is_json(record)
             && !latest.iter().any(|(other, record)| other == channel && !names.hints(record).is_empty())
         {
-            let field = current::field_without_number(record, names.terms());
-            hints.extend(field.map(|field| {
-                format!("the latest record is no JSON, so that the comparison of {field} is false")
+            hints.extend(current::unreadable(record, names.terms()).map(|Unreadable { field, kind }| {
+                let what = if field == "payload" { kind } else { "JSON" };
+                format!("the latest record is no {what}, so that the comparison of {field} is false")
             }));
         }
         for hint in hints {
@@ -91,6 +98,15 @@ pub(super) async fn mention(
         status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
     }
     has_numbers
+}
+
+/// Advice for a name that is no channel, but the first level of others.
+pub(super) async fn channels_below(node: &Node, target: &str) -> Option<String> {
+    let pattern = format!("{target}/**");
+    let below = timeout(ANSWER_TIME, node.channels(&pattern)).await.ok()?.ok()?;
+    let first = below.into_iter().next()?.name;
+    let is_below = target.parse::<Target>().is_ok_and(|target| target.name != first);
+    is_below.then(|| format!("netchan recv '{pattern}' receives {first} and all others below that name"))
 }
 
 /// Some of the channels whose recent records have different keys.

@@ -143,14 +143,13 @@ async fn missing(args: &args::Recv) -> Result<Option<String>> {
     Ok(members::explain_missing(&node, &args.cluster).await)
 }
 
-/// Advice for a name that is no channel, but the first level of others.
+/// [`latest::channels_below`], after the node of the command has ended.
 async fn channels_below(args: &args::Recv) -> Option<String> {
     let target: Target = args.target.parse().ok().filter(|_| args.via.is_none())?;
-    let (node, pattern) = (args.home.reach(&target).await.ok()?, format!("{}/**", args.target));
-    let below = timeout(members::ANSWER_TIME, node.channels(&pattern)).await;
+    let node = args.home.reach(&target).await.ok()?;
+    let advice = latest::channels_below(&node, &args.target).await;
     node.shutdown(SHUTDOWN).await.ok()?;
-    let first = below.ok()?.ok()?.into_iter().next()?.name;
-    Some(format!("netchan recv '{pattern}' receives {first} and all others below that name"))
+    advice
 }
 
 /// The same command with the address of the node that has the channel, if it was found by its name. A pattern is not looked for.
