@@ -91,9 +91,9 @@ Loading a database:
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
     sqlite3 -newline '' -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
-      SELECT coalesce(nullif(iif(json_valid(body),
+      SELECT coalesce(nullif(trim(iif(json_valid(body),
           coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
-          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL)), ''),
+          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL))), ''),
         r ->> 'position'),
         body, r ->> 'epoch', r ->> 'offset'
       FROM (SELECT value AS r,

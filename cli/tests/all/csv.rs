@@ -393,3 +393,12 @@ fn the_first_key_with_a_space_around_it_is_named() {
         .stderr;
     assert!(said.contains("row 3: the ") && said.matches("with a space").count() == 1, "{said}");
 }
+
+#[test]
+fn rows_between_two_stray_quotes_are_named_also_beside_other_lines() {
+    for between in ["", "\n", "short\n"] {
+        let rows = format!("id,item\n5,\"open\n6,b\n{between}7,pipe 5\"\n8,c\n");
+        let said = TestDir::new().run_with_stdin("send x --csv", rows.as_bytes()).success().stderr;
+        assert!(said.contains("its lines look like rows"), "{between:?}: {said}");
+    }
+}

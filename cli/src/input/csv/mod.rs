@@ -266,9 +266,9 @@ impl Table {
             let advice = format!("A receiver leaves it out with --filter \"not key == '{key}'\"");
             self.warning =
                 Some(format!("it looks like a line of totals, but is sent as a row. {advice}").into());
-        } else if columns.fit_each_line_of(row) {
+        } else if columns.fit_lines_of(row) {
             self.warning = Some(
-                "it is sent as one row with newlines in a quoted field, but each of its lines looks like a row. If the quotes are stray ones, \
+                "it is sent as one row with newlines in a quoted field, but its lines look like rows. If the quotes are stray ones, \
                  correct the file".into(),
             );
         }
