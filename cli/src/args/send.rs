@@ -155,8 +155,8 @@ pub(crate) struct Send {
     pub(crate) from_start: bool,
     /// With --follow or --resume: recognize FILE by NAME and file name, not its path
     ///
-    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id). Give each machine its own NAME, the same from the first run on:
-    /// adding or changing it sends FILE again too. Use it when different files share a path.
+    /// Without it, FILE is known by its path (and, for a channel of another node, by this machine's /etc/machine-id). Give each machine its own NAME.
+    /// If you add, change or drop it, FILE goes on where it was, provided that it has kept its path and this machine its data directory. Use it when different files share a path.
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,
     /// Seal the channel at the end: receivers end, later sends are refused

@@ -67,11 +67,11 @@ fn a_file_is_continued_after_gzip_and_another_of_that_name_is_new() {
 #[test]
 fn a_file_that_may_have_been_sent_under_another_name_is_named() {
     let dir = begun();
-    for script in ["$NC send x d --resume --source s", "cp d/a d/b; rm d/a; $NC send x d --resume"] {
-        assert!(shell(&dir, script).success().stderr.contains("new to x"), "{script}");
-    }
+    let said = shell(&dir, "cp d/a d/b; rm d/a; $NC send x d --resume").success().stderr;
+    assert!(said.contains("new to x"), "{said}");
     assert_eq!(shell(&dir, "$NC send x d --resume").success().stderr, "");
-    dir.spawn("send x d --follow --source t --listen none").wait_for_line("new to x");
+    shell(&dir, "mkdir e; cp d/b e").success();
+    dir.spawn("send x e --follow --source t --listen none").wait_for_line("new to x");
 }
 
 #[test]

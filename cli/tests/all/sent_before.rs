@@ -506,3 +506,23 @@ fn a_compressed_rotation_is_continued_after_a_rename_of_its_directory_or_a_plain
         assert!(!said.contains("left out"), "{said}");
     }
 }
+
+#[test]
+fn a_log_goes_on_when_its_source_is_added_changed_and_dropped() {
+    let dir = TestDir::new();
+    for (line, source) in (1..).zip(["", "--source a", "--source b", "--source a", "", "--source b"]) {
+        run(&dir, &format!("echo {line} >>a.log; $NC send x a.log --resume {source}"));
+    }
+    assert_eq!(received(&dir), "1 2 3 4 5 6");
+}
+
+#[test]
+fn a_plain_send_between_two_runs_is_not_repeated_and_hides_no_rotated_lines() {
+    for (between, expected) in [("", "1 1 2 3"), ("echo 9 >>a.log; mv a.log a.log.1;", "1 2 9 2 3")] {
+        let dir = TestDir::new();
+        let resume = "$NC send x a.log --resume";
+        run(&dir, &format!("echo 1 >a.log; {resume}; {between} echo 2 >>a.log; $NC send x a.log"));
+        run(&dir, &format!("echo 3 >>a.log; {resume}; {resume}"));
+        assert_eq!(received(&dir), expected);
+    }
+}

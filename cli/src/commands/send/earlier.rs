@@ -47,11 +47,9 @@ impl Continuing<'_> {
         beginning: &mut Beginning,
         unreached: Option<&str>,
     ) -> Result<Option<Earlier>> {
-        // A source says by itself which files are the same.
         let looks = |own: &&mut SentLog| {
             !self.from_start
-                && self.channel.args.source.is_none()
-                && (known.note.is_empty() || own.was_left())
+                && (known.note.is_empty() || own.was_left() || own.has_once() && known.is_in(&own.path))
         };
         let Some(own) = own.filter(looks) else { return Ok(None) };
         let (log, options) = (own.path.clone(), &self.options);
@@ -60,6 +58,10 @@ impl Continuing<'_> {
             is_continued,
         };
         let mut lists = own.others();
+        // A source says by itself which paths are the same.
+        lists.retain(|list| self.channel.args.source.is_none() || list.path == log);
+        // A plain `send` has not finished the rotated files.
+        lists.retain(|list| !list.is_once() || known.note.is_empty() || known.is_in(&log));
         let mut found = Vec::new();
         for list in &mut lists {
             if list.last_place_in(&log, &options.split, &options.files).is_some() && !list.is_followed() {
@@ -133,7 +135,7 @@ impl Continuing<'_> {
     fn mention_earlier(&self, log: &Path, list: &SentLog, lines: Option<u64>) {
         let how = match list.is_once() {
             true if list.path == log => "without --follow or --resume".to_owned(),
-            false if list.path == log => "with another address of the channel".to_owned(),
+            false if list.path == log => "with another --source or address of the channel".to_owned(),
             _ => format!("as {}", list.path.display()),
         };
         let part = lines.map(|lines| format!(" ({})", counted(lines, self.options.split.word())));

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use super::place::{Hash, Place, WINDOW, begins_with};
 use super::versions::{MAX_TOTAL, Versions};
@@ -13,6 +14,9 @@ use crate::input::content::{Content, FileId, Version};
 
 /// Files of one log that are remembered. Of more, the oldest are forgotten.
 const MAX_FILES: usize = 10_000;
+
+/// An export that was not looked at for so long may have had versions that were not seen.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file that had the name of the log.
 #[derive(Debug)]
@@ -24,6 +28,10 @@ struct Seen {
     /// Length and hash of its first bytes, which a copy or a compressed file has too.
     head: (u64, Hash),
     is_read: bool,
+    /// When it was seen last.
+    seen_at: Instant,
+    /// It was noticed only a [`PAUSE`] after the file before it was seen last.
+    is_after_pause: bool,
 }
 
 impl Seen {
@@ -100,14 +108,16 @@ impl History {
                 files.remove(0);
             }
             let (first_len, version) = (version.len, Version { len: 0, ..version });
-            files.push(Seen { id, version, first_len, head: (0, Hash::of(b"")), is_read: false });
+            let is_after_pause = files.last().is_none_or(|last| last.seen_at.elapsed() >= PAUSE);
+            let (head, seen_at) = ((0, Hash::of(b"")), Instant::now());
+            files.push(Seen { id, version, first_len, head, is_read: false, seen_at, is_after_pause });
         }
         let Some(last) = files.last_mut() else { return };
         if last.head.0 < WINDOW as u64 && version.len > last.version.len {
             let head = Content::open(log, true).and_then(|content| content.bytes(0, WINDOW));
             last.head = head.map_or(last.head, |head| (head.len() as u64, Hash::of(&head)));
         }
-        last.version = version;
+        (last.version, last.seen_at) = (version, Instant::now());
     }
 
     /// Counts the files as read that `content` begins like: an export is written anew with more rows.
@@ -156,6 +166,13 @@ impl History {
         files.drain(..).filter(|seen| !seen.is_read && seen.head.0 > 0).count()
     }
 
+    /// Returns whether the log was looked at all the time, since the last file that was read.
+    pub(super) fn is_complete(&self, log: &Path) -> bool {
+        self.look(log);
+        let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        files.len() > 1 && files[1..].iter().all(|seen| !seen.is_after_pause)
+    }
+
     /// Returns whether the file was seen while it was the log.
     pub(super) fn has_seen(&self, content: &Content) -> bool {
         let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -188,4 +205,23 @@ impl History {
 /// Whether the file became shorter than `offset`, or empty, after the first of `files`.
 fn has_shrunk(files: &[Seen], id: FileId, offset: u64) -> bool {
     files.iter().skip(1).any(|seen| seen.id == id && seen.first_len < offset.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_history_is_complete_unless_a_file_came_during_a_pause() {
+        let (dir, now) = (tempfile::tempdir().unwrap(), Instant::now());
+        let log = dir.path().join("a.csv");
+        for (seen_at, is_complete) in [(now + 3600 * PAUSE, true), (now.checked_sub(PAUSE).unwrap(), false)] {
+            let history = History::default();
+            fs::write(&log, "one\n").unwrap();
+            history.look(&log);
+            history.0.lock().unwrap()[0].seen_at = seen_at;
+            fs::write(&log, "2\n").unwrap();
+            assert_eq!(history.is_complete(&log), is_complete);
+        }
+    }
 }

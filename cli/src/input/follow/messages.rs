@@ -14,7 +14,7 @@ use crate::terminal::units::counted;
 
 const SECOND: i64 = 1_000_000_000;
 
-const FILL_GAP: &str = "If you have rotated files elsewhere, put them back beside the log with their times (mv, or cp -p) and run the command with --resume for them and";
+const FILL_GAP: &str = "If you have rotated files elsewhere, put them back beside the log, with its name and a number, and with their times (mv, or cp -p), and run the command with --resume for them and";
 pub(super) const SHARED_SOURCE: &str =
     "This also happens if two machines share a --source or /etc/machine-id";
 

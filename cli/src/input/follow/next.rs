@@ -31,7 +31,11 @@ impl Tail {
         let keep = messages::how_to_keep(&self.path, &self.options);
         let is_after_deleted =
             self.current.as_ref().is_some_and(|last| last.is_gone() && last.content.id != file.content.id);
-        if is_after_deleted && !is_log && !file.head.is_empty() && !self.history.has_seen(&file.content) {
+        let is_export = rows::is_export(&self.path, &self.options);
+        // An export that is named like a rotation need not have been the log.
+        let is_unseen =
+            || !(self.history.has_seen(&file.content) || is_export && self.history.is_complete(&self.path));
+        if is_after_deleted && !is_log && !file.head.is_empty() && is_unseen() {
             out(Step::Lost(format!(
                 "{} was rotated while this command was suspended or held up. If files before {} were deleted meanwhile, their lines are lost to \
                  the channel; {keep}",
@@ -39,7 +43,7 @@ impl Tail {
                 file.path.display()
             )))?;
         }
-        if rows::is_export(&self.path, &self.options) {
+        if is_export {
             self.history.pass(&file.content);
         }
         let gone = self.history.read(&file.content, &self.path, is_log);

@@ -159,6 +159,11 @@ impl SentLog {
         self.checksum.is_some()
     }
 
+    /// Returns whether its log was also sent without `--resume` and `--follow`.
+    pub(crate) fn has_once(&self) -> bool {
+        self.saved.clone().beside(ONCE).modified().is_some()
+    }
+
     /// Returns whether no file that was sent is missing.
     pub(crate) fn is_whole(&self) -> bool {
         self.is_whole
