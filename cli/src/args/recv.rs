@@ -86,7 +86,7 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   Give each row a UNIQUE column, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body TEXT, epoch NOT NULL, pos, earlier)'
+    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body, epoch NOT NULL, pos, earlier, note)'
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
@@ -101,11 +101,14 @@ Loading a database:
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
       WHERE body IS NOT ''
       ON CONFLICT (id) DO UPDATE
-        SET body = excluded.body, earlier = coalesce(earlier || char(10), '') || body
+        SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
+            iif(old, earlier, coalesce(earlier || char(10), '') || body),
+            iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
+          FROM (SELECT instr(earlier, excluded.body) AS old))
         WHERE body <> excluded.body
-      RETURNING iif(earlier NOT NULL, 'order ' || id || ' replaced by ' || body || char(10), '')\"
+      RETURNING iif(note NOT NULL, 'order ' || id || note || char(10), '')\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export or after a row that was cut off, the one that was sent last wins: the script prints that, and `earlier` keeps what was replaced. That holds for two orders with one ID too, and for an old export that is edited, and so sent again whole (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
 JSON with NaN or Infinity is stored under its key, if it has one. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

@@ -87,7 +87,10 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
         b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     let replaced = shell(&dir, &commands.replace("netchan", "$NC")).success().lines();
-    assert_eq!(replaced, ["order 7 replaced by {\"ID\":7,\"again\":1}", "order 7 replaced by {\"id\":7}"]);
+    assert_eq!(
+        replaced,
+        ["order 7 replaced by {\"ID\":7,\"again\":1}", "order 7 is not changed back to {\"id\":7}"]
+    );
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
     dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();
@@ -99,9 +102,12 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     assert_eq!(ids.lines(), ["9"]);
     let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
         .success();
-    assert_eq!(rows.lines(), ["7|{\"id\":7}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]);
+    assert_eq!(
+        rows.lines(),
+        ["7|{\"ID\":7,\"again\":1}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]
+    );
     let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, earlier FROM orders WHERE earlier NOT NULL'");
-    assert_eq!(changed.lines(), ["7|{\"id\":7}", "{\"ID\":7,\"again\":1}"]);
+    assert_eq!(changed.lines(), ["7|{\"id\":7}"]);
 }
 
 #[test]
