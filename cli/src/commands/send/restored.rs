@@ -66,9 +66,14 @@ impl Continuing<'_> {
             own.push(sender.producer().await?.id);
         }
         let channel = self.channel.id(first).await?;
-        let dirs: Vec<PathBuf> = args.files.iter().filter_map(|file| directory_of(file)).collect();
+        let dirs: Vec<_> = args.files.iter().filter_map(|file| directory_of(file)).collect();
+        let is_given = |file: &Path| {
+            dirs.iter().any(|(dir, is_deep)| file.parent() == Some(dir) || *is_deep && file.starts_with(dir))
+        };
         let mut lists: Vec<SentLog> = SentLog::all(&saved)
-            .filter(|list| list.channel == channel && dirs.iter().any(|dir| list.path.starts_with(dir)))
+            .filter(|list| {
+                list.channel == channel && is_given(&list.path) && list.has_split(&self.options.split)
+            })
             .filter(|list| list.producer.is_some_and(|id| !own.contains(&id)))
             .collect();
         lists.sort_by_key(|list| Reverse(list.modified()));
@@ -76,7 +81,9 @@ impl Continuing<'_> {
     }
 }
 
-/// The directory that a FILE is, or the one that it is in or that its pattern begins with.
-fn directory_of(file: &Path) -> Option<PathBuf> {
-    std::path::absolute(file).ok()?.ancestors().find(|dir| dir.is_dir())?.canonicalize().ok()
+/// The directory that a FILE is, or the one that it is in or that its pattern begins with, and whether the pattern goes deeper.
+fn directory_of(file: &Path) -> Option<(PathBuf, bool)> {
+    let file = std::path::absolute(file).ok()?;
+    let (dir, levels) = file.ancestors().zip(0..).find(|(dir, _)| dir.is_dir())?;
+    Some((dir.canonicalize().ok()?, levels > 1))
 }

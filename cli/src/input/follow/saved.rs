@@ -65,7 +65,12 @@ impl Saved {
         options: &Options,
     ) -> Option<String> {
         let unsent = self.records_missing_in(known, is_restored)?;
-        let has_rotated = || rotation::rotated(log, &options.files).is_ok_and(|files| !files.is_empty());
+        // An older file has none of these rows.
+        let since = Saved::parse(&known.note).map_or(i64::MIN, |known| known.place.modified);
+        let has_rotated = || {
+            rotation::rotated(log, &options.files)
+                .is_ok_and(|files| files.iter().any(|file| file.modified >= since))
+        };
         let head = Content::open(log, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
         let has_header = options.table.as_ref().is_some_and(Table::has_header_row);
         let header = if has_header { rows::header_lines(log, &head, options) as u64 } else { 0 };
