@@ -97,7 +97,7 @@ impl TimeFormat {
         }
         let sample = if format.has_zone { sample + "+0000" } else { sample };
         if format.parse(sample.as_bytes(), now.time_zone(), &mut Known::default()).is_none() {
-            return Err("the format has no whole date or time of day, as '%Y-%m-%d %H:%M:%S' has: %m is the month, and %M the minute".into());
+            return Err("a part of the date or the time is missing (%m is the month, %M the minute): a whole format is '%Y-%m-%d %H:%M:%S'".into());
         }
         Ok(format)
     }

@@ -243,10 +243,10 @@ pub(crate) enum Found {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum InputError {
     #[error(
-        "{name} has {}{size} bytes; {limit} is the most a record can have",
+        "{word} {number}: it has {}{size} bytes; {limit} is the most a record can have",
         if *.at_least { "at least " } else { "" }
     )]
-    TooLong { name: String, size: u64, at_least: bool, limit: usize },
+    TooLong { word: &'static str, number: u64, size: u64, at_least: bool, limit: usize },
     #[error("the input cannot be read after {word} {after}")]
     Read { word: &'static str, after: u64, source: io::Error },
 }
@@ -276,8 +276,8 @@ pub(crate) struct Splitter<R> {
     failed: Option<InputError>,
     /// `buffer` begins with the rest of a record that is too long: how many of its bytes were returned.
     excess: Option<u64>,
-    /// How messages name that record.
-    excess_name: Option<String>,
+    /// Lines before `buffer`, if a record may have several.
+    lines: u64,
     /// A longer record ends the input.
     most: u64,
     /// The buffer may have complete records that were not searched for.
@@ -304,7 +304,7 @@ impl<R: Read> Splitter<R> {
             records: 0,
             failed: None,
             excess: None,
-            excess_name: None,
+            lines: 0,
             most: limit as u64 * MAX_MEASURED,
             has_more: false,
             grows: false,
@@ -394,7 +394,10 @@ impl<R: Read> Splitter<R> {
     /// Whether the line is the first of another record than the one that began at `record`.
     fn begins_record(&self, record: usize, line: usize, line_end: usize) -> bool {
         let Split::Before(first) = &self.split else { return false };
-        line > record && (line_end - record > MAX_MULTILINE || first.0.is_match(&self.buffer[line..line_end]))
+        // A power failure leaves NUL bytes in a log, and the next line begins after them.
+        let text = &self.buffer[line..line_end];
+        let text = &text[text.iter().take_while(|byte| **byte == 0).count()..];
+        line > record && (line_end - record > MAX_MULTILINE || first.0.is_match(text))
     }
 
     /// Searches the buffer from its start again.
@@ -423,13 +426,15 @@ impl<R: Read> Splitter<R> {
         self.scanned = self.scanned.saturating_sub(bytes.len());
         self.line = self.line.saturating_sub(bytes.len());
         self.records += ends.len() as u64;
+        if self.split.is_multiline() {
+            self.lines += memchr::memchr_iter(b'\n', &bytes).count() as u64;
+        }
         Some(Chunk { bytes, ends, delimiter_len, unterminated, is_open: false })
     }
 
     /// Takes the next bytes of a record that is too long, of which `before` were returned. `None` if there are none in the buffer,
     /// or the record is over.
     fn take_excess(&mut self, before: u64) -> Option<Bytes> {
-        self.excess_name.get_or_insert_with(|| self.split.name_of(self.records + 1, &self.buffer));
         let delimiter_len = self.split.delimiter_len();
         let end = self.scan().first().map(|&end| end as usize);
         // Without an end, what may be the beginning of a delimiter is kept.
@@ -474,9 +479,11 @@ impl<R: Read> Splitter<R> {
 
     /// The record that is too long had so many bytes.
     fn end_excess(&mut self, size: u64, at_least: bool) {
-        self.records += 1;
-        let (name, limit) = (self.excess_name.take().unwrap_or_default(), self.limit);
-        self.failed = Some(InputError::TooLong { name, size, at_least, limit });
+        (self.records, self.lines) = (self.records + 1, self.lines + 1);
+        // Such a line is never one of several.
+        let (word, number) =
+            if self.split.is_multiline() { ("line", self.lines) } else { (self.split.word(), self.records) };
+        self.failed = Some(InputError::TooLong { word, number, size, at_least, limit: self.limit });
         (self.excess, self.has_more) = (None, true);
         self.rescan();
         self.is_done |= at_least;
@@ -659,9 +666,7 @@ mod tests {
                 assert_eq!(found(input, step), expected, "{input:?} {step}");
             }
             let long = "x".repeat(101);
-            assert!(
-                found(&format!("1\na\n2{long}\n3\n"), step).starts_with("1|arecord 2 (which begins \"2x")
-            );
+            assert!(found(&format!("1\na\n2{long}\n3\n"), step).starts_with("1|aline 3: it has"));
         }
         let lines = "no first line\n".repeat(100_000);
         let (pieces, _) = split(lines.as_bytes(), &stacks, 16 << 20, 1 << 20);
@@ -719,7 +724,7 @@ mod tests {
                         let word = at(delimiter).word();
                         assert_eq!(
                             error.unwrap(),
-                            format!("{word} 3 has {size} bytes; 8 is the most a record can have")
+                            format!("{word} 3: it has {size} bytes; 8 is the most a record can have")
                         );
                     }
                 }
@@ -746,7 +751,7 @@ mod tests {
                 }
                 assert_eq!(pieces, [b"a", b"b", b"c"], "{step}");
                 assert_eq!(excess, [b'x'; 109], "{step}");
-                assert!(errors.len() == 2 && errors[1].contains(" 13 has 100 bytes"), "{errors:?}");
+                assert!(errors.len() == 2 && errors[1].contains(" 13: it has 100 bytes"), "{errors:?}");
             }
         }
     }
@@ -755,7 +760,7 @@ mod tests {
     fn an_endless_record_is_refused() {
         let mut splitter = Splitter::new(io::repeat(b'x'), at(b"\n"), 1 << 20);
         let error = splitter.find_map(Result::err).unwrap().to_string();
-        assert!(error.starts_with("line 1 has at least "), "{error}");
+        assert!(error.starts_with("line 1: it has at least "), "{error}");
         assert!(splitter.next().is_none());
     }
 
@@ -766,7 +771,7 @@ mod tests {
         }
         let (pieces, error) = split(&[1; 2000], &Split::Whole, 1000, 10_000);
         assert!(pieces.is_empty());
-        assert_eq!(error.unwrap(), "record 1 has 2000 bytes; 1000 is the most a record can have");
+        assert_eq!(error.unwrap(), "record 1: it has 2000 bytes; 1000 is the most a record can have");
     }
 
     #[test]

@@ -122,9 +122,15 @@ pub(crate) fn at_node(text: String, target: &str) -> String {
     }
 }
 
-/// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl.
+/// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl, or asks for current values of the past.
 pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
+    let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
+    if error.kind() == clap::error::ErrorKind::ArgumentConflict && has("--current") && has("--until") {
+        let tip = "the values at an earlier time are --last 1 --each --until TIME";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        return error;
+    }
     if error.kind() != clap::error::ErrorKind::UnknownArgument || !words.iter().any(|word| word == "recv") {
         return error;
     }

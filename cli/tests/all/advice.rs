@@ -608,6 +608,7 @@ fn a_search_that_finds_nothing_names_the_likely_mistake_in_its_expression() {
     dir.run_with_stdin("send x", b"ERROR 7\n").success();
     for (filter, advice) in [
         ("payload contains 'ERROR|WARN'", "`matches` takes a regular expression"),
+        ("payload contains 'error'", "`icontains`"),
         (r"payload matches '\\d'", "are not doubled"),
         ("payload matches 'ERROR.*Timeout'", "(?s)"),
     ] {
@@ -673,4 +674,31 @@ fn an_alert_that_waits_for_a_first_level_is_told_the_pattern() {
     let dir = TestDir::new();
     dir.run_with_stdin("send s/a", b"1\n").success();
     dir.spawn("recv s --filter payload>30").wait_for_line("'s/**' receives s/a");
+}
+
+#[test]
+fn a_check_of_current_values_that_has_a_saved_position_warns_even_if_it_is_quiet() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"50\n").success();
+    let check = "recv x --current --no-follow --filter payload>30 --position at -q";
+    assert_eq!(dir.run(check).success().stderr, "");
+    assert_says(&dir.run(check).success().stderr, &["overrides --current"]);
+    assert_says(&dir.run("recv x --current --until 1m").code(2).stderr, &["--last 1 --each --until"]);
+}
+
+#[test]
+fn the_wait_for_a_file_ends_aloud_and_a_value_that_is_overwritten_gets_advice() {
+    let dir = TestDir::new();
+    let mut sender = dir.spawn("send x --follow now.json --listen none");
+    sender.wait_for_line("waiting for it");
+    dir.run("recv x --from earliest --no-follow --wait 1m").success();
+    fs::write(dir.path("now.json"), "21.5\n").unwrap();
+    sender.wait_for_line("now.json is there now");
+    dir.run("recv x --from earliest --count 1").success();
+    // Until the sender has seen that the first value is all, it names a loss.
+    wait_until("a value is overwritten", || {
+        fs::write(dir.path("now.json"), format!("{:?}\n", std::time::Instant::now())).unwrap();
+        std::thread::sleep(Duration::from_millis(300));
+        sender.stderr().contains("To send every value, append it").then_some(())
+    });
 }

@@ -106,7 +106,7 @@ fn a_pattern_that_matches_no_whole_payload_is_explained() {
     for (words, filter, why) in [
         (all, "payload ~ 'an*'", "something matched"),
         (all, "payload ~ '*err*' and size > 100", "the pattern matches anywhere"),
-        (all, "payload contains 'x'", "there is no pattern"),
+        (all, "payload icontains 'x'", "there is no pattern"),
         ("recv app --from latest --no-follow --filter", "payload ~ 'err*'", "no record was compared"),
     ] {
         assert_eq!(stderr(words, filter), "", "{why}");

@@ -82,7 +82,7 @@ fn a_line_above_the_limit_is_named_and_can_be_skipped_once() {
     append(&dir, "app.log", &[b"1\n", &long[..], b"2\n"].concat());
     for _ in 0..2 {
         let done = follow(&dir, "app.log").wait().code(1);
-        assert!(done.stderr.contains("app.log, line 2 has 16777217 bytes"), "{}", done.stderr);
+        assert!(done.stderr.contains("app.log, line 2: it has 16777217 bytes"), "{}", done.stderr);
         assert!(done.stderr.contains("--skip-invalid"), "{}", done.stderr);
     }
     let sender = follow(&dir, "app.log --skip-invalid=bad");
@@ -96,7 +96,7 @@ fn a_line_above_the_limit_is_named_and_can_be_skipped_once() {
     sender.wait_for_stdout(4);
     let done = stop(sender);
     assert_eq!(done.stderr.matches("skipped ").count(), 1, "{}", done.stderr);
-    assert!(done.stderr.contains("app.log, line 5 has"), "{}", done.stderr);
+    assert!(done.stderr.contains("app.log, line 5: it has"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n3\n4\n");
     assert!(fs::read(dir.path("bad")).unwrap() == [&long[..], &long].concat(), "each is kept once");
 }
@@ -245,7 +245,7 @@ fn a_line_that_grows_is_read_only_where_it_has_grown() {
     append(&dir, "app.log", b"\n2\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert!(done.stderr.contains("line 2 has 20971560 bytes"), "{}", done.stderr);
+    assert!(done.stderr.contains("line 2: it has 20971560 bytes"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n");
     assert_eq!(fs::metadata(dir.path("bad")).unwrap().len(), LONG as u64 + 41);
 }

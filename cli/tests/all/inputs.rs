@@ -81,9 +81,9 @@ fn an_invalid_line_is_named_and_can_be_skipped_and_kept() {
     fs::write(dir.path("in"), &long).unwrap();
     for (channel, words) in [("long", ""), ("resumed", "--resume")] {
         let done = send(&dir, &format!("{channel} in {words}")).code(1);
-        assert!(done.stderr.contains("line 2 has 16777217 bytes"), "{}", done.stderr);
+        assert!(done.stderr.contains("line 2: it has 16777217 bytes"), "{}", done.stderr);
         assert!(
-            done.stderr.contains("in, line 2 ") && done.stderr.contains("--skip-invalid"),
+            done.stderr.contains("in, line 2: ") && done.stderr.contains("--skip-invalid"),
             "{}",
             done.stderr
         );

@@ -191,3 +191,20 @@ fn a_pattern_that_matches_nothing_is_named_also_if_the_log_began_with_one_line()
     append(&dir, "b\nc\nd\ne\n");
     sender.wait_for_line("none of the first lines");
 }
+
+#[test]
+fn a_record_begins_after_the_nul_bytes_that_a_power_failure_leaves() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --multiline ^A", b"A1\n b\n\0\0A2\n").success();
+    assert_eq!(dir.run("recv x --from earliest --no-follow --format %S").success().lines(), ["5", "4"]);
+}
+
+#[test]
+fn a_line_that_is_too_long_is_named_by_its_line_number() {
+    for options in ["", "--resume"] {
+        let dir = TestDir::new();
+        std::fs::write(dir.path("a"), format!("A\n b\n c\nA\n d\n{}\nA\n", "x".repeat(17 << 20))).unwrap();
+        let said = dir.run(&format!("send x a --multiline ^A {options}")).code(1).stderr;
+        assert!(said.contains("line 6: it has"), "{options}: {said}");
+    }
+}

@@ -82,7 +82,7 @@ fn a_line_over_the_limit_is_refused_and_the_lines_before_it_are_sent() {
     input.extend(std::iter::repeat_n(b'x', LIMIT + 1));
     input.extend_from_slice(b"\nfour\n");
     let done = dir.run_with_stdin("send x", &input).code(1);
-    assert!(done.stderr.contains("line 3 has 16777217 bytes; 16777216 is the most"), "{}", done.stderr);
+    assert!(done.stderr.contains("line 3: it has 16777217 bytes; 16777216 is the most"), "{}", done.stderr);
     assert!(done.stderr.contains("Sent by this run: 2 lines, durable"), "{}", done.stderr);
     assert_same(
         &dir.run("recv x --from earliest --no-follow").success().stdout,

@@ -346,7 +346,7 @@ impl Connection {
                     self.send(StreamId::CONNECTION, &Message::Ping(now.0));
                     Ok(())
                 }
-                Deadline::Silence => Err(self.fail(ErrorCode::TIMEOUT, "nothing was heard after a PING")),
+                Deadline::Silence => Err(self.fail(ErrorCode::TIMEOUT, "the peer has stopped answering")),
                 Deadline::Handshake => Err(self.fail(ErrorCode::TIMEOUT, "the handshake took too long")),
             },
             _ => Ok(()),

@@ -124,6 +124,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line. A line that ends with CRLF needs \\r?$".to_owned());
     }
+    if text.starts_with("payload contains") && !text.contains("json.") && !text.contains("header.") {
+        return Some("`contains` tells upper from lower case; `icontains` does not".to_owned());
+    }
     (text.contains("json.") || text.contains("header.")).then(|| CHECK_FIELDS.to_owned())
 }
 

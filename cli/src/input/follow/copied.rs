@@ -10,7 +10,7 @@ use anyhow::Result;
 
 use super::current::Current;
 use super::edits::VALUE_LINES;
-use super::messages::{edited, emptied, gone, how_to_keep, replaced};
+use super::messages::{edited, emptied, gone, how_to_keep, overwritten, replaced};
 use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
@@ -153,6 +153,11 @@ impl Tail {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
                 // A sensor writes each value over the last.
+                false if current.line <= VALUE_LINES && !rotation::name(&self.path).ends_with(b".log") => {
+                    if !std::mem::replace(&mut self.has_mentioned_value, true) {
+                        self.options.status.warn(overwritten(&self.path));
+                    }
+                }
                 false
                     if current.line <= VALUE_LINES
                         && std::mem::replace(&mut self.has_mentioned_value, true) => {}

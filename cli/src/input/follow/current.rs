@@ -322,7 +322,13 @@ impl Current {
                     out(Step::Lost(text))?;
                     break;
                 }
-                Err(error) => {
+                Err(mut error) => {
+                    if let (InputError::TooLong { number, .. }, true) =
+                        (&mut error, options.split.is_multiline())
+                    {
+                        // Places count records.
+                        *number = self.lines_before()? + 1;
+                    }
                     let InputError::TooLong { size, at_least: false, .. } = error else {
                         return Err(error).with_context(|| self.path.display().to_string());
                     };
@@ -370,6 +376,18 @@ impl Current {
         }
         self.see(version);
         self.settle(options, options.pauses.place, out)
+    }
+
+    /// Counts the lines before `offset`, by reading them.
+    fn lines_before(&self) -> io::Result<u64> {
+        let (mut input, mut buffer, mut lines) =
+            (self.content.from(0)?.take(self.offset), vec![0; EXCESS], 0);
+        loop {
+            match input.read(&mut buffer)? {
+                0 => return Ok(lines),
+                len => lines += memchr::memchr_iter(b'\n', &buffer[..len]).count() as u64,
+            }
+        }
     }
 
     /// Says that the next records are of this file, and which columns they have.

@@ -92,6 +92,15 @@ pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {
     )
 }
 
+/// For a file that is as short as one with a sensor's current value.
+pub(super) fn overwritten(path: &Path) -> String {
+    format!(
+        "{} was emptied or overwritten: each new content is sent, but one that repeats or is soon overwritten can be missed. To send every value, \
+         append it to the file, or pipe it",
+        path.display()
+    )
+}
+
 pub(super) fn edited(log: &Path) -> String {
     format!(
         "{} was edited or replaced, and has lines that were read before. All its lines are sent: any that were sent already are in the \

@@ -266,6 +266,8 @@ pub(crate) struct Tail {
     unreadable: Option<i64>,
     /// The file that was empty when the last run saved its place there.
     was_empty: Option<Identity>,
+    /// See [`Beginning::is_awaited`].
+    is_awaited: bool,
     /// The user was told that a line waits for its end.
     has_mentioned_rest: bool,
     /// A warning was given that a file of one value was overwritten.
@@ -337,7 +339,7 @@ impl Tail {
 
     /// Begins with the first line of the file as it was when the command began, whatever was sent before.
     pub(crate) fn from_start(path: PathBuf, options: Options, beginning: Beginning) -> Tail {
-        let Beginning { past, time, history, versions, is_left, file, .. } = beginning;
+        let Beginning { past, time, history, versions, is_left, file, is_awaited, .. } = beginning;
         Tail {
             path,
             options,
@@ -358,6 +360,7 @@ impl Tail {
             upcoming: None,
             unreadable: None,
             was_empty: None,
+            is_awaited,
             has_mentioned_rest: false,
             has_mentioned_value: false,
             backup: Cell::new(None),

@@ -90,6 +90,9 @@ impl Tail {
         let Some((content, path)) = found else {
             return Ok(false);
         };
+        if std::mem::take(&mut self.is_awaited) && path == self.path {
+            self.options.status.tell(format_args!("{} is there now: sending it", self.path.display()));
+        }
         let (time, is_log) = (self.rotated_after, path == self.path);
         let first = Current::after(time.unwrap_or(i64::MAX), content, path, is_log)?;
         if let Some(time) = time.filter(|_| is_log)

@@ -171,6 +171,8 @@ pub(crate) struct Beginning {
     pub(crate) is_left: Arc<AtomicBool>,
     /// The file that the log was, in case it is deleted before it is read.
     pub(crate) file: Option<Content>,
+    /// There was no such file, and the user was told so.
+    pub(super) is_awaited: bool,
 }
 
 impl Beginning {
@@ -199,6 +201,7 @@ impl Beginning {
             rotated_len: rotated.iter().map(len).sum(),
             is_left: Arc::default(),
             file: None,
+            is_awaited: !path.exists(),
         })
     }
 
