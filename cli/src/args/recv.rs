@@ -85,6 +85,7 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
 the command runs again for each record after the position that --cursor or --position last saved.
 
 Loading a database:
+  For orders with an ID in the field id (for another name, change the three spellings in load.sh).
   Give each row a UNIQUE column, since a record can come again after a crash:
     sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body, epoch NOT NULL, pos, earlier, note)'
     netchan recv orders --from earliest --position orders.at --json --epoch \\
@@ -106,10 +107,11 @@ Loading a database:
             iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
           FROM (SELECT instr(earlier, excluded.body) AS old))
         WHERE body <> excluded.body
-      RETURNING iif(note NOT NULL, 'order ' || id || note || char(10), '')\"
+      RETURNING iif(id LIKE '%:' || epoch || ':%', 'no ID in ' || body || char(10),
+        iif(note NOT NULL, 'order ' || id || note || char(10), ''))\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
-JSON with NaN or Infinity is stored under its key, if it has one. If your IDs have another name, change the script. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
+another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is printed, and stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+JSON with NaN or Infinity is stored under its key, if it has one. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
 need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):

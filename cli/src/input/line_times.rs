@@ -192,7 +192,7 @@ impl LineTimes {
             (self.counts.before == 1, "such lines get the time of the line before")
         } else {
             self.counts.none += 1;
-            (self.run == 1, "the lines up to the first time are sent without an event time")
+            (self.run == 1, "until a line has a valid time, lines are sent without an event time")
         };
         if let Some(why) = garbled {
             self.warning = Some(format!("{why}; {effect}"));

@@ -89,7 +89,12 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let replaced = shell(&dir, &commands.replace("netchan", "$NC")).success().lines();
     assert_eq!(
         replaced,
-        ["order 7 replaced by {\"ID\":7,\"again\":1}", "order 7 is not changed back to {\"id\":7}"]
+        [
+            "order 7 replaced by {\"ID\":7,\"again\":1}",
+            "no ID in {\"id",
+            "no ID in /w==",
+            "order 7 is not changed back to {\"id\":7}"
+        ]
     );
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);

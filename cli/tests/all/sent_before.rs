@@ -526,3 +526,20 @@ fn a_plain_send_between_two_runs_is_not_repeated_and_hides_no_rotated_lines() {
         assert_eq!(received(&dir), expected);
     }
 }
+
+#[test]
+fn a_file_of_which_all_was_skipped_can_be_corrected() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.csv --resume --csv --key-field id --skip-invalid";
+    shell(&dir, &format!(r"printf 'order,item\n1,a\n' >a.csv; {send}")).code(1);
+    assert_eq!(run(&dir, &format!("sed -i s/order/id/ a.csv; {send}; {send}")), "");
+    assert_eq!(received(&dir), r#"{"id":"1","item":"a"}"#);
+}
+
+#[test]
+fn an_empty_log_that_has_left_its_directory_is_named() {
+    let (dir, _node, _) = with_node();
+    run(&dir, ": >a.log; $NC send x a.log --resume; echo 1 >>a.log; mkdir old; mv a.log old; echo 2 >a.log");
+    assert!(run(&dir, "$NC send x a.log --resume").contains("olddir"));
+    assert_eq!(run(&dir, "$NC send x a.log --resume"), "");
+}

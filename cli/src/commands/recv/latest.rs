@@ -130,9 +130,9 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
     }
 }
 
-/// After a range of times: says so if the records have event times, which may have been meant.
+/// After `--since`: says so if the records have event times, which may have been meant.
 pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
-    if args.start.since.is_none() || args.until.is_none() || args.by.is_some() || args.via.is_some() {
+    if args.start.since.is_none() || args.by.is_some() || args.via.is_some() {
         return;
     }
     let mut latest = Vec::new();

@@ -104,7 +104,12 @@ impl Names {
 
     /// Says if the format prints JSON fields, and this object has none of them.
     pub(super) fn blank(&self, record: &Record) -> Option<String> {
-        let json: Value = serde_json::from_slice(&record.payload).ok().filter(Value::is_object)?;
+        // NaN is no JSON, and is printed as nothing, like null.
+        let text = String::from_utf8_lossy(&record.payload);
+        let text = ["NaN", "-Infinity", "Infinity"]
+            .iter()
+            .fold(text.into_owned(), |text, word| text.replace(word, "null"));
+        let json: Value = serde_json::from_str(&text).ok().filter(Value::is_object)?;
         let first = self.printed.first()?.join(".");
         let is_blank = self.printed.iter().all(|path| value_at(&json, path).is_null());
         is_blank.then(|| format!("the current value has nothing in the field {first}"))

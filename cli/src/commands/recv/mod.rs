@@ -218,12 +218,14 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             .tell(format_args!("{}: continuing at the saved position, which overrides --from", args.target));
     }
     if args.current && continues {
-        let text = format!(
-            "{}: continuing at the saved position, which overrides --current: leave out --position and --cursor to get all current values",
-            args.target
-        );
-        // A check that cannot fire looks like one that finds all well.
-        if args.no_follow && args.filter.is_some() { status.warn(text) } else { status.tell(text) }
+        let text = format!("{}: continuing at the saved position, which overrides --current", args.target);
+        let advice = "leave out --position and --cursor to get all current values";
+        match (args.no_follow, &args.filter) {
+            // A check that cannot fire looks like one that finds all well.
+            (true, Some(_)) => status.warn(format_args!("{text}: {advice}")),
+            (_, None) if args.exec.is_none() => status.tell(format_args!("{text}: {advice}")),
+            _ => status.tell(text),
+        }
     } else if ignores_start && args.start.last.is_some() {
         status.say(format_args!("{}: continuing at the saved position, which overrides --last", args.target));
     }

@@ -122,6 +122,8 @@ impl Continuing<'_> {
                 });
                 if let Some(sent) = &sent {
                     let has_place = known.is_in(&path);
+                    known.is_rejected =
+                        known.sequence == 0 && rejected.as_ref().is_some_and(Rejected::is_set);
                     known.is_replaced = !has_place && sent.is_replaced(&options);
                     known.is_edited = has_place && options.follows && sent.is_edited();
                 }

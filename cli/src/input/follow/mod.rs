@@ -182,6 +182,8 @@ pub(crate) struct Known {
     pub(crate) is_replaced: bool,
     /// It is a followed export that has the place, but other rows before it.
     pub(crate) is_edited: bool,
+    /// All lines before the place were skipped as invalid.
+    pub(crate) is_rejected: bool,
 }
 
 impl Known {

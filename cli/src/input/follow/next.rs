@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::current::Current;
+use super::identity::Identity;
 use super::past::Mark;
 use super::rotation::name_after_gzip;
 use super::series::Series;
@@ -104,6 +105,7 @@ impl Tail {
         self.report_gone(&first, is_log, out)?;
         let beside = self.past.newest(&self.path, &self.options.files)?;
         // An empty file cannot be recognised once it is compressed or copied, and no older one shows that none is missing.
+        let was_there = self.was_empty.is_some_and(|file| file != Identity(0));
         let may_be_gone = self.was_empty.take().is_some_and(|file| !file.is_of(&first.content));
         if may_be_gone && !is_log && beside.is_none() && !first.head.is_empty() {
             self.options.status.tell(format_args!(
@@ -111,6 +113,18 @@ impl Tail {
                  meanwhile, their lines were not sent",
                 self.path.display(),
                 first.path.display()
+            ));
+        }
+        if may_be_gone
+            && was_there
+            && is_log
+            && beside.is_none()
+            && !rows::is_export(&self.path, &self.options)
+        {
+            self.options.status.warn(format_args!(
+                "{} was empty at the last run, and is another file now, with no rotated one beside it. If the old one got lines and was moved away, as \
+                 by logrotate's olddir, they were not sent: send that file alone",
+                self.path.display()
             ));
         }
         self.current = Some(Current { beside, ..first });

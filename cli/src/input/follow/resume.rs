@@ -224,7 +224,9 @@ impl Tail {
                         self.set_past(Some(&place)).with_context(what)?;
                         return Ok(Start::default());
                     }
-                    self.miss(&place, place.line + next.saturating_sub(sequence), known.is_replaced)?;
+                    let lines =
+                        if known.is_rejected { 0 } else { place.line + next.saturating_sub(sequence) };
+                    self.miss(&place, lines, known.is_replaced)?;
                     return Ok(Start::default());
                 };
                 if known.is_edited && current.path == self.path {
