@@ -543,3 +543,19 @@ fn an_empty_log_that_has_left_its_directory_is_named() {
     assert!(run(&dir, "$NC send x a.log --resume").contains("olddir"));
     assert_eq!(run(&dir, "$NC send x a.log --resume"), "");
 }
+
+#[test]
+fn a_change_of_the_source_or_a_plain_send_loses_no_line() {
+    for (script, expected) in [
+        ("echo 1 >a; r; mv a a.1; echo 2 >a; r; echo late >>a.1; echo 3 >>a; s; r", "1 2 2 3 late"),
+        ("echo 1 >a; r --json --skip-invalid || true; r --source B", "1"),
+        ("echo 1 >a; r --source A; rm a; sleep 0.02; seq 2 >a; r --source B", "1 1 2"),
+        ("echo 1 >a; r --source A; echo 2 >>a; mv a a.1; echo 3 >a; s; r --source B", "1 3 2 3"),
+        ("echo 1 >a; r --source A; echo 2 >>a; s; r --source A", "1 1 2"),
+        ("echo 1 >a; r --source A; r --source B; echo 2 >>a; r --source A; r --source B", "1 2"),
+    ] {
+        let dir = TestDir::new();
+        run(&dir, &format!(r#"s() {{ $NC send x a "$@"; }}; r() {{ s --resume "$@"; }}; {script}"#));
+        assert_eq!(received(&dir), expected, "{script}");
+    }
+}

@@ -6,7 +6,9 @@ use anyhow::{Result, ensure};
 
 use super::continuing::Continuing;
 use super::logs::saved_place;
+use super::rejected::Rejected;
 use super::sender::ChannelSender;
+use crate::args;
 use crate::input::follow::{Backlog, Beginning, Known, Log, Place, SentLog};
 use crate::terminal::units::counted;
 
@@ -48,8 +50,7 @@ impl Continuing<'_> {
         unreached: Option<&str>,
     ) -> Result<Option<Earlier>> {
         let looks = |own: &&mut SentLog| {
-            !self.from_start
-                && (known.note.is_empty() || own.was_left() || own.has_once() && known.is_in(&own.path))
+            !self.from_start && (known.note.is_empty() || own.was_left() || self.has_plain_send(&own.path))
         };
         let Some(own) = own.filter(looks) else { return Ok(None) };
         let (log, options) = (own.path.clone(), &self.options);
@@ -58,10 +59,9 @@ impl Continuing<'_> {
             is_continued,
         };
         let mut lists = own.others();
-        // A source says by itself which paths are the same.
-        lists.retain(|list| self.channel.args.source.is_none() || list.path == log);
-        // A plain `send` has not finished the rotated files.
-        lists.retain(|list| !list.is_once() || known.note.is_empty() || known.is_in(&log));
+        // A source says by itself which paths are the same, and that a new file may begin like the last one.
+        lists.retain(|list| self.channel.args.source.is_none() || list.has_same_file_at(&log, options));
+        lists.retain(|list| !Rejected::of(list, self.channel.args).is_set());
         let mut found = Vec::new();
         for list in &mut lists {
             if list.last_place_in(&log, &options.split, &options.files).is_some() && !list.is_followed() {
@@ -69,17 +69,30 @@ impl Continuing<'_> {
                 found.extend(list.place_in(&log, options).map(|place| (place, list.clone())));
             }
         }
-        let reached = own.place_in(&log, options).map(|place| place.progress());
-        found.retain(|(place, _)| Some(place.progress()) > reached);
-        if let Some((place, list)) = found.into_iter().max_by_key(|(place, _)| place.progress()) {
-            self.mention_earlier(&log, &list, None);
-            let is_continued = !list.is_once();
-            if is_continued {
-                list.set_left();
+        found.sort_by_key(|(place, _)| place.progress());
+        let (mut plain, mut runs): (Vec<_>, Vec<_>) = found.into_iter().partition(|(_, list)| list.is_once());
+        runs.iter().for_each(|(_, list)| list.set_left());
+        let reached = own.place_in(&log, options);
+        let is_later =
+            |place: &Place, than: Option<&Place>| Some(place.progress()) > than.map(Place::progress);
+        let run = runs.pop().filter(|(place, _)| is_later(place, reached.as_ref()));
+        let before = run.as_ref().map(|(place, _)| place).or(reached.as_ref()).cloned();
+        // A plain `send` has finished no rotated file, and knows none that may get late lines.
+        let plain = plain.pop().and_then(|(end, list)| match &before {
+            None => known.note.is_empty().then_some((end, list)),
+            Some(before) => (is_later(&end, Some(before)) && Known::local(before.note(0)).is_in(&log))
+                .then(|| (before.clone().at(&end, &log), list)),
+        });
+        if let Some((place, list)) = plain.as_ref().or(run.as_ref()) {
+            self.mention_earlier(&log, list, None);
+            let earlier = continuing(place.clone(), before.is_some());
+            if let Some((_, list)) = run {
                 Backlog::copy(list.saved(), own.saved());
+                own.inherit(list);
+            } else if let (None, Some((_, list))) = (before, plain) {
+                own.inherit(list);
             }
-            own.inherit(list);
-            return Ok(Some(continuing(place, is_continued)));
+            return Ok(Some(earlier));
         }
         let begins_earlier = beginning.rotated_len > 0
             || unreached.is_some_and(|note| !Known::local(note.to_owned()).is_in(&log));
@@ -104,6 +117,12 @@ impl Continuing<'_> {
             beginning.place(&log, &options.files, &options.split)?.at(&part.end, &log),
             false,
         )))
+    }
+
+    /// Returns whether `log` was also sent without `--resume` and `--follow`, and so without a source.
+    fn has_plain_send(&self, log: &Path) -> bool {
+        let plain = args::Send { source: None, ..self.channel.args.clone() };
+        saved_place(log, &plain, self.channel.target).is_some_and(SentLog::has_once)
     }
 
     /// Asks the channel about the producer of a list, which takes it from any sender that has it.

@@ -83,6 +83,14 @@ impl SentLog {
         }
     }
 
+    /// Returns whether it is a list of `log`, and its last file is still there: that very file, not one that begins alike. Blocks.
+    pub(crate) fn has_same_file_at(&self, log: &Path, options: &Options) -> bool {
+        let is_same = |(last, content): (&SentFile, Option<Content>)| {
+            content.is_some_and(|content| content.is_gzip || last.place.file.is_surely_of(&content))
+        };
+        self.path == log && self.holder(log, &options.split, &options.files).is_some_and(is_same)
+    }
+
     /// The number of its file with which `file` begins, the longest one. Blocks.
     pub(crate) fn start_of(&self, file: &Path, split: &Split) -> Option<(usize, Content)> {
         let content = Content::open(file, *split != Split::Whole).ok()?;

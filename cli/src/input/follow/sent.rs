@@ -159,9 +159,9 @@ impl SentLog {
         self.checksum.is_some()
     }
 
-    /// Returns whether its log was also sent without `--resume` and `--follow`.
-    pub(crate) fn has_once(&self) -> bool {
-        self.saved.clone().beside(ONCE).modified().is_some()
+    /// Returns whether the log whose place is `saved` there was sent without `--resume` and `--follow`.
+    pub(crate) fn has_once(saved: SavedPlace) -> bool {
+        saved.beside(ONCE).modified().is_some()
     }
 
     /// Returns whether no file that was sent is missing.
