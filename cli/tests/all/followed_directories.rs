@@ -250,14 +250,20 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     sender.wait_for_line("orders.csv.bak is not followed");
     fs::create_dir(dir.path("logs/2027")).unwrap();
     sender.wait_for_line("2027 is not followed");
-    // As wget names a second download.
+    // As wget names a second download. File times move in steps.
+    std::thread::sleep(std::time::Duration::from_millis(20));
     append(&dir, "download.tmp", "id\n2\n");
     rename(&dir, "download.tmp", "orders.csv.1");
-    sender.wait_for_line("orders.csv.1 is not followed");
+    wait_for(&dir, "x", "1 2 id id");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
     sender.wait_for_line("copy.csv has only lines that");
-    wait_for(&dir, "x", "1 1 id id");
+    wait_for(&dir, "x", "1 1 2 id id id");
     assert_eq!(sender.kill().stderr.lines().count(), 5);
+    // The next run knows that it is no rotation.
+    fs::write(dir.path("logs/orders.csv"), "id\n3\n").unwrap();
+    let sender = follow(&dir, "logs");
+    wait_for(&dir, "x", "1 1 2 3 id id id id");
+    sender.kill();
     assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));
 }
 
@@ -741,4 +747,20 @@ fn the_last_row_of_an_old_export_comes_before_the_next_export() {
         .success();
     let _sender = follow(&dir, "logs --csv --key-field id --complete");
     assert_eq!(dir.run("recv x --from earliest --count 3 --format %k").success().lines(), ["1", "2", "3"]);
+}
+
+#[test]
+fn a_run_that_never_reaches_the_node_names_the_versions_that_only_it_has() {
+    let dir = with_directory();
+    let mut sender = dir.spawn(&format!("send 127.0.0.1:{}/x --follow logs", free_port()));
+    sender.wait_for_line("retrying");
+    let mut row = 0;
+    wait_until("two versions are kept", || {
+        row += 1;
+        fs::write(dir.path("logs/a.csv"), format!("id\n{row}\n")).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(500));
+        sender.stderr().contains("earlier versions are kept").then_some(())
+    });
+    sender.signal("TERM");
+    sender.wait_for_line("a.csv is replaced, and earlier versions are not sent yet");
 }

@@ -44,11 +44,27 @@ pub(super) type Paths = watch::Receiver<Arc<[PathBuf]>>;
 
 /// The logs that have appeared, and for which the channel has not answered yet.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Unopened(Arc<Mutex<BTreeSet<PathBuf>>>);
+pub(super) struct Unopened {
+    paths: Arc<Mutex<BTreeSet<PathBuf>>>,
+    /// The copies of exports, also of those from the start.
+    versions: Arc<Mutex<BTreeMap<PathBuf, Versions>>>,
+}
 
 impl Unopened {
     pub(super) fn paths(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add_versions(&self, input: &TailInput) {
+        let mut all = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(input.log.path.clone(), input.beginning.versions.clone());
+        all.retain(|_, versions| versions.is_open());
+    }
+
+    /// The exports of which only this command has earlier versions.
+    pub(super) fn replaced(&self) -> Vec<PathBuf> {
+        let all = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter(|(_, versions)| versions.has_earlier()).map(|(log, _)| log.clone()).collect()
     }
 }
 
@@ -280,6 +296,7 @@ impl Scanner {
                     let mut input = self.look(log, known_as, &logs)?.skipping(skipped);
                     input.beginning.file = Content::open(&input.log.path, true).ok();
                     self.is_left.insert(input.log.path.clone(), Arc::clone(&input.beginning.is_left));
+                    self.unopened.add_versions(&input);
                     Found::New(Box::new(input))
                 }
             });

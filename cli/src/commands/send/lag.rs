@@ -67,6 +67,7 @@ impl Lag {
         status: Status,
     ) -> Result<Lag> {
         let Some(tails) = tails else { return Ok(Lag { files: Arc::default(), unopened }) };
+        tails.iter().for_each(|tail| unopened.add_versions(tail));
         let files = tails.iter().map(|tail| File::new(tail.log.path.clone(), tail.place.clone()));
         let lag = Lag { files: Arc::new(Mutex::new(files.enumerate().collect())), unopened };
         let mut asked = signal(SignalKind::user_defined1())?;
@@ -197,12 +198,17 @@ impl Lag {
         }
     }
 
-    /// Returns whether a log is gone of which nothing was sent.
+    /// Returns whether a log is gone or replaced of which nothing was sent.
     pub(super) fn has_gone(&self) -> bool {
-        !self.unopened_logs(false).is_empty()
+        !self.unopened_logs(false).is_empty() || !self.unopened.replaced().is_empty()
     }
 
     fn mention_gone(&self, status: Status) {
+        if let Some(files) = files_are(&self.unopened.replaced()) {
+            status.warn(format_args!(
+                "{files} replaced, and earlier versions are not sent yet: when this command ends, they are lost"
+            ));
+        }
         if let Some(files) = files_are(&self.unopened_logs(false)) {
             status.warn(format_args!(
                 "{files} gone, and not sent yet: when this command ends, such files are lost"

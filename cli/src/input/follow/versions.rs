@@ -80,6 +80,16 @@ impl Versions {
         self.copies().take().map(|copies| (copies.all, copies.reached))
     }
 
+    /// Returns whether copies are still made.
+    pub(crate) fn is_open(&self) -> bool {
+        self.copies().is_some()
+    }
+
+    /// Returns whether it has the copy of a version that another one has replaced.
+    pub(crate) fn has_earlier(&self) -> bool {
+        self.copies().as_ref().is_some_and(|copies| copies.all.len() > 1)
+    }
+
     /// Bytes that the copies count as.
     pub(super) fn len(&self) -> u64 {
         self.copies()
