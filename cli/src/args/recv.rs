@@ -91,26 +91,26 @@ Loading a database:
     netchan recv orders --from earliest --position orders.at --json --epoch \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
-    sqlite3 -newline '' -cmd '.timeout 5000' shop.db \"INSERT INTO orders (id, body, epoch, pos)
-      SELECT coalesce(nullif(trim(iif(json_valid(body),
-          coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
-          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL))), ''),
-        r ->> 'position'),
-        body, r ->> 'epoch', r ->> 'offset'
-      FROM (SELECT value AS r,
+    sqlite3 -newline '' -cmd '.timeout 5000' shop.db \"WITH
+      lines AS (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
-        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'))
-      WHERE body IS NOT ''
-      ON CONFLICT (id) DO UPDATE
-        SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
-            iif(old, earlier, coalesce(earlier || char(10), '') || body),
-            iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
-          FROM (SELECT instr(earlier, excluded.body) AS old))
+        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']')),
+      named AS (SELECT *, nullif(trim(iif(json_valid(body),
+          coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
+          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
+        FROM lines)
+      INSERT INTO orders (id, body, epoch, pos, note)
+      SELECT coalesce(id, r ->> 'position'), body, r ->> 'epoch', r ->> 'offset',
+        iif(id IS NULL, 'no ID in ' || body, NULL)
+      FROM named WHERE body IS NOT ''
+      ON CONFLICT (id) DO UPDATE SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
+          iif(old, earlier, coalesce(earlier || char(10), '') || body),
+          'order ' || id || iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
+          FROM (SELECT instr(char(10) || earlier, char(10) || excluded.body) AS old))
         WHERE body <> excluded.body
-      RETURNING iif(id LIKE '%:' || epoch || ':%', 'no ID in ' || body || char(10),
-        iif(note NOT NULL, 'order ' || id || note || char(10), ''))\"
+      RETURNING coalesce(note || char(10), '')\"
   This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is printed, and stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
+another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time, or set `earlier` to NULL before you send the old body again. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is printed, and stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
 JSON with NaN or Infinity is stored under its key, if it has one. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
   `netchan send --csv` makes such JSON of the rows of a CSV file.
   If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \

@@ -201,7 +201,7 @@ pub(crate) fn name_of_original(copy: &Path) -> Option<PathBuf> {
 pub(crate) fn cannot_read(path: &Path) -> String {
     let advice = match path.exists() {
         false if path.as_os_str().as_encoded_bytes().contains(&b'*') => {
-            " (only --follow takes a pattern in quotes; without quotes, the shell found no such file)"
+            " (if the pattern is in quotes, remove them: only --follow takes it so. Otherwise no file matches)"
         }
         false
             if !path

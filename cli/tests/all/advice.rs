@@ -658,7 +658,7 @@ fn a_current_value_that_cannot_be_compared_with_a_limit_is_named() {
         ("46 C", "payload > 30", "no number in payload"),
         ("ERROR", "json.t < 10m ago", "no time in json.t"),
         (r#"{"pm2.5":null}"#, r#"json."pm2.5" > 30"#, r#"no number in json."pm2.5""#),
-        (r#"{"v":[]}"#, "json.v[0] > 30", "no number in json.v[0]"),
+        (r#"{"v":{"0":5}}"#, r#"json.v."0" > 30"#, ""),
         ("21", "payload > 30 or json.v > 30", ""),
         (r#"{"wet":5}"#, "json.celsius > 30 or json.wet > 80", ""),
         ("46 C", "not payload <= 30", ""),
@@ -701,4 +701,21 @@ fn the_wait_for_a_file_ends_aloud_and_a_value_that_is_overwritten_gets_advice() 
         std::thread::sleep(Duration::from_millis(300));
         sender.stderr().contains("To send every value, append it").then_some(())
     });
+}
+
+#[test]
+fn the_other_clock_is_named_only_if_it_selects_other_records() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time now", b"{\"v\":1}\n").success();
+    dir.run_with_stdin("send x --event-time 2020-01-01T12:00Z", b"{\"v\":2}\n").success();
+    for (words, is_named) in [
+        ("--since 1h", true),
+        ("--since 1h -q", false),
+        ("--since 1h --filter json.v<2", false),
+        ("--since 1h --filter json.v>9", false),
+        ("--since 1h --filter json.v>9 -q", false),
+    ] {
+        let said = dir.run(&format!("recv x --no-follow {words}")).success().stderr;
+        assert!(if is_named { said.contains("--by event-time") } else { said.is_empty() }, "{words}: {said}");
+    }
 }

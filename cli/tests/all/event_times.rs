@@ -177,9 +177,10 @@ fn a_leap_second_and_ten_decimal_places_are_read_in_lines_as_everywhere() {
 #[test]
 fn a_range_without_records_is_said_to_go_by_the_time_of_sending_if_they_have_event_times() {
     let dir = TestDir::new();
-    dir.run_with_stdin("send with --event-time now --listen none", b"a\n").success();
+    dir.run_with_stdin("send with --listen none", b"a\n").success();
     dir.run_with_stdin("send without --listen none", b"a\n").success();
     let between = jiff::Timestamp::now().as_millisecond() + 1;
+    dir.run_with_stdin(&format!("send with --event-time {between} --listen none"), b"b\n").success();
     for (channel, has_advice) in [("with", true), ("without", false)] {
         let done = dir.run(&format!("recv {channel} --since {between} --until {}", between + 1)).success();
         assert_eq!(done.stderr.contains("--by event-time"), has_advice, "{}", done.stderr);

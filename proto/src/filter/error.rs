@@ -77,7 +77,10 @@ impl fmt::Display for FilterProblem {
             FilterProblem::PatternTooLong => {
                 write!(f, "a pattern has at most {MAX_FILTER_PATTERN} elements")
             }
-            FilterProblem::InvalidRegex => write!(f, "expected a regular expression, such as 'err(or)?'"),
+            FilterProblem::InvalidRegex => write!(
+                f,
+                "expected a regular expression, such as 'err(or)?': put \\ before a ( or [ that is meant as text. Look-around and back-references are not supported"
+            ),
             FilterProblem::RegexTooLarge => write!(
                 f,
                 "the regular expressions are too complex (more than {MAX_FILTER_REGEX} bytes when compiled): \

@@ -85,13 +85,14 @@ pub(super) fn unreadable(record: &Record, terms: &[Term]) -> Option<Unreadable> 
 /// The payload or one of its fields, as a filter has it.
 fn spelling(field: &Field) -> Option<String> {
     let step = |name: &String| match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        true if name.parse::<u32>().is_ok() => format!("[{name}]"),
-        true => format!(".{name}"),
-        false => format!(".{name:?}"),
+        // It may be an index or a name.
+        true if name.parse::<u32>().is_ok() => None,
+        true => Some(format!(".{name}")),
+        false => Some(format!(".{name:?}")),
     };
     match field {
         Field::Payload => Some("payload".into()),
-        Field::Json(path) => Some(format!("json{}", path.iter().map(step).collect::<String>())),
+        Field::Json(path) => Some(format!("json{}", path.iter().map(step).collect::<Option<String>>()?)),
         _ => None,
     }
 }

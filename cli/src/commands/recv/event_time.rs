@@ -3,7 +3,7 @@
 //! A channel is ordered by the time at which records were added, so that event times can only be compared record by record: by a
 //! filter, at the channel's node.
 
-use netchan::{Filter, Timestamp};
+use netchan::{Filter, Node, Start, Timestamp};
 
 use super::source::is_future;
 use crate::args::time::{self, When};
@@ -51,6 +51,21 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
     args.filter = Some(filter(since, until, args.filter.as_ref())?);
     args.by = Some(By::Time);
     Ok(args)
+}
+
+/// Returns whether `--by event-time` would select other records, of those that were sent from `--since` on; with `--until`, of all. `None` if
+/// the node cannot tell.
+pub(super) async fn selects_others(node: &Node, args: &args::Recv) -> Option<bool> {
+    let now = time::now();
+    let (since, until) = (args.start.since?.at(now), args.until.map(|until| until.at(now)));
+    let by_event = filter(Some(since), until, None).ok()?;
+    let by_time =
+        format!("time >= {since}{}", until.map(|at| format!(" and time < {at}")).unwrap_or_default());
+    let other = args.filter.as_ref().map(|other| format!(" and ({})", other.text())).unwrap_or_default();
+    let differs = format!("(({0}) and not ({by_time}) or {by_time} and not ({0})){other}", by_event.text());
+    let start = if until.is_some() { Start::Earliest } else { Start::Time(since) };
+    let receiver = node.receiver_of(&args.target).from(start).filter(differs).follow(false);
+    Some(receiver.open().await.ok()?.recv().await.ok()?.is_some())
 }
 
 fn check(args: &args::Recv) -> Result<(), String> {

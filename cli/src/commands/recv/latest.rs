@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::current::{self, Unreadable};
+use super::event_time;
 use super::misspelt::Names;
 use super::notices::ANSWER_TIME;
 use crate::args;
@@ -130,14 +131,19 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
     }
 }
 
-/// After `--since`: says so if the records have event times, which may have been meant.
+/// After `--since`: says so if event times, which may have been meant, select other records.
 pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
     if args.start.since.is_none() || args.by.is_some() || args.via.is_some() {
         return;
     }
     let mut latest = Vec::new();
     let _ = timeout(ANSWER_TIME, add_latest(node, args, false, &mut latest)).await;
-    if latest.iter().any(|(_, record)| record.event_time().is_some()) {
+    // In a long channel the search may not end in time.
+    let differs = async {
+        let found = timeout(ANSWER_TIME, event_time::selects_others(node, args)).await;
+        found.ok().flatten().unwrap_or(args.until.is_some())
+    };
+    if latest.iter().any(|(_, record)| record.event_time().is_some()) && differs.await {
         let found = if is_empty { "nothing was found" } else { "these records were selected" };
         status.tell(format_args!(
             "{found} by the time of sending; --by event-time goes by the times in the lines, and --by time hides this notice"

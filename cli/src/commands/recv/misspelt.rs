@@ -90,7 +90,7 @@ impl Names {
 
     /// Returns the reasons why the filter or the format does not apply to a channel's latest record.
     pub(super) fn hints(&self, record: &Record) -> Vec<String> {
-        let json = serde_json::from_slice(&record.payload).unwrap_or(Value::Null);
+        let json = serde_json::from_str(&String::from_utf8_lossy(&record.payload)).unwrap_or(Value::Null);
         let is_filtered = |path: &&Vec<String>| {
             self.terms.iter().any(|term| matches!(&term.field, Field::Json(own) if own == *path))
         };

@@ -192,16 +192,16 @@ impl Columns {
         fields(row, self.separator, self.is_padded)
     }
 
-    /// Returns whether several lines of a row have as many separators as the header. Prose has a space after them.
+    /// Returns whether a row has several lines, and over two thirds of them have as many separators as the header. Prose has a space after them.
     pub(super) fn fit_lines_of(&self, row: &[u8]) -> bool {
         let fits = |line: &&[u8]| {
             let mut fields = line.split(|byte| *byte == self.separator);
             fields.clone().count() == self.names.len()
                 && (self.is_padded || !fields.any(|field| field.starts_with(b" ")))
         };
-        self.names.len() > 1
-            && row.contains(&b'\n')
-            && row.split(|byte| *byte == b'\n').filter(fits).count() > 1
+        let lines = || row.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        let fitting = || lines().filter(fits).count();
+        self.names.len() > 1 && row.contains(&b'\n') && fitting() > 1 && 3 * fitting() > 2 * lines().count()
     }
 
     /// Returns whether `fields` are the names. Those that are `given` on the command line may have another case.

@@ -183,7 +183,7 @@ impl Receiving {
             && self.batch.is_empty()
             && self.source.positions().iter().any(has_passed)
         {
-            self.status.warn(format_args!("no record matched the filter: {advice}"));
+            self.status.tell(format_args!("no record matched the filter: {advice}"));
         }
     }
 
