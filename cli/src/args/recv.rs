@@ -85,38 +85,33 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
 the command runs again for each record after the position that --cursor or --position last saved.
 
 Loading a database:
-  For orders with an ID in the field id (for another name, change the three spellings in load.sh).
-  Give each row a UNIQUE column, since a record can come again after a crash:
-    sqlite3 shop.db 'CREATE TABLE orders (id TEXT UNIQUE, body, epoch NOT NULL, pos, earlier, note)'
-    netchan recv orders --from earliest --position orders.at --json --epoch \\
+  This loads orders into SQLite by their field id, each once, though a record can come again:
+    netchan recv orders --from earliest --position orders.at --json \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
-    sqlite3 -newline '' -cmd '.timeout 5000' shop.db \"WITH
-      lines AS (SELECT value AS r,
-          trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS body
-        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']')),
-      named AS (SELECT *, nullif(trim(iif(json_valid(body),
-          coalesce(body ->> 'id', body ->> 'ID', body ->> 'Id'),
-          iif(body LIKE '%NaN%' OR body LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
-        FROM lines)
-      INSERT INTO orders (id, body, epoch, pos, note)
-      SELECT coalesce(id, r ->> 'position'), body, r ->> 'epoch', r ->> 'offset',
-        iif(id IS NULL, 'no ID in ' || body, NULL)
-      FROM named WHERE body IS NOT ''
+    sqlite3 -bail -newline '' -cmd '.timeout 5000' shop.db \"BEGIN IMMEDIATE;
+    CREATE TABLE IF NOT EXISTS orders (id TEXT UNIQUE, body, earlier, note);
+    CREATE TABLE IF NOT EXISTS rejects (time NOT NULL, pos, body, UNIQUE (time, pos));
+    CREATE TEMP TABLE batch AS SELECT r, iif(json_valid(line), json(line), line) AS body,
+        nullif(trim(iif(json_valid(line), coalesce(line ->> 'id', line ->> 'ID', line ->> 'Id'),
+          iif(line LIKE '%NaN%' OR line LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
+      FROM (SELECT value AS r,
+          trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS line
+        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'));
+    INSERT INTO rejects SELECT r ->> 'time', r ->> 'offset', body FROM batch
+      WHERE id IS NULL AND body IS NOT '' ON CONFLICT DO NOTHING
+      RETURNING 'rejected, since it has no ID or is no JSON: ' || body || char(10);
+    INSERT INTO orders (id, body) SELECT id, body FROM batch WHERE id NOT NULL
       ON CONFLICT (id) DO UPDATE SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
           iif(old, earlier, coalesce(earlier || char(10), '') || body),
           'order ' || id || iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
           FROM (SELECT instr(char(10) || earlier, char(10) || excluded.body) AS old))
         WHERE body <> excluded.body
-      RETURNING coalesce(note || char(10), '')\"
-  This removes a carriage return, a byte-order mark and empty lines. JSON such as {\"id\":7} is stored under its ID. If that ID comes again with \
-another body, as from a corrected export or after a row that was cut off, the new one wins, and `earlier` keeps what was replaced. A body that was replaced never comes back, so an old export that is sent again undoes no correction: if orders can change back, give each version a time, or set `earlier` to NULL before you send the old body again. The script prints both cases. Two orders with one ID count as versions too (SQLite rounds numbers beyond 64 bits, so that such IDs collide: send them as strings). Any other line, such as a broken one or one without an ID, is printed, and stored under its position, and so once more if an edited file is sent again. It is left to be sorted out in SQL, in base64 if it is not UTF-8. \
-JSON with NaN or Infinity is stored under its key, if it has one. It fails without --json --epoch. It takes SQLite 3.38 or later, and readfile needs the stdin that recv gives it, not a pipe.
-  `netchan send --csv` makes such JSON of the rows of a CSV file.
-  If the node is restored from a backup (a roll-back), `send --follow` sends again what its files still have, at new positions. Rows with their own IDs \
-need nothing then. Of the others, delete those that have come again, with EPOCH and OFFSET from the message (it needs --position: a --cursor is restored with the backup):
-    DELETE FROM orders WHERE id LIKE '%:%:%' AND epoch <= EPOCH AND pos >= OFFSET
-      AND body IN (SELECT body FROM orders WHERE epoch > EPOCH)
+      RETURNING coalesce(note || char(10), '');
+    COMMIT\"
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
+  Corrections: if an ID comes again with another body (spaces between the fields aside), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
+  Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key. SQLite rounds numbers beyond 64 bits: send such IDs as strings.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \

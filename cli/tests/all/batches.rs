@@ -81,36 +81,33 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     let help = String::from_utf8(dir.run("help recv").success().stdout).unwrap();
     let part = |from: &str, to: &str| help.split_once(from).unwrap().1.split_once(to).unwrap().0;
     let (commands, script) =
-        (part("after a crash:\n", "  with this in"), part("load.sh:\n", "  This removes"));
+        (part("can come again:\n", "  with this in"), part("load.sh:\n", "  It takes SQLite"));
     fs::write(dir.path("load.sh"), script).unwrap();
     let orders =
-        b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
+        b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{ \"id\": 7 }\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
     dir.run_with_stdin("send orders --seal --listen none", orders).success();
     let replaced = shell(&dir, &commands.replace("netchan", "$NC")).success().lines();
     assert_eq!(
         replaced,
         [
+            "rejected, since it has no ID or is no JSON: {\"id",
+            "rejected, since it has no ID or is no JSON: /w==",
             "order 7 replaced by {\"ID\":7,\"again\":1}",
-            "no ID in {\"id",
-            "no ID in /w==",
             "order 7 is not changed back to {\"id\":7}"
         ]
     );
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
     shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'").code(5);
     dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();
-    let load = "$NC recv nan --from earliest --no-follow --json --epoch --batch 10 --exec 'sh load.sh'";
+    let load = "$NC recv nan --from earliest --no-follow --json --batch 10 --exec 'sh load.sh'";
     let ids = shell(
         &dir,
         &format!("{load}; sqlite3 shop.db \"DELETE FROM orders WHERE body LIKE '%NaN%' RETURNING id\""),
     );
     assert_eq!(ids.lines(), ["9"]);
-    let rows = shell(&dir, "sqlite3 shop.db \"SELECT iif(id LIKE '%:%:%', '-', id), body, pos FROM orders\"")
-        .success();
-    assert_eq!(
-        rows.lines(),
-        ["7|{\"ID\":7,\"again\":1}|0", "a'b|{\"id\":\"a'b\"}|1", "-|{\"id|3", "-|/w==|4"]
-    );
+    shell(&dir, &load.replace("nan", "orders")).success();
+    let rows = shell(&dir, "sqlite3 shop.db 'SELECT id, body FROM orders; SELECT pos, body FROM rejects'");
+    assert_eq!(rows.lines(), ["7|{\"ID\":7,\"again\":1}", "a'b|{\"id\":\"a'b\"}", "4|{\"id", "5|/w=="]);
     let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, earlier FROM orders WHERE earlier NOT NULL'");
     assert_eq!(changed.lines(), ["7|{\"id\":7}"]);
 }
