@@ -680,8 +680,9 @@ fn an_alert_that_waits_for_a_first_level_is_told_the_pattern() {
 fn a_check_of_current_values_that_has_a_saved_position_warns_even_if_it_is_quiet() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x", b"50\n").success();
-    let check = "recv x --current --no-follow --filter payload>30 --position at -q";
+    let check = "recv x --current --no-follow --filter time<2026-01-01 --position at -q";
     assert_eq!(dir.run(check).success().stderr, "");
+    assert_eq!(dir.run(&check.replace("time<2026-01-01", "payload>30")).success().stderr, "");
     assert_says(&dir.run(check).success().stderr, &["overrides --current"]);
     assert_says(&dir.run("recv x --current --until 1m").code(2).stderr, &["--last 1 --each --until"]);
 }

@@ -151,7 +151,7 @@ fn a_corrected_export_is_said_to_repeat_rows_and_not_to_be_gone() {
     );
     dir.run("recv x --from earliest --count 3").success();
     correct("ale", "milk");
-    sender.wait_for_line("has lines that were read before");
+    sender.wait_for_line("is read again from its first line");
 }
 
 #[test]

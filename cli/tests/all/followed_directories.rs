@@ -291,7 +291,7 @@ fn an_export_with_the_same_header_is_not_called_a_repetition() {
     assert!(sender.stderr().ends_with("was replaced: going on with the new file, from its first line\n"));
     append(&dir, "new.tmp", "id\n2\n4\n");
     rename(&dir, "new.tmp", "today.csv");
-    sender.wait_for_line("has lines that were read before");
+    sender.wait_for_line("is read again from its first line");
 }
 
 #[test]

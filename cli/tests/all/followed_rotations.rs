@@ -361,7 +361,7 @@ fn an_edited_log_is_sent_again_with_a_warning() {
     // In place.
     fs::write(dir.path("app.log"), "one\n").unwrap();
     wait_for(&dir, "x", "one two three one TWO three one");
-    assert!(sender.kill().stderr.contains("only append to it"));
+    assert!(sender.kill().stderr.contains("in the channel twice"));
 }
 
 #[test]

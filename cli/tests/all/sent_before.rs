@@ -559,3 +559,19 @@ fn a_change_of_the_source_or_a_plain_send_loses_no_line() {
         assert_eq!(received(&dir), expected, "{script}");
     }
 }
+
+#[test]
+fn a_new_log_that_leaves_the_directory_with_its_first_lines_is_sent() {
+    let (dir, _node, _) = with_node();
+    run(&dir, "mkdir old; echo 1 >a.log");
+    let sender = follow(&dir, "a.log");
+    wait_for(&dir, "1");
+    // A late line shows that the sender has looked at the new log, which is still empty.
+    run(&dir, ": >new; ln a.log old/1; mv new a.log; echo 2 >>old/1");
+    wait_for(&dir, "1 2");
+    run(&dir, "echo 3 >>old/1");
+    wait_for(&dir, "1 2 3");
+    run(&dir, "echo 4 >>a.log; mv a.log old/2; echo 5 >a.log");
+    wait_for(&dir, "1 2 3 4 5");
+    sender.kill();
+}

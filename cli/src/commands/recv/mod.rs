@@ -25,8 +25,10 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use netchan::{
-    ChannelPositions, Error, ErrorKind, Node, Pattern, Start, Target, Timestamp, parse_names, parse_pattern,
+    ChannelPositions, Error, ErrorKind, Filter, Node, Pattern, Start, Target, Timestamp, parse_names,
+    parse_pattern,
 };
+use netchan_proto::filter::terms::Operand;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -220,10 +222,15 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if args.current && continues {
         let text = format!("{}: continuing at the saved position, which overrides --current", args.target);
         let advice = "leave out --position and --cursor to get all current values";
-        match (args.no_follow, &args.filter) {
-            // A check that cannot fire looks like one that finds all well.
-            (true, Some(_)) => status.warn(format_args!("{text}: {advice}")),
-            (_, None) if args.exec.is_none() => status.tell(format_args!("{text}: {advice}")),
+        let has_age = |filter: &Filter| {
+            filter.terms().iter().any(|term| matches!(term.test.bound(), Some(Operand::Time(_))))
+        };
+        match &args.filter {
+            // No new record is old, and a check that cannot fire looks like one that finds all well.
+            Some(filter) if args.no_follow && has_age(filter) => {
+                status.warn(format_args!("{text}: {advice}"))
+            }
+            None if args.exec.is_none() => status.tell(format_args!("{text}: {advice}")),
             _ => status.tell(text),
         }
     } else if ignores_start && args.start.last.is_some() {

@@ -135,7 +135,7 @@ impl Continuing<'_> {
             };
             if let Some(file) = log.rotated.iter().find(is_left_out) {
                 self.options.status.tell(format_args!(
-                    "{} is not sent: it has the name of a rotation of {}, but was never a part of that. To add it, give it alone with --resume",
+                    "{} is not sent: it has the name of a rotation of {}, but none of its lines was sent as a part of that. To add it, give it alone with --resume",
                     file.display(),
                     log.path.display()
                 ));

@@ -103,8 +103,8 @@ pub(super) fn overwritten(path: &Path) -> String {
 
 pub(super) fn edited(log: &Path) -> String {
     format!(
-        "{} was edited or replaced, and has lines that were read before. All its lines are sent: any that were sent already are in the \
-         channel twice. To avoid this, only append to it",
+        "{} was edited or replaced, and is read again from its first line. If some of its lines were sent before, these are in the \
+         channel twice",
         log.display()
     )
 }

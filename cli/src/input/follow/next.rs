@@ -36,7 +36,8 @@ impl Tail {
         // An export that is named like a rotation need not have been the log.
         let is_unseen =
             || !(self.history.has_seen(&file.content) || is_export && self.history.is_complete(&self.path));
-        if is_after_deleted && !is_log && !file.head.is_empty() && is_unseen() {
+        let was_log = self.upcoming.as_ref().is_some_and(|log| log.id == file.content.id);
+        if is_after_deleted && !is_log && !was_log && !file.head.is_empty() && is_unseen() {
             out(Step::Lost(format!(
                 "{} was rotated while this command was suspended or held up. If files before {} were deleted meanwhile, their lines are lost to \
                  the channel; {keep}",
@@ -246,6 +247,15 @@ impl Tail {
                     let mut name = self.path.clone();
                     name.as_mut_os_string().push(" (deleted)");
                     return Ok(Next::File(deleted.try_clone()?, name));
+                }
+                self.upcoming = now;
+            }
+            // It has left the directory before it was read, as with logrotate's `olddir`.
+            Some(moved) if now.as_ref().is_some_and(|now| now.id != moved.id) && !moved.is_deleted() => {
+                if moved.len()? > 0 && !moved.is_gzip {
+                    let mut name = self.path.clone();
+                    name.as_mut_os_string().push(" (moved)");
+                    return Ok(Next::File(moved.try_clone()?, name));
                 }
                 self.upcoming = now;
             }
