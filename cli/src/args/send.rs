@@ -89,7 +89,7 @@ pub(crate) struct Send {
     /// the order of their names, without hidden files, backups (a.csv~, .bak, .orig), unchanged copies that are named so (a (1).csv, a-backup.log), lock files of Office (~$a.xlsx) and subdirectories. Files that end in .tmp,
     /// .part or the like wait for their final names.
     ///
-    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. In directories, a later run first takes the files that have grown, then the others in the order in which they were written. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
+    /// With --follow, this order holds for the whole lines that the files have at the start; later lines are sent as they come. In directories, a later run first takes the files that have grown, then the others in the order in which they were written. So does a first run if the names differ in more than numbers, and the times by over two seconds. Files that appear in a directory later, and stay for two seconds, are sent too, from their first line, and FILE can be a pattern in quotes, such
     /// as '/var/log/*/*.log', with * as its only wildcard. A log that appears after the first run is sent with its rotated files, even if the command was down, and one that
     /// is moved within the given directories goes on where it was. If a link to a directory in FILE's path is pointed elsewhere, the files there are followed too.
     #[arg(value_name = "FILE")]

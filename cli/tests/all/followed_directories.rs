@@ -764,3 +764,14 @@ fn a_run_that_never_reaches_the_node_names_the_versions_that_only_it_has() {
     sender.signal("TERM");
     sender.wait_for_line("a.csv is replaced, and earlier versions are not sent yet");
 }
+
+#[test]
+fn a_first_run_takes_a_later_file_last_unless_names_are_numbered() {
+    for (old, new, expected) in [("orders", "fixes", ["old", "new"]), ("day2", "day1", ["new", "old"])] {
+        let dir = with_directory();
+        shell(&dir, &format!("cd logs; echo old >{old}; touch -d @1000 {old}; echo new >{new}")).success();
+        let sender = follow(&dir, "logs");
+        assert_eq!(dir.run("recv x --from earliest --count 2").success().lines(), expected);
+        sender.kill();
+    }
+}

@@ -31,6 +31,9 @@ use crate::input::follow::{
 use crate::input::split::on_a_thread;
 use crate::terminal::status::Status;
 
+/// Nanoseconds within which files may have been copied together, in any order.
+const SAME_TIME: i64 = 2_000_000_000;
+
 /// A result of the scanning thread.
 #[derive(Debug)]
 pub(super) enum Found {
@@ -176,7 +179,7 @@ pub(super) fn followed(
     };
     let is_later_run = scanner.directories.were_followed() && !args.from_start;
     let mut found = scanner.scan()?;
-    if is_later_run {
+    if is_later_run || names_mislead(&found) {
         // A running command would have sent them so, and a corrected export is to come after the wrong one.
         found.sort_by_cached_key(|found| match found {
             Found::New(input) => {
@@ -218,6 +221,20 @@ pub(super) fn followed(
     let (paths, unopened) = (scanner.paths.subscribe(), scanner.unopened.clone());
     let found = on_a_thread(2 * MAX_TAILS, move |out| scanner.run(missing, &out))?;
     Ok((tails, Some(Changes { found, paths, unopened })))
+}
+
+/// Returns whether the names of new logs, which are in their order, contradict their times. Numbered or dated names are believed.
+fn names_mislead(found: &[Found]) -> bool {
+    let logs = found.iter().filter_map(|found| match found {
+        Found::New(input) => Some(&input.log.path),
+        _ => None,
+    });
+    let letters = |log: &Path| log.to_string_lossy().replace(|c: char| c.is_ascii_digit(), "");
+    logs.clone().zip(logs.skip(1)).any(|(first, next)| {
+        let times = modified(first).zip(modified(next));
+        letters(first) != letters(next)
+            && times.is_some_and(|(first, next)| first.saturating_sub(next) > SAME_TIME)
+    })
 }
 
 /// Blocks while the same command runs already: the two would take the files from each other.
