@@ -91,7 +91,8 @@ Loading a database:
   with this in load.sh:
     sqlite3 -bail -newline '' -cmd '.timeout 5000' shop.db \"BEGIN IMMEDIATE;
     CREATE TABLE IF NOT EXISTS orders (id TEXT UNIQUE, body, earlier, note);
-    CREATE TABLE IF NOT EXISTS rejects (time NOT NULL, pos, body, UNIQUE (time, pos));
+    CREATE TABLE IF NOT EXISTS rejects (time, pos, body, UNIQUE (time, pos),
+      CONSTRAINT 'recv needs --json' CHECK (time NOT NULL));
     CREATE TEMP TABLE batch AS SELECT r, iif(json_valid(line), json(line), line) AS body,
         nullif(trim(iif(json_valid(line), coalesce(line ->> 'id', line ->> 'ID', line ->> 'Id'),
           iif(line LIKE '%NaN%' OR line LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
@@ -109,8 +110,8 @@ Loading a database:
         WHERE body <> excluded.body
       RETURNING coalesce(note || char(10), '');
     COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
-  Corrections: if an ID comes again with another body (spaces between the fields aside), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. If you restore shop.db from a backup, delete orders.at: what is missing is loaded again. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
+  Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
   Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key. SQLite rounds numbers beyond 64 bits: send such IDs as strings.
 
 Exit codes:

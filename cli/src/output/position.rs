@@ -148,12 +148,19 @@ impl PositionFile {
             return Ok(None);
         }
         let is_closed = value["closed"] == true;
+        let unmatched =
+            value["pattern"].as_str().filter(|_| value["channels"].as_array().is_some_and(Vec::is_empty));
+        let unused = |name: &str| {
+            format!(
+                "{path} is for {name}, which did not exist: delete the file if that name was a mistake, or use one file for each"
+            )
+        };
         let saved = match &self.scope {
             Scope::Channel(channel) => match Entry::from_json(&value) {
-                Some(entry) if entry.channel != *channel && entry.position == BEFORE_FIRST => bail!(
-                    "{path} is for the channel {}, which did not exist: delete the file if that name was a mistake, or use one file for each",
-                    entry.channel
-                ),
+                Some(entry) if entry.channel != *channel && entry.position == BEFORE_FIRST => {
+                    bail!(unused(entry.channel.as_str()))
+                }
+                None if unmatched.is_some() => bail!(unused(unmatched.unwrap_or_default())),
                 Some(entry) if entry.channel != *channel => bail!(
                     "{path} holds a position in the channel {}, not in {channel}: use one file for each",
                     entry.channel
@@ -165,15 +172,19 @@ impl PositionFile {
                 entry => entry.map(Entry::into_saved),
             },
             Scope::Pattern(pattern) => match value["pattern"].as_str() {
+                Some(other) if other != pattern && unmatched.is_some() => bail!(unused(other)),
                 Some(other) if other != pattern => bail!(
-                    "{path} holds positions for the pattern {other}, not for {pattern}: use one file for each, and --since to begin where the other ended"
+                    "{path} holds positions for the pattern {other}, not for {pattern}: use another file for it, with --since to begin where the other ended"
                 ),
                 _ => match (
                     pattern_from_json(&value).or_else(|| before_partitions(&value, pattern)),
                     Entry::from_json(&value),
                 ) {
+                    (None, Some(Entry { channel, position: BEFORE_FIRST, .. })) => {
+                        bail!(unused(channel.as_str()))
+                    }
                     (None, Some(Entry { channel, .. })) => bail!(
-                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use one file for each, and --since to begin where the other ended"
+                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use another file for it, with --since to begin where the other ended"
                     ),
                     (saved, _) => saved,
                 },

@@ -192,7 +192,8 @@ pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<St
     let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
     let is_local = matches!(parse_names(&send.target), Ok((None, _)))
         && send.via.is_none()
-        && host_without_port(&send.target).is_none();
+        && host_without_port(&send.target).is_none()
+        && !Path::new(&send.target).is_file();
     let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();
     (has("--token") && is_local && !serves).then(|| {
         format!(

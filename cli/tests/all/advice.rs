@@ -720,3 +720,14 @@ fn the_other_clock_is_named_only_if_it_selects_other_records() {
         assert!(if is_named { said.contains("--by event-time") } else { said.is_empty() }, "{words}: {said}");
     }
 }
+
+#[test]
+fn a_position_that_a_mistyped_name_has_left_can_be_deleted() {
+    for (wrong, right) in [("z/*", "s/*"), ("z/*", "s/a"), ("z/a", "s/*")] {
+        let dir = TestDir::new();
+        dir.run_with_stdin("send s/a", b"1\n").success();
+        dir.run(&format!("recv {wrong} --position at --no-follow")).code(1);
+        let said = dir.run(&format!("recv {right} --position at --no-follow")).code(1).stderr;
+        assert_says(&said, &["delete the file if that name was a mistake"]);
+    }
+}

@@ -111,13 +111,17 @@ fn a_format_that_ends_to_match_is_reported_with_the_line_and_the_number_of_lines
     let done = send(&dir, "send app app.log", FORMAT).wait().success();
     assert_eq!(done.stderr.matches("no time in the format").count(), 1, "{}", done.stderr);
     assert!(done.stderr.contains("app.log, line 3: no time in the format '%Y-%m-%d"), "{}", done.stderr);
-    assert!(done.stderr.contains("2 lines without a time: 2 got that of the line before"), "{}", done.stderr);
+    assert!(
+        done.stderr.contains("2 lines without a valid time: 2 got that of the line before"),
+        "{}",
+        done.stderr
+    );
     let mut follower = send(&dir, "send b --follow app.log --acks --listen none", FORMAT);
     follower.wait_for_stdout(2);
     follower.wait_for_line("line 3: no time");
     follower.signal("TERM");
     let done = follower.wait().code(143);
-    assert!(done.stderr.contains("2 lines without a time"), "{}", done.stderr);
+    assert!(done.stderr.contains("2 lines without a valid time"), "{}", done.stderr);
 }
 
 #[test]

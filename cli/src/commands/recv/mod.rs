@@ -513,8 +513,9 @@ fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
     }
     let elsewhere = (is_local && !args.cluster.is_given())
         .then(|| format!(". On another machine, it would be HOST:PORT/{target}"));
-    let levels = leaves_out_deeper_names(target)
-        .then(|| format!(". If the names have more levels, '{target}*' matches all levels"));
+    let levels = leaves_out_deeper_names(target).then(|| {
+        format!(". netchan ls lists the names: if they have more levels, '{target}*' matches all levels")
+    });
     elsewhere.into_iter().chain(levels).collect()
 }
 

@@ -124,7 +124,14 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && has_line_ends && !text.contains("(?") {
         return Some("if records have several lines, (?s) lets . match a newline, and (?m) lets ^ and $ match at each line. A line that ends with CRLF needs \\r?$".to_owned());
     }
-    if text.starts_with("payload contains") && !text.contains("json.") && !text.contains("header.") {
+    if text.contains("contains") && !text.is_ascii() {
+        return Some(
+            "letters beyond ASCII are compared in UTF-8; in Latin-1 lines, `matches` finds them with a dot"
+                .to_owned(),
+        );
+    }
+    // Logs have their levels in upper case.
+    if Regex::new("^payload contains '[a-z ]+'$").is_ok_and(|it| it.is_match(&text)) {
         return Some("`contains` tells upper from lower case; `icontains` does not".to_owned());
     }
     (text.contains("json.") || text.contains("header.")).then(|| CHECK_FIELDS.to_owned())

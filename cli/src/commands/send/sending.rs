@@ -360,7 +360,7 @@ impl Sending {
                 .warn("no line has a time as --event-time describes it: all were sent without an event time");
         } else if before + none > 1 {
             self.status.tell(format_args!(
-                "{} without a time: {before} got that of the line before, {none} got none",
+                "{} without a valid time: {before} got that of the line before, {none} got none",
                 counted(before + none, self.split.word())
             ));
         }
