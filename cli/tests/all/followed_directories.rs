@@ -254,16 +254,11 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     std::thread::sleep(std::time::Duration::from_millis(20));
     append(&dir, "download.tmp", "id\n2\n");
     rename(&dir, "download.tmp", "orders.csv.1");
-    wait_for(&dir, "x", "1 2 id id");
+    sender.wait_for_line("orders.csv.1 is not followed");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
     sender.wait_for_line("copy.csv has only lines that");
-    wait_for(&dir, "x", "1 1 2 id id id");
+    wait_for(&dir, "x", "1 1 id id");
     assert_eq!(sender.kill().stderr.lines().count(), 5);
-    // The next run knows that it is no rotation.
-    fs::write(dir.path("logs/orders.csv"), "id\n3\n").unwrap();
-    let sender = follow(&dir, "logs");
-    wait_for(&dir, "x", "1 1 2 3 id id id id");
-    sender.kill();
     assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));
 }
 

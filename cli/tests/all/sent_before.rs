@@ -551,6 +551,7 @@ fn a_change_of_the_source_or_a_plain_send_loses_no_line() {
         ("echo 1 >a; r --json --skip-invalid || true; r --source B", "1"),
         ("echo 1 >a; r --source A; rm a; sleep 0.02; seq 2 >a; r --source B", "1 1 2"),
         ("echo 1 >a; r --source A; echo 2 >>a; mv a a.1; echo 3 >a; s; r --source B", "1 3 2 3"),
+        ("seq 2 >a; r; seq 3 >t; mv t a; r --source A", "1 2 3"),
         ("echo 1 >a; r --source A; echo 2 >>a; s; r --source A", "1 1 2"),
         ("echo 1 >a; r --source A; r --source B; echo 2 >>a; r --source A; r --source B", "1 2"),
     ] {
@@ -573,5 +574,5 @@ fn a_new_log_that_leaves_the_directory_with_its_first_lines_is_sent() {
     wait_for(&dir, "1 2 3");
     run(&dir, "echo 4 >>a.log; mv a.log old/2; echo 5 >a.log");
     wait_for(&dir, "1 2 3 4 5");
-    sender.kill();
+    assert!(sender.kill().stderr.contains("was moved to another directory"));
 }

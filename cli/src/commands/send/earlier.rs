@@ -9,7 +9,7 @@ use super::logs::saved_place;
 use super::rejected::Rejected;
 use super::sender::ChannelSender;
 use crate::args;
-use crate::input::follow::{Backlog, Beginning, Known, Log, Place, SentLog};
+use crate::input::follow::{Backlog, Beginning, Known, Log, Place, SavedPlace, SentLog};
 use crate::terminal::units::counted;
 
 /// Where a file goes on that is new to the channel.
@@ -50,7 +50,10 @@ impl Continuing<'_> {
         unreached: Option<&str>,
     ) -> Result<Option<Earlier>> {
         let looks = |own: &&mut SentLog| {
-            !self.from_start && (known.note.is_empty() || own.was_left() || self.has_plain_send(&own.path))
+            !self.from_start
+                && (known.note.is_empty()
+                    || own.was_left()
+                    || self.without_source(&own.path).is_some_and(SentLog::has_once))
         };
         let Some(own) = own.filter(looks) else { return Ok(None) };
         let (log, options) = (own.path.clone(), &self.options);
@@ -60,7 +63,13 @@ impl Continuing<'_> {
         };
         let mut lists = own.others();
         // A source says by itself which paths are the same, and that a new file may begin like the last one.
-        lists.retain(|list| self.channel.args.source.is_none() || list.has_same_file_at(&log, options));
+        if self.channel.args.source.is_some() {
+            let plain = self.without_source(&log);
+            lists.retain(|list| {
+                plain.as_ref().is_some_and(|plain| plain.is_beside(&list.saved()))
+                    || list.has_same_file_at(&log, options)
+            });
+        }
         lists.retain(|list| !Rejected::of(list, self.channel.args).is_set());
         let mut found = Vec::new();
         for list in &mut lists {
@@ -119,10 +128,9 @@ impl Continuing<'_> {
         )))
     }
 
-    /// Returns whether `log` was also sent without `--resume` and `--follow`, and so without a source.
-    fn has_plain_send(&self, log: &Path) -> bool {
-        let plain = args::Send { source: None, ..self.channel.args.clone() };
-        saved_place(log, &plain, self.channel.target).is_some_and(SentLog::has_once)
+    /// Where a command without a source saves the place of `log`, as a plain `send` is.
+    fn without_source(&self, log: &Path) -> Option<SavedPlace> {
+        saved_place(log, &args::Send { source: None, ..self.channel.args.clone() }, self.channel.target)
     }
 
     /// Asks the channel about the producer of a list, which takes it from any sender that has it.

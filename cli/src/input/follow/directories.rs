@@ -532,18 +532,10 @@ impl Directories {
     }
 
     /// Returns whether `file` is a log of its own, though a rotation of `log` could have its name: `worker-1.log` beside `worker.log`, or
-    /// `orders-20260101.csv` or a newer `orders.csv.1` beside `orders.csv`. It is unless some file shows that `log` is rotated to such names.
+    /// `orders-20260101.csv` beside `orders.csv`. It is unless some file shows that `log` is rotated to such names.
     fn is_sibling(&self, file: &Path, log: &Path, files: &BTreeMap<PathBuf, Listed>) -> bool {
-        let is_second_download = |file: &Path| {
-            rows::has_table_name(log)
-                && rotation::unpacked(file).is_none()
-                && rotation::modified(file) >= rotation::modified(log)
-                && roles::is_no_rotation(file, log)
-        };
-        let is_doubtful = |file: &Path| {
-            rotation::is_rotated(file, log)
-                && (!Log::alone(log.to_owned()).has_usual_name(file) || is_second_download(file))
-        };
+        let is_doubtful =
+            |file: &Path| rotation::is_rotated(file, log) && !Log::alone(log.to_owned()).has_usual_name(file);
         if !is_doubtful(file) {
             return false;
         }

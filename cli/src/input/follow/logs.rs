@@ -63,8 +63,8 @@ impl Log {
     /// The warning that `--follow` leaves its rotated files out, if it has any: they may be files of their own.
     pub(crate) fn not_followed(&self) -> Option<String> {
         Some(format!(
-            "{} not followed: such names count as rotations of {}. They are sent only when that is replaced or \
-             rewritten, also between two runs. If they are files of their own, and their lines are not in the channel, rename them",
+            "{} not followed: such names count as rotations of {}. They may be sent when that is replaced or \
+             rewritten, or never. If they are files of their own, and their lines are not in the channel, rename them",
             self.rotated_in_words()?,
             self.path.display()
         ))

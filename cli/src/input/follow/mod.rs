@@ -488,7 +488,9 @@ impl Tail {
                 Rest::None => {}
             }
             self.report_gone(&new, is_log, out)?;
-            if is_log {
+            let was_log =
+                self.upcoming.as_ref().is_some_and(|log| log.id == new.content.id && !log.is_deleted());
+            if is_log || was_log {
                 self.warn_unless_kept(&new.content)?;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };

@@ -240,22 +240,16 @@ impl Tail {
         }
         // A new log may get its owner later.
         let now = Content::open(&self.path, self.unpacks()).ok();
+        let has_left =
+            |file: &Content| !file.is_deleted() && now.as_ref().is_some_and(|now| now.id != file.id);
         match &self.upcoming {
-            // Unless a longer version was renamed over it.
-            Some(deleted) if is_upcoming_deleted => {
-                if deleted.len()? > 0 && now.as_ref().is_none_or(|now| !backup::is_start_of(deleted, now)) {
+            // It was deleted before it was read, or has left the directory, as with logrotate's `olddir`.
+            Some(gone) if is_upcoming_deleted || has_left(gone) => {
+                // Unless a longer version was renamed over it.
+                if gone.len()? > 0 && now.as_ref().is_none_or(|now| !backup::is_start_of(gone, now)) {
                     let mut name = self.path.clone();
-                    name.as_mut_os_string().push(" (deleted)");
-                    return Ok(Next::File(deleted.try_clone()?, name));
-                }
-                self.upcoming = now;
-            }
-            // It has left the directory before it was read, as with logrotate's `olddir`.
-            Some(moved) if now.as_ref().is_some_and(|now| now.id != moved.id) && !moved.is_deleted() => {
-                if moved.len()? > 0 && !moved.is_gzip {
-                    let mut name = self.path.clone();
-                    name.as_mut_os_string().push(" (moved)");
-                    return Ok(Next::File(moved.try_clone()?, name));
+                    name.as_mut_os_string().push(if is_upcoming_deleted { " (deleted)" } else { " (moved)" });
+                    return Ok(Next::File(gone.try_clone()?, name));
                 }
                 self.upcoming = now;
             }
