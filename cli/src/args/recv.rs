@@ -110,7 +110,7 @@ Loading a database:
         WHERE body <> excluded.body
       RETURNING coalesce(note || char(10), '');
     COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. If you restore shop.db from a backup, delete orders.at: what is missing is loaded again. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
   Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
   Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key. SQLite rounds numbers beyond 64 bits: send such IDs as strings.
 
@@ -190,6 +190,9 @@ pub(crate) struct Recv {
     /// The earliest time that --since or --until select, by whichever clock.
     #[arg(skip)]
     pub(crate) wanted_from: Option<netchan::Timestamp>,
+    /// When an earlier run began that never reached the node.
+    #[arg(skip)]
+    pub(crate) began: Option<netchan::Timestamp>,
     /// CHANNEL was given without an address, and without --via.
     #[arg(skip)]
     pub(crate) is_here: bool,
@@ -274,7 +277,7 @@ pub(crate) struct Recv {
     /// Save the position in this file, and continue there
     ///
     /// A saved position overrides --from, --since, --last and --current. Even a run that receives nothing saves where it started, so
-    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current it saves nothing, and the next run counts back anew.
+    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current and --no-follow it saves nothing, and the next run counts back anew.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.

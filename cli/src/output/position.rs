@@ -195,6 +195,11 @@ impl PositionFile {
         })
     }
 
+    /// Its path, if there is no such file.
+    pub(crate) fn path_if_missing(&self) -> Option<&Path> {
+        (!self.path.exists()).then_some(&self.path)
+    }
+
     /// Replaces the content. A reader finds the old or the new one, never a part. Returns whether there was anything to save:
     /// there is not while the position in the channel is unknown. With `synced` the file has one of the two after a power failure
     /// as well.

@@ -26,7 +26,7 @@ fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option
             channel,
             record,
             false,
-            format_args!("is no JSON object ({why}): %j prints nothing for such records"),
+            format_args!("is no JSON object, so that %j prints nothing for it: {why}"),
         );
         None
     })?;

@@ -731,3 +731,34 @@ fn a_position_that_a_mistyped_name_has_left_can_be_deleted() {
         assert_says(&said, &["delete the file if that name was a mistake"]);
     }
 }
+
+#[test]
+fn a_position_file_that_is_deleted_under_a_receiver_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let mut receiver = dir.spawn("recv x --from earliest --position at");
+    wait_until("the position is saved", || {
+        fs::read_to_string(dir.path("at")).ok()?.contains("\"offset\":1").then_some(())
+    });
+    fs::remove_file(dir.path("at")).unwrap();
+    dir.run_with_stdin("send x", b"2\n").success();
+    receiver.wait_for_line("at was deleted, and is created again");
+}
+
+#[test]
+fn an_empty_search_by_the_time_of_sending_names_event_times() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time 2020-01-01T12:00Z", b"1\n").success();
+    let search = "recv x --from earliest --no-follow --filter";
+    let said = dir.spawn_with(search, "time > 2020-01-01 and time < 2020-01-02").wait().success().stderr;
+    assert_says(&said, &["header.event-time"]);
+}
+
+#[test]
+fn a_count_of_the_rows_is_named_like_totals() {
+    let said = TestDir::new()
+        .run_with_stdin("send y --csv --key-field id", b"id,item\n1,a\n(1 row),\n")
+        .success()
+        .stderr;
+    assert_says(&said, &["line of totals"]);
+}

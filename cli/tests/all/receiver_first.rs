@@ -123,3 +123,20 @@ fn a_command_that_cannot_be_run_is_named_before_the_first_record() {
         assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{command}: {said}");
     }
 }
+
+#[test]
+fn an_alert_that_is_stopped_before_it_reaches_the_node_misses_nothing() {
+    for words in ["x --current", "* --current", "x --last 1"] {
+        let (dir, far) = (TestDir::new(), TestDir::new());
+        let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+        let alert = format!("recv {address}/{words} --position at --count 2");
+        dir.run_with_stdin("send x --listen none", b"before\n").success();
+        let mut receiver = far.spawn(&alert);
+        receiver.wait_for_line("retrying");
+        receiver.kill();
+        dir.run_with_stdin("send x --listen none", b"70\n20\n").success();
+        let mut node = dir.spawn(&format!("serve --listen {address}"));
+        node.wait_for_line("serving");
+        assert_eq!(far.run(&alert).success().lines(), ["70", "20"], "{words}");
+    }
+}

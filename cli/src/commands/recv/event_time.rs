@@ -56,8 +56,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
 /// Returns whether `--by event-time` would select other records, of those that were sent from `--since` on; with `--until`, of all. `None` if
 /// the node cannot tell.
 pub(super) async fn selects_others(node: &Node, args: &args::Recv) -> Option<bool> {
-    let now = time::now();
-    let (since, until) = (args.start.since?.at(now), args.until.map(|until| until.at(now)));
+    let (since, until) = (args.wanted_from?, args.until.map(|until| until.at(time::now())));
     let by_event = filter(Some(since), until, None).ok()?;
     let by_time =
         format!("time >= {since}{}", until.map(|at| format!(" and time < {at}")).unwrap_or_default());

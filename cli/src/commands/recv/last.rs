@@ -82,10 +82,10 @@ pub(super) async fn find_after_wait(
     let mut search = Search { node, args, timeout, status };
     let waited = async {
         search.resolve(Start::Latest).await?;
-        if began.elapsed() < PROMPT {
+        if began.elapsed() < PROMPT && args.began.is_none() {
             return Ok(None);
         }
-        let since = search.resolve(Start::Ago(began.elapsed())).await?;
+        let since = search.resolve(args.began.map_or(Start::Ago(began.elapsed()), Start::Time)).await?;
         Ok(Some((since, search.resolve(Start::Last(count)).await?)))
     };
     let waited = match waited.await {

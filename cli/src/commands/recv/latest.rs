@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netchan::{Node, Pattern, Received, Record, Start, Target};
+use netchan::{Filter, Node, Pattern, Received, Record, Start, Target};
+use netchan_proto::filter::terms::{Field, Term, Test};
 use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -93,7 +94,8 @@ pub(super) async fn mention(
     {
         status.tell(format_args!("{}: {hint}", args.target));
     }
-    for (hint, channels) in channels_of {
+    for (hint, mut channels) in channels_of {
+        channels.sort();
         let (named, others) = channels.split_at(channels.len().min(MAX_CHANNELS));
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
@@ -131,19 +133,34 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
     }
 }
 
-/// After `--since`: says so if event times, which may have been meant, select other records.
+/// After `--since`, or a filter by `time` that finds nothing: says so if event times, which may have been meant, select other records.
 pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
-    if args.start.since.is_none() || args.by.is_some() || args.via.is_some() {
+    let is_lower_bound = |term: &Term| term.field == Field::Time && matches!(term.test, Test::Greater(_));
+    let has_range = is_empty
+        && !args.current
+        && args.filter.iter().flat_map(Filter::terms).any(|term| is_lower_bound(&term));
+    if args.start.since.is_none() && !has_range
+        || args.by.is_some()
+        || args.via.is_some()
+        || status.is_quiet()
+    {
         return;
     }
     let mut latest = Vec::new();
     let _ = timeout(ANSWER_TIME, add_latest(node, args, false, &mut latest)).await;
-    // In a long channel the search may not end in time.
+    let has_times = latest.iter().any(|(_, record)| record.event_time().is_some());
+    if args.start.since.is_none() {
+        if has_times {
+            status.tell("`time` is the time of sending; the time in the lines is header.event-time");
+        }
+        return;
+    }
+    // Earlier records may have event times. In a long channel the search may not end in time.
     let differs = async {
         let found = timeout(ANSWER_TIME, event_time::selects_others(node, args)).await;
-        found.ok().flatten().unwrap_or(args.until.is_some())
+        found.ok().flatten().unwrap_or(has_times && args.until.is_some())
     };
-    if latest.iter().any(|(_, record)| record.event_time().is_some()) && differs.await {
+    if (has_times || is_empty) && differs.await {
         let found = if is_empty { "nothing was found" } else { "these records were selected" };
         status.tell(format_args!(
             "{found} by the time of sending; --by event-time goes by the times in the lines, and --by time hides this notice"

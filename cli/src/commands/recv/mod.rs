@@ -69,9 +69,8 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
-    if let Some((start, began)) =
-        moving_start(&args).zip(args.position.as_deref().and_then(|path| PositionFile::began(path, is_here)))
-    {
+    args.began = args.position.as_deref().and_then(|path| PositionFile::began(path, is_here));
+    if let Some((start, began)) = moving_start(&args).zip(args.began) {
         args.start.since = Some(time::When::At(began.min(start)));
     }
     if args.output.as_ref().is_some_and(|path| path.as_os_str() == "beginning")
@@ -201,7 +200,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let mut reader_gone = pin!(reader_gone(watched)?);
 
     let begins_at_end = begins_at_end(args);
-    if let Some(start) = moving_start(args).filter(|_| is_remote || args.via.is_some()) {
+    let began =
+        moving_start(args).or_else(|| follows_last(args).then(|| args.began.unwrap_or_else(time::now)));
+    if let Some(start) = began.filter(|_| is_remote || args.via.is_some()) {
         writer.save_began(start)?;
     }
     let mut node = start_node(args, is_remote).await?;
@@ -409,11 +410,8 @@ async fn open(
         // All records of the new channel were sent since.
         start = Start::Earliest;
     }
-    let is_live = !args.no_follow && !args.is_here && args.via.is_none() && args.until.is_none();
     let (start_at, ends) = match saved {
-        None if is_live && args.start.lower_bound().is_none() => {
-            (last::find_after_wait(node, args, timeout, status).await?, None)
-        }
+        None if follows_last(args) => (last::find_after_wait(node, args, timeout, status).await?, None),
         None if start != Start::Earliest => last::find(node, args, timeout, status).await?.unzip(),
         saved => (saved, None),
     };
@@ -440,6 +438,12 @@ fn moving_start(args: &args::Recv) -> Option<Timestamp> {
         Some(Start::Ago(ago)) if args.start.last.is_none() => Some(time::When::Ago(ago).at(time::now())),
         _ => begins_at_end(args).then(time::now),
     }
+}
+
+/// Returns whether it follows another node from its last records on, and so is to get all that is sent while it waits for that.
+fn follows_last(args: &args::Recv) -> bool {
+    let is_live = !args.no_follow && !args.is_here && args.via.is_none() && args.until.is_none();
+    is_live && args.start.last.is_some() && args.start.lower_bound().is_none()
 }
 
 /// Where to start without an option for it: with new records, unless `--until` excludes them all.

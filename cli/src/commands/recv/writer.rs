@@ -24,7 +24,7 @@ use crate::output::position::{PositionFile, Saved, Scope};
 use crate::output::record_files::RecordFiles;
 use crate::output::stream::OutputStream;
 use crate::terminal::escape::Escape;
-use crate::terminal::status::Status;
+use crate::terminal::status::{self, Status};
 
 /// How often a position is saved that belongs to output files: they are synced each time.
 const SAVE_INTERVAL: Duration = Duration::from_millis(200);
@@ -339,10 +339,14 @@ impl Writer {
 
 /// Writes the position file, unless it holds just that.
 fn save(file: &Option<PositionFile>, last: &mut Option<Saved>, saved: Saved, synced: bool) -> Result<()> {
-    if let Some(file) = file
-        && last.as_ref() != Some(&saved)
-        && file.save(&saved, synced)?
-    {
+    let Some(file) = file.as_ref().filter(|_| last.as_ref() != Some(&saved)) else { return Ok(()) };
+    if let Some(path) = file.path_if_missing().filter(|_| last.is_some()) {
+        status::warn(format_args!(
+            "{} was deleted, and is created again with the present position. To begin anew, stop this command first, and then delete it",
+            path.display()
+        ));
+    }
+    if file.save(&saved, synced)? {
         *last = Some(saved);
     }
     Ok(())

@@ -11,6 +11,8 @@ const MIN_HEX: usize = 8;
 /// Names of a row that a message lists.
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 7] = ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt"];
+/// Words that a last row has beside a number, as in `(2 rows)`.
+const COUNTS: [&str; 6] = ["row", "rows", "records", "lines", "count", "total"];
 
 /// The column of the key, if there is one. The header is then the first row that has it, and need not be guessed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +46,7 @@ impl KeyColumn {
                     ))
                 }
                 _ => Err(format!(
-                    "a header with the column {key} (--key-field) must come first, and none has so far. Unless this is a title, correct the option or the header, add one, or give --columns"
+                    "a header with the column {key} (--key-field) must come first, and no row above is one. Unless this is a title, correct the option or the header, add one, or give --columns"
                 )),
             },
         }
@@ -238,10 +240,12 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// The key of a row, if it is a word that spreadsheets have before their sums.
+    /// The key of a row, if it is a word that spreadsheets have before their sums, or a count of the rows.
     pub(super) fn key_of_totals<'a>(&self, fields: &'a [String]) -> Option<&'a String> {
         let is_it = |key: &&String| {
-            TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
+            let words = key.trim_matches(|c: char| !c.is_alphabetic());
+            let is_count = key.contains(' ') && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
+            is_count || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
         };
         fields.get(self.key?).filter(is_it)
     }
