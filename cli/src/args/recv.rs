@@ -94,7 +94,9 @@ Loading a database:
     CREATE TABLE IF NOT EXISTS rejects (time, pos, body, UNIQUE (time, pos),
       CONSTRAINT 'recv needs --json' CHECK (time NOT NULL));
     CREATE TEMP TABLE batch AS SELECT r, iif(json_valid(line), json(line), line) AS body,
-        nullif(trim(iif(json_valid(line), coalesce(line ->> 'id', line ->> 'ID', line ->> 'Id'),
+        nullif(trim(iif(json_valid(line),
+          (SELECT iif(type IN ('text', 'null'), atom, line -> fullkey)
+            FROM json_each(line) WHERE key LIKE 'id'),
           iif(line LIKE '%NaN%' OR line LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS line
@@ -110,9 +112,9 @@ Loading a database:
         WHERE body <> excluded.body
       RETURNING coalesce(note || char(10), '');
     COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change 'id', 'ID' and 'Id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change LIKE 'id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
   Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
-  Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key. SQLite rounds numbers beyond 64 bits: send such IDs as strings.
+  Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \

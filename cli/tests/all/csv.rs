@@ -247,7 +247,7 @@ fn the_header_is_the_first_row_with_the_column_of_the_key() {
     shell(&dir, files).success();
     let send = "send x in --follow --csv --key-field id --skip-invalid=bad --listen none";
     let mut sender = dir.spawn(send);
-    sender.wait_for_line("b.csv, row 2: a header with the column id");
+    sender.wait_for_line("b.csv, row 2: it comes before any header with the column id");
     sender.signal("TERM");
     sender.wait();
     assert_eq!(shell(&dir, "cat bad").lines(), ["ID,4711", "Orders", "2,tea", "3,ale"]);
@@ -400,5 +400,14 @@ fn rows_between_two_stray_quotes_are_named_also_beside_other_lines() {
         let rows = format!("id,item\n5,\"open\n6,b\n{between}7,pipe 5\"\n8,c\n");
         let said = TestDir::new().run_with_stdin("send x --csv", rows.as_bytes()).success().stderr;
         assert!(said.contains("its lines look like rows"), "{between:?}: {said}");
+    }
+}
+
+#[test]
+fn a_second_table_below_an_empty_row_is_named() {
+    for (last, is_named) in [("item,sum", true), ("2,cup", false)] {
+        let rows = format!("id,item\n1,tea\n\n{last}\n");
+        let said = TestDir::new().run_with_stdin("send x --csv", rows.as_bytes()).success().stderr;
+        assert_eq!(said.contains("header of another table"), is_named, "{said}");
     }
 }

@@ -46,7 +46,7 @@ impl KeyColumn {
                     ))
                 }
                 _ => Err(format!(
-                    "a header with the column {key} (--key-field) must come first, and no row above is one. Unless this is a title, correct the option or the header, add one, or give --columns"
+                    "it comes before any header with the column {key} (--key-field). That is fine for a title; otherwise correct the option or the header, add one, or give --columns"
                 )),
             },
         }

@@ -128,6 +128,8 @@ pub(crate) struct Table {
     /// The last row, if it was taken as the header: the next one may show that it was none.
     header: Option<Vec<u8>>,
     doubt: Option<Doubt>,
+    /// The last row with values had a digit in its first field, and whether an empty row has followed it.
+    after_id: Option<bool>,
     /// A warning about the last row.
     warning: Option<Cow<'static, str>>,
 }
@@ -213,6 +215,7 @@ impl Table {
     pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
         let row = clean(row);
         if self.is_empty(row) {
+            self.after_id = self.after_id.map(|_| true);
             return Ok(None);
         }
         let Some(columns) = &self.columns else {
@@ -258,6 +261,9 @@ impl Table {
                 }
             ));
         }
+        let has_digit = |field: &String| field.contains(|c: char| c.is_ascii_digit());
+        let is_after_gap = self.after_id == Some(true);
+        self.after_id = fields.first().is_some_and(has_digit).then_some(false);
         if columns.may_be_header(&fields) {
             self.warning = Some(
                 "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
@@ -266,6 +272,10 @@ impl Table {
             let advice = format!("A receiver leaves it out with --filter \"not key == '{key}'\"");
             self.warning =
                 Some(format!("it looks like a line of totals, but is sent as a row. {advice}").into());
+        } else if is_after_gap && !fields.iter().any(has_digit) {
+            self.warning = Some(
+                "it follows an empty row and looks like the header of another table, but it and the rows after it are sent with the names above".into(),
+            );
         } else if columns.fit_lines_of(row) {
             self.warning = Some(
                 "it is sent as one row with newlines in a quoted field, but its lines look like rows. If the quotes are stray ones, \
