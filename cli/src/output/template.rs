@@ -43,7 +43,7 @@ fn warn_once(channel: &ChannelName, record: &Record, is_json: bool, what: fmt::A
     let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
     if named.len() < MAX_MATCHES && named.insert((channel.clone(), is_json)) {
         status::warn(format_args!(
-            "{channel}: the record at offset {} {what}, and only the first of a channel is named",
+            "{channel}: the record at offset {} {what}. Later records of this channel with that fault are not named",
             record.offset
         ));
     }

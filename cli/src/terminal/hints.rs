@@ -103,6 +103,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
         }
+        (_, Some(target))
+            if target.ends_with(&format!("/{}", text.split(": ").next().unwrap_or_default())) =>
+        {
+            at_node(text, target)
+        }
         _ => text,
     }
 }

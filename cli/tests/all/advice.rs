@@ -762,3 +762,12 @@ fn a_count_of_the_rows_is_named_like_totals() {
         .stderr;
     assert_says(&said, &["line of totals"]);
 }
+
+#[test]
+fn a_quiet_check_of_a_value_says_nothing_about_its_time() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time 2020-01-01T12:00Z", b"20\n").success();
+    let check = "recv x --current --no-follow --filter payload>30";
+    assert_says(&dir.run(check).success().stderr, &["sent late"]);
+    assert_eq!(dir.run(&format!("{check} -q")).success().stderr, "");
+}

@@ -189,7 +189,7 @@ fn a_file_with_the_header_row_of_the_log_is_no_copy_of_it() {
 fn a_rotation_to_a_name_without_an_order_gives_a_warning() {
     let dir = begun();
     let said = shell(&dir, "mv d/a d/a.monday; echo 3 >d/a; $NC send x d/a --resume").success().stderr;
-    assert!(said.contains("a.monday: if it was rotated to more such names"), "{said}");
+    assert!(said.contains("a.monday, which is sent. Other files with such names are not"), "{said}");
     assert_eq!(received(&dir), "123");
 }
 

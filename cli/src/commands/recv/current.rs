@@ -13,8 +13,8 @@ use crate::args::time;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
-/// Says if the event time of the value is late or in the future. `terms` are those of the filter.
-pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
+/// Says if the event time of the value is late or in the future. `terms` are those of the filter. If `is_quiet`, only what misleads that is said.
+pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<String> {
     let mut hints = Vec::new();
     let Some(event_time) = record.event_time() else { return hints };
     let has_event_time =
@@ -27,6 +27,7 @@ pub(super) fn hints(record: &Record, terms: &[Term]) -> Vec<String> {
         _ if has_event_time => None,
         Some(limit) => (event_time < limit && limit <= record.timestamp)
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
+        None if is_quiet => None,
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
             .then_some(": --current goes by the order of sending, not by event times (%e)"),
     };

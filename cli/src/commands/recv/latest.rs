@@ -74,7 +74,7 @@ pub(super) async fn mention(
             let missing = current::missing_value(record, names.terms());
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
-            hints.extend(current::hints(record, names.terms()));
+            hints.extend(current::hints(record, names.terms(), status.is_quiet()));
         } else if !is_json(record)
             && !latest.iter().any(|(other, record)| other == channel && !names.hints(record).is_empty())
         {

@@ -153,7 +153,7 @@ impl Tail {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
                 // A sensor writes each value over the last.
-                false if current.line <= VALUE_LINES && !rotation::name(&self.path).ends_with(b".log") => {
+                false if is_value(&current, &self.path) => {
                     if !std::mem::replace(&mut self.has_mentioned_value, true) {
                         self.options.status.warn(overwritten(&self.path));
                     }
@@ -208,7 +208,7 @@ impl Tail {
     }
 
     /// Warns if the log is another file than the current one, and no rotation has kept that: it was edited, or moved out of sight.
-    pub(super) fn warn_unless_kept(&self, log: &Content) -> Result<()> {
+    pub(super) fn warn_unless_kept(&mut self, log: &Content) -> Result<()> {
         let Some(current) = self.current.as_ref().filter(|current| current.packed.is_none()) else {
             return Ok(());
         };
@@ -227,6 +227,10 @@ impl Tail {
             self.options.status.warn(edited(&self.path));
         } else if rows::is_export(&self.path, &self.options) && current.content.is_deleted() {
             self.options.status.tell(replaced(&self.path));
+        } else if current.content.is_deleted() && rotated.is_empty() && is_value(current, &self.path) {
+            if !std::mem::replace(&mut self.has_mentioned_value, true) {
+                self.options.status.warn(overwritten(&self.path));
+            }
         } else if current.path == self.path
             && current.content.is_deleted()
             && current.offset > 0
@@ -250,6 +254,11 @@ impl Tail {
         }
         Ok(())
     }
+}
+
+/// Returns whether the `current` file of `log` is as short as one with a sensor's value, and is not named like a log.
+fn is_value(current: &Current, log: &Path) -> bool {
+    (1..=VALUE_LINES).contains(&current.line) && !rotation::name(log).ends_with(b".log")
 }
 
 impl Current {

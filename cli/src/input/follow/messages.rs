@@ -95,7 +95,7 @@ pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {
 /// For a file that is as short as one with a sensor's current value.
 pub(super) fn overwritten(path: &Path) -> String {
     format!(
-        "{} was emptied or overwritten: each new content is sent, but one that repeats or is soon overwritten can be missed. To send every value, \
+        "{} was emptied, overwritten or replaced: each new content is sent, but one that repeats or is soon overwritten can be missed. To send every value, \
          append it to the file, or pipe it",
         path.display()
     )

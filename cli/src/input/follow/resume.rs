@@ -377,8 +377,8 @@ impl Tail {
             )
         } else {
             format!(
-                "{log} was renamed to {file}: if it was rotated to more such names since, those files are not sent, unless their directory is given. Rotate to names \
-                 with a number or a date, as app.log.1"
+                "{log} was renamed to {file}, which is sent. Other files with such names are not, unless their directory is given: rotations are known by \
+                 a number or a date at the end, as in app.log.1"
             )
         });
         Ok(())
