@@ -155,6 +155,7 @@ Examples:
   netchan recv jobs --cursor mail --from earliest --exec 'wc -c' --commit-every 0s
   netchan recv app --from earliest --raw                                # keeps the colours
   netchan recv 'logs/*' --last 2 --each --no-follow -f '%c %s'          # the last two of each
+  netchan recv orders --current --each-key --no-follow -f '%k %s'       # the newest of each key
   netchan recv 'logs/*' --current --no-follow --filter 'time < 1h ago' -f %c # silent for an hour
   netchan recv build7:4747/app --last 5 --no-follow --wait 10s
   netchan recv app --last 5 --join build7:4747
@@ -176,6 +177,12 @@ pub(crate) struct Recv {
     /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels that the filter may misjudge, for want of a record, a field or a fitting time, are named on stderr, with --filter even under --quiet. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
     pub(crate) current: bool,
+    /// With --current: the newest record of each key, for several sensors in one channel
+    ///
+    /// All stored records are read for that, and they may have a million keys. Records without a key count as one. Only the newest record of a
+    /// channel is checked for fields that the filter may misjudge.
+    #[arg(long, requires = "current", conflicts_with_all = ["position", "cursor"], hide_short_help = true)]
+    pub(crate) each_key: bool,
     /// Stop before the first record of this time or later
     ///
     /// TIME is as for --since: 10m is 10 minutes ago. A future TIME ends the command when the node's clock reaches it. If TIME is in the past,

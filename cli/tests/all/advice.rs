@@ -771,3 +771,13 @@ fn a_quiet_check_of_a_value_says_nothing_about_its_time() {
     assert_says(&dir.run(check).success().stderr, &["sent late"]);
     assert_eq!(dir.run(&format!("{check} -q")).success().stderr, "");
 }
+
+#[test]
+fn a_quiet_alert_names_a_misspelt_field_and_a_check_another_sensor() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"{\"sensor\":\"b\",\"celsius\":20}\n").success();
+    dir.spawn("recv x --filter json.celcius>30 -q").wait_for_line("Did you mean celsius?");
+    let check =
+        dir.spawn_with("recv x --current --no-follow --filter", "json.sensor == 'a' and json.celsius > 30");
+    assert_says(&check.wait().success().stderr, &["--key-field sensor, and add --each-key"]);
+}

@@ -110,3 +110,24 @@ fn a_position_in_place_of_its_file_is_refused() {
         letters().run(&format!("recv x --no-follow --position {}:1:2", "ab".repeat(16))).code(1).stderr;
     assert!(said.contains("use --from abab"), "{said}");
 }
+
+#[test]
+fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/a -K :", b"t:21\nh:50\nt:35\nplain\nh:51\nt:20\n").success();
+    dir.run_with_stdin("send s/b -K : --partitions 2", b"t:40\nh:1\nh:2\n").success();
+    let current = |words: &str| {
+        let mut lines =
+            dir.run(&format!("recv {words} --current --each-key --no-follow -q -f %k=%s")).success().lines();
+        lines.sort();
+        lines
+    };
+    assert_eq!(current("s/a"), ["=plain", "h=51", "t=20"]);
+    assert_eq!(current("s/a --filter payload>30"), ["h=51"]);
+    assert_eq!(current("s/b"), ["h=2", "t=40"]);
+    assert_eq!(current("s/a* --filter payload<30"), ["t=20"]);
+    let following = dir.spawn("recv s/a --current --each-key --count 5");
+    following.wait_for_stdout("plain\n51\n20\n".len());
+    dir.run_with_stdin("send s/a -K :", b"t:1\nt:2\n").success();
+    assert_eq!(following.wait().success().lines(), ["plain", "51", "20", "1", "2"]);
+}

@@ -6,12 +6,12 @@
 //! are not missed.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use netchan::{
     ChannelName, ChannelPositions, Epoch, ErrorKind, LogId, Node, Offset, Pattern, Position, Record, Start,
     Timestamp,
@@ -31,6 +31,9 @@ const FIRST_REACH: u64 = 1 << 10;
 const GROWTH: u64 = 8;
 /// A node that answers within this time has not kept the command waiting.
 const PROMPT: Duration = Duration::from_millis(250);
+
+/// A record for each channel and key.
+type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Position>;
 
 /// Receives a part of what the arguments ask for, to its end.
 struct Search<'a> {
@@ -103,18 +106,50 @@ pub(super) async fn find_after_wait(
     Ok(Some(first))
 }
 
-/// Leaves out what was sent after `--last` had counted back: `--no-follow` ends only when it has caught up.
+/// For `--each-key`: where the newest records of all keys begin, and which they are. `None` if no channel exists.
+///
+/// # Errors
+/// There are too many keys, or the node cannot be reached in time.
+pub(super) async fn find_by_key(
+    node: &Node,
+    args: &args::Recv,
+    timeout: &mut ConnectTimeout,
+    status: Status,
+) -> Result<Option<(ChannelPositions, Bound)>> {
+    // A record that does not match still replaces the one before it.
+    let all = args::Recv { filter: None, ..args.clone() };
+    let (newest, ends) = match (Search { node, args: &all, timeout, status }).newest_by_key().await {
+        Err(error) if is_absent(&error) => return Ok(None),
+        found => found?,
+    };
+    let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
+    for ((channel, _), position) in newest {
+        if first.get(&channel).is_none_or(|first| position.offset < first.offset) {
+            first.set(channel.clone(), position);
+        }
+        offsets.entry(channel).or_default().insert(position.offset);
+    }
+    Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends) })))
+}
+
+/// Leaves out what was sent after `--last` had counted back (`--no-follow` ends only when it has caught up), or the older records of keys.
 pub(super) enum Bound {
     /// Where the search has ended in each channel.
     Ends(ChannelPositions),
     /// The node has counted back by so many records in each channel: they end that far after the first.
     Count(u64, BTreeMap<ChannelName, Offset>),
+    /// Only these records are wanted, and all from the positions `until` on.
+    Only { offsets: BTreeMap<ChannelName, BTreeSet<Offset>>, until: Option<ChannelPositions> },
 }
 
 impl Bound {
     pub(super) fn excludes(&mut self, channel: &ChannelName, offset: Offset) -> bool {
         match self {
             Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
+            Bound::Only { offsets, until } => {
+                until.as_ref().is_none_or(|until| until.get(channel).is_some_and(|end| offset < end.offset))
+                    && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))
+            }
             Bound::Count(count, ends) => match ends.get(channel) {
                 Some(end) => offset >= *end,
                 None => {
@@ -162,6 +197,18 @@ impl Search<'_> {
             }
             reach = reach.saturating_mul(GROWTH);
         }
+    }
+
+    /// The newest record of each key in each channel, and where these end.
+    async fn newest_by_key(&mut self) -> Result<(ByKey, ChannelPositions)> {
+        let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
+        while let Some(record) = self.next(&mut source).await? {
+            if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
+                newest.insert((channel.clone(), record.key().map(|key| key.to_vec())), position);
+            }
+            ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");
+        }
+        Ok((newest, source.positions()))
     }
 
     /// Where `start` is in each channel.

@@ -37,7 +37,7 @@ pub(super) async fn mention(
     let names = Names::new(&args);
     // A check that cannot fire looks like one that finds all well.
     let is_check = args.current && args.filter.is_some();
-    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && !is_check {
+    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && args.filter.is_none() {
         return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -59,8 +59,8 @@ pub(super) async fn mention(
         pause = MAX_PAUSE.min(pause * 2);
     }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
-    if args.current {
-        let hint = "it has several keys, and --current gives only its newest record. For one key, use --last 1 --filter \"key == 'KEY'\"";
+    if args.current && !args.each_key {
+        let hint = "it has several keys, and --current gives only its newest record: --each-key gives that of each key";
         let keyed = timeout(ANSWER_TIME, with_several_keys(&node, &args.target, &latest)).await;
         channels_of
             .extend(keyed.ok().filter(|keyed| !keyed.is_empty()).map(|keyed| (hint.to_owned(), keyed)));
@@ -68,7 +68,12 @@ pub(super) async fn mention(
     let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
     for (channel, record) in &latest {
         let mut hints = names.hints(record);
-        if args.current {
+        if status.is_quiet() && !is_check {
+            hints = names.misspelt(record);
+        } else if args.current {
+            if !args.each_key && record.key().is_none() && !Pattern::is_meant(&args.target) {
+                hints.extend(names.other_sensor(record));
+            }
             // Those hints say why the value is missing.
             let is_explained = !hints.is_empty();
             let missing = current::missing_value(record, names.terms());

@@ -15,6 +15,9 @@ const MIN_NAME: usize = 3;
 /// Fields of a record that a message lists.
 const MAX_NAMES: usize = 12;
 
+/// Parts of the names of fields that tell sensors apart. Others, such as a state, are what a filter asks about.
+const SENSOR_FIELDS: [&str; 6] = ["sensor", "id", "name", "device", "room", "host"];
+
 /// The parts of records that a command line names.
 pub(super) struct Names {
     terms: Vec<Term>,
@@ -90,7 +93,7 @@ impl Names {
 
     /// Returns the reasons why the filter or the format does not apply to a channel's latest record.
     pub(super) fn hints(&self, record: &Record) -> Vec<String> {
-        let json = serde_json::from_str(&String::from_utf8_lossy(&record.payload)).unwrap_or(Value::Null);
+        let json = json_of(record);
         let is_filtered = |path: &&Vec<String>| {
             self.terms.iter().any(|term| matches!(&term.field, Field::Json(own) if own == *path))
         };
@@ -100,6 +103,33 @@ impl Names {
             .iter()
             .filter_map(|term| Some(self.hint(term, record, &json)? + self.effect(&term.field)));
         of_terms.chain(printed.filter_map(|path| missing_field(&json, path))).collect()
+    }
+
+    /// The hints about fields of the filter that the record has in another spelling.
+    pub(super) fn misspelt(&self, record: &Record) -> Vec<String> {
+        let json = json_of(record);
+        let paths = self.terms.iter().filter_map(|term| match &term.field {
+            Field::Json(path) => Some(path),
+            _ => None,
+        });
+        paths.filter_map(|path| missing_field(&json, path)).collect()
+    }
+
+    /// Says if the filter selects by a text in a field, and the newest record has another one: the channel may have several sensors.
+    pub(super) fn other_sensor(&self, record: &Record) -> Option<String> {
+        let json = json_of(record);
+        self.terms.iter().find(|term| term.test.bound().is_some())?;
+        let (field, value) = self.terms.iter().find_map(|term| match (&term.field, &term.test) {
+            (Field::Json(path), Test::Equal(Operand::Text(_))) if !term.is_negated => {
+                Some((path, value_at(&json, path).as_str()?))
+            }
+            _ => None,
+        })?;
+        let is_wanted = |term: &Term| matches!(&term.test, Test::Equal(Operand::Text(text)) if text == value);
+        let field = field.join(".");
+        (self.terms.iter().all(|term| !is_wanted(term)) && SENSOR_FIELDS.iter().any(|word| field.contains(word))).then(|| {
+            format!("--current gives only the newest record, whose {field} is {value:?}: send with --key-field {field}, and add --each-key")
+        })
     }
 
     /// Says if the format prints JSON fields, and this object has none of them.
@@ -141,6 +171,11 @@ impl Names {
             false => "",
         }
     }
+}
+
+/// The payload, or null if it is no JSON. One text in another encoding does not spoil it.
+fn json_of(record: &Record) -> Value {
+    serde_json::from_str(&String::from_utf8_lossy(&record.payload)).unwrap_or(Value::Null)
 }
 
 fn compares_payload(term: &Term) -> bool {

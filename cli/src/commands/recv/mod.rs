@@ -269,7 +269,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
-    bound.into_iter().filter(|_| args.no_follow).for_each(|bound| receiving.end_at(bound));
+    bound.into_iter().for_each(|bound| receiving.end_at(bound));
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
@@ -410,15 +410,26 @@ async fn open(
         // All records of the new channel were sent since.
         start = Start::Earliest;
     }
-    let (start_at, ends) = match saved {
+    let (start_at, bound) = match saved {
+        None if args.each_key => last::find_by_key(node, args, timeout, status).await?.unzip(),
         None if follows_last(args) => (last::find_after_wait(node, args, timeout, status).await?, None),
-        None if start != Start::Earliest => last::find(node, args, timeout, status).await?.unzip(),
+        None if start != Start::Earliest => {
+            let found = last::find(node, args, timeout, status).await?;
+            found.map(|(first, ends)| (first, Bound::Ends(ends))).unzip()
+        }
         saved => (saved, None),
     };
-    let bound = match (ends, start) {
-        (Some(ends), _) => Some(Bound::Ends(ends)),
-        (None, Start::Last(count)) if start_at.is_none() => Some(Bound::Count(count, BTreeMap::new())),
-        (None, _) => None,
+    let bound = match (bound, start) {
+        (Some(bound), _) if args.no_follow || args.each_key => Some(bound),
+        // The channel did not exist, so that all its records are new.
+        (None, _) if args.each_key => {
+            start = Start::Earliest;
+            None
+        }
+        (None, Start::Last(count)) if args.no_follow && start_at.is_none() => {
+            Some(Bound::Count(count, BTreeMap::new()))
+        }
+        _ => None,
     };
     tokio::select! {
         source = Source::open(node, args, start, start_at) => Ok((source?, bound)),

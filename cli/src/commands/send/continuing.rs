@@ -295,7 +295,7 @@ impl Continuing<'_> {
                 more => format!(" and {}", counted(more, "more file")),
             };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line (it has nothing that --follow or --resume has sent from this path)",
+                "{}{more}: new to {}, sending from the first line (no --follow or --resume has sent to it from there)",
                 first.display(),
                 self.channel.target
             ));

@@ -18,7 +18,7 @@ use super::continuing::Begin;
 use super::directories::{Paths, Unopened};
 use super::logs::TailInput;
 use super::rejected::Rejected;
-use crate::input::follow::{Log, Place};
+use crate::input::follow::{Log, Place, SavedPlace};
 use crate::terminal::status::Status;
 use crate::terminal::units::{bytes, counted, files_are};
 
@@ -26,6 +26,10 @@ use crate::terminal::units::{bytes, counted, files_are};
 const MAX_PLACES: usize = 1024;
 /// A channel that is within reach acknowledges a record sooner.
 const LONG_WAIT: Duration = Duration::from_secs(1);
+
+/// Of more files, those that are sent whole are only counted.
+const MAX_LISTED: usize = 8;
+const ALL_SENT: &str = "all of it is in the channel";
 
 /// How far each file is sent.
 #[derive(Clone)]
@@ -48,6 +52,8 @@ struct File {
     is_rejected: bool,
     /// Invalid lines of this run.
     skipped: u64,
+    /// A file that exists once any run has skipped one.
+    skip_mark: Option<SavedPlace>,
     /// The place after the last record that was sent.
     sent: Option<Place>,
     /// The places that are not durable yet, each with its acknowledgement and its bytes since the place before.
@@ -63,7 +69,6 @@ impl Lag {
         tails: Option<&[TailInput]>,
         all: Option<Paths>,
         unopened: Unopened,
-        skips_invalid: bool,
         status: Status,
     ) -> Result<Lag> {
         let Some(tails) = tails else { return Ok(Lag { files: Arc::default(), unopened }) };
@@ -75,7 +80,7 @@ impl Lag {
         tokio::spawn(async move {
             while asked.recv().await.is_some() {
                 let all = all.as_ref().map(|all| all.borrow().clone());
-                reported.report(&all.unwrap_or_default(), skips_invalid, status);
+                reported.report(&all.unwrap_or_default(), status);
             }
         });
         tokio::spawn(lag.clone().mention_removed(status));
@@ -89,6 +94,7 @@ impl Lag {
             // It may have the sender that it had before gzip.
             files.retain(|other, file| *other == at || file.path != *log || file.is_reached);
             let file = files.entry(at).or_insert_with(|| File::new(log.clone(), None));
+            file.skip_mark = begin.saved.as_ref().map(SavedPlace::skip_mark);
             file.is_rejected = begin.rejected.as_ref().is_some_and(Rejected::is_set);
         }
         begin.place.iter().for_each(|place| self.set_place(at, place));
@@ -103,7 +109,13 @@ impl Lag {
     }
 
     pub(super) fn add_skipped(&self, at: usize) {
-        self.files().entry(at).and_modify(|file| file.skipped += 1);
+        let mut files = self.files();
+        let Some(file) = files.get_mut(&at) else { return };
+        if let (0, Some(mark)) = (file.skipped, &file.skip_mark) {
+            // Without it, only SIGUSR1 knows less after a restart.
+            let _ = mark.write(b"", false);
+        }
+        file.skipped += 1;
     }
 
     /// The next record of a file is at this place.
@@ -232,7 +244,7 @@ impl Lag {
     }
 
     /// `all` are the logs of followed directories, of which some may have no sender yet.
-    fn report(&self, all: &[PathBuf], skips_invalid: bool, status: Status) {
+    fn report(&self, all: &[PathBuf], status: Status) {
         self.mention_gone(status);
         let mut files = self.files();
         let paths: Vec<PathBuf> = files.values().map(|file| file.path.clone()).collect();
@@ -248,6 +260,7 @@ impl Lag {
         if files.is_empty() && all.is_empty() {
             status.warn("there are no files to send yet");
         }
+        let mut whole = 0;
         for file in files.values_mut() {
             file.forget_durable();
             let path = file.path.display();
@@ -255,11 +268,11 @@ impl Lag {
                 0 if file.is_rejected => {
                     "none of it is in the channel: an earlier run has skipped all its lines as invalid".into()
                 }
-                // Nothing remembers which single lines earlier runs have skipped.
-                0 if skips_invalid => {
-                    "all of it is in the channel, unless an earlier run has skipped invalid lines".into()
+                0 if file.skip_mark.as_ref().is_some_and(|mark| mark.read().is_some()) => {
+                    "an earlier run has skipped invalid lines under this name; nothing else waits to be sent"
+                        .into()
                 }
-                0 => "all of it is in the channel".into(),
+                0 => ALL_SENT.into(),
                 skipped => format!(
                     "this run has skipped {}; nothing else waits to be sent",
                     counted(skipped, "invalid line")
@@ -272,6 +285,7 @@ impl Lag {
                     bytes(read)
                 )),
                 Ok(0) if file.has_lost => status.warn(format_args!("{path}: {when_sent}, apart from what was reported as lost")),
+                Ok(0) if when_sent == ALL_SENT && paths.len() > MAX_LISTED => whole += 1,
                 Ok(0) => status.warn(format_args!("{path}: {when_sent}")),
                 Ok(left) if !file.is_reached => status.warn(format_args!(
                     "{path}: up to {} are not in the channel, which has not been reached yet. Rotated files that are deleted before that are neither counted nor sent",
@@ -280,6 +294,9 @@ impl Lag {
                 Ok(left) => status.warn(format_args!("{path}: {} are not in the channel yet", bytes(left))),
                 Err(error) => status.warn(format_args!("{path} cannot be read: {error}")),
             }
+        }
+        if whole > 0 {
+            status.warn(format_args!("all lines of {whole} of the {} files are in the channel", paths.len()));
         }
     }
 
@@ -303,6 +320,7 @@ impl File {
             is_rejected: false,
             waits_since: None,
             skipped: 0,
+            skip_mark: None,
             sent: None,
             pending: VecDeque::new(),
         }

@@ -96,13 +96,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut stop = Stop::listen()?;
     // A rotation may send it, though the files are found without it.
     let _hangup = Hangup::listen(args.follow)?;
-    let lag = Lag::report_on_signal(
-        input.tails(),
-        input.paths(),
-        input.unopened(),
-        args.skip_invalid.is_some(),
-        status,
-    )?;
+    let lag = Lag::report_on_signal(input.tails(), input.paths(), input.unopened(), status)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);

@@ -12,7 +12,7 @@ const MIN_HEX: usize = 8;
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 7] = ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
-const COUNTS: [&str; 6] = ["row", "rows", "records", "lines", "count", "total"];
+const COUNTS: [&str; 8] = ["row", "rows", "records", "lines", "orders", "items", "count", "total"];
 
 /// The column of the key, if there is one. The header is then the first row that has it, and need not be guessed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

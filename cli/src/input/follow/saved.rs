@@ -202,6 +202,11 @@ impl SavedPlace {
         pid.parse().ok().filter(|_| fs::read_to_string(&lock).is_ok_and(|holder| holder == pid) && is_held())
     }
 
+    /// The file that says that invalid lines of the log were skipped.
+    pub(crate) fn skip_mark(&self) -> SavedPlace {
+        self.clone().beside("skipped")
+    }
+
     pub(crate) fn clear(&self) {
         let _ = fs::remove_file(&self.path);
     }
@@ -209,6 +214,7 @@ impl SavedPlace {
     /// Forgets the place of a log that is gone.
     pub(crate) fn remove(&self) {
         self.clear();
+        self.skip_mark().clear();
         let _ = fs::remove_file(self.path.with_extension(FOLLOWER));
     }
 
