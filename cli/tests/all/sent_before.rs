@@ -576,3 +576,16 @@ fn a_new_log_that_leaves_the_directory_with_its_first_lines_is_sent() {
     wait_for(&dir, "1 2 3 4 5");
     assert!(sender.kill().stderr.contains("was moved to another directory"));
 }
+
+#[test]
+fn rotations_with_the_number_before_the_extension_are_parts_of_their_log() {
+    let dir = TestDir::new();
+    let send = "$NC send x a*.log --resume";
+    run(
+        &dir,
+        "echo 1 >a.2.log; touch -d @1000 a.2.log; echo 2 >a.1.log; touch -d @2000 a.1.log; echo 3 >a.log",
+    );
+    run(&dir, &format!("{send}; echo 4 >>a.log; mv a.2.log a.3.log; mv a.1.log a.2.log; mv a.log a.1.log"));
+    run(&dir, &format!("echo 5 >a.log; {send}; {send}"));
+    assert_eq!(received(&dir), "1 2 3 4 5");
+}

@@ -18,7 +18,9 @@ use crate::terminal::units::files_are;
 /// # Errors
 /// One cannot be read, or not from its beginning.
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
-    let Given { mut paths, named, mut links } = Given::new(&args.files, args, status)?;
+    let Given { mut paths, mut named, mut links } = Given::new(&args.files, args, status)?;
+    // A shell's `app*` gives `app.1.log` with its log.
+    named.retain(|file| Log::of_rotated(file).is_none_or(|log| !paths.contains(&log)));
     leave_out_copies(&mut paths, args, target, status);
     let backlog = take_backlog(&mut paths, args, target, status)?;
     let (mut logs, paths) = group(paths, &named, args)?;
