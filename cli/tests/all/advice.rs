@@ -781,3 +781,10 @@ fn a_quiet_alert_names_a_misspelt_field_and_a_check_another_sensor() {
         dir.spawn_with("recv x --current --no-follow --filter", "json.sensor == 'a' and json.celsius > 30");
     assert_says(&check.wait().success().stderr, &["--key-field sensor, and add --each-key"]);
 }
+
+#[test]
+fn a_channel_that_is_one_letter_away_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send shop/app", b"1\n").success();
+    assert_says(&dir.run("recv shop/ap --last 1 --no-follow").code(1).stderr, &["did you mean shop/app?"]);
+}

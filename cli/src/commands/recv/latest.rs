@@ -23,6 +23,8 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Channels of a pattern that are looked at without `--current`, and that a message names.
 const MAX_CHANNELS: usize = 8;
+/// Shorter names of channels are one letter apart on purpose.
+const MIN_NAME: usize = 4;
 /// Records that are looked at if the last one is no JSON, or has a key.
 const RECENT: u64 = 16;
 
@@ -52,7 +54,7 @@ pub(super) async fn mention(
         if pause == FIRST_PAUSE
             && !args.no_follow
             && !Pattern::is_meant(&args.target)
-            && let Some(advice) = channels_below(&node, &args.target).await
+            && let Some(advice) = channels_meant(&node, &args.target).await
         {
             status.tell(advice);
         }
@@ -108,13 +110,23 @@ pub(super) async fn mention(
     has_numbers
 }
 
-/// Advice for a name that is no channel, but the first level of others.
-pub(super) async fn channels_below(node: &Node, target: &str) -> Option<String> {
-    let pattern = format!("{target}/**");
-    let below = timeout(ANSWER_TIME, node.channels(&pattern)).await.ok()?.ok()?;
-    let first = below.into_iter().next()?.name;
-    let is_below = target.parse::<Target>().is_ok_and(|target| target.name != first);
-    is_below.then(|| format!("netchan recv '{pattern}' receives {first} and all others below that name"))
+/// Advice for a name that is no channel, but the first level of others, or one letter away from one.
+pub(super) async fn channels_meant(node: &Node, target: &str) -> Option<String> {
+    let Target { remote, name } = target.parse().ok()?;
+    let all = remote.map_or_else(|| "**".to_owned(), |remote| format!("{remote}/**"));
+    let all = timeout(ANSWER_TIME, node.channels(&all)).await.ok()?.ok()?;
+    let (names, name) = (all.iter().map(|info| info.name.as_str()), name.as_str());
+    if names.clone().any(|other| other == name) {
+        return None;
+    }
+    if let Some(first) =
+        names.clone().find(|other| other.strip_prefix(name).is_some_and(|rest| rest.starts_with('/')))
+    {
+        return Some(format!("netchan recv '{target}/**' receives {first} and all others below that name"));
+    }
+    let near =
+        names.into_iter().find(|other| name.len() >= MIN_NAME && strsim::osa_distance(other, name) == 1)?;
+    Some(format!("did you mean {near}? netchan ls lists the existing channels"))
 }
 
 /// Some of the channels whose recent records have different keys.

@@ -112,8 +112,8 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             _ => receive(&all_partitions(located(args, status).await?), status).await,
         },
         Err(error) if last::is_absent(&error) => {
-            let below = channels_below(&args).await;
-            match if below.is_some() { below } else { missing(&args).await? } {
+            let meant = channels_meant(&args).await;
+            match if meant.is_some() { meant } else { missing(&args).await? } {
                 Some(advice) => bail!("there is no channel {}; {advice}", args.target),
                 None => Err(error),
             }
@@ -144,11 +144,11 @@ async fn missing(args: &args::Recv) -> Result<Option<String>> {
     Ok(members::explain_missing(&node, &args.cluster).await)
 }
 
-/// [`latest::channels_below`], after the node of the command has ended.
-async fn channels_below(args: &args::Recv) -> Option<String> {
+/// [`latest::channels_meant`], after the node of the command has ended.
+async fn channels_meant(args: &args::Recv) -> Option<String> {
     let target: Target = args.target.parse().ok().filter(|_| args.via.is_none())?;
     let node = args.home.reach(&target).await.ok()?;
-    let advice = latest::channels_below(&node, &args.target).await;
+    let advice = latest::channels_meant(&node, &args.target).await;
     node.shutdown(SHUTDOWN).await.ok()?;
     advice
 }
