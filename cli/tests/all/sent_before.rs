@@ -589,3 +589,19 @@ fn rotations_with_the_number_before_the_extension_are_parts_of_their_log() {
     run(&dir, &format!("echo 5 >a.log; {send}; {send}"));
     assert_eq!(received(&dir), "1 2 3 4 5");
 }
+
+#[test]
+fn numbered_logs_that_are_written_side_by_side_lose_no_line() {
+    for orders in [["1 2", "2 1", "1 2"], ["2 1", "1 2", "2 1"]] {
+        let dir = TestDir::new();
+        for (turn, order) in orders.into_iter().enumerate() {
+            let write = format!(
+                "for n in {order}; do echo ${{n}}{turn} >>w.$n.log; sleep 0.02; done; echo 0{turn} >>w.log"
+            );
+            run(&dir, &format!("{write}; $NC send x w.log w.1.log w.2.log --resume"));
+        }
+        let mut lines: Vec<_> = received(&dir).split(' ').map(String::from).collect();
+        lines.sort();
+        assert_eq!(lines.join(" "), "00 01 02 10 11 12 20 21 22", "{orders:?}");
+    }
+}

@@ -20,7 +20,13 @@ use crate::terminal::units::files_are;
 pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Result<Vec<TailInput>> {
     let Given { mut paths, mut named, mut links } = Given::new(&args.files, args, status)?;
     // A shell's `app*` gives `app.1.log` with its log.
-    named.retain(|file| Log::of_rotated(file).is_none_or(|log| !paths.contains(&log)));
+    let is_own = |file: &Path| saved_place(file, args, target).and_then(SentLog::load).is_some();
+    for log in Log::group(paths.clone(), &[]) {
+        let numbered: Vec<_> = log.rotated.iter().filter(|file| log.has_usual_name(file)).collect();
+        if log.grows_older_with_numbers() && !numbered.iter().any(|file| is_own(file)) {
+            named.retain(|file| !numbered.contains(&file));
+        }
+    }
     leave_out_copies(&mut paths, args, target, status);
     let backlog = take_backlog(&mut paths, args, target, status)?;
     let (mut logs, paths) = group(paths, &named, args)?;

@@ -90,7 +90,8 @@ impl Tail {
         let time = self.current.as_ref().map_or(i64::MAX, |current| current.modified);
         let found = self.find_beside(&beside, time, |content| beside.is_in(content))?;
         if beside.relation == Relation::Older {
-            if let Some((content, path)) = found {
+            // One that has turned out to be a log of its own has another sender.
+            if let Some((content, path)) = found.filter(|(_, path)| !self.options.files.contains(path)) {
                 let file = Current::new(content, path, beside.offset, beside.line)?;
                 self.late.push(Late { file, since: Instant::now() });
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::rotation::{self, excludes_numbers, is_rotated, log_of, may_be_another};
+use super::rotation::{self, Name, excludes_numbers, is_rotated, log_of, may_be_another};
 use crate::terminal::units::files_are;
 
 /// A log, with those of its rotated files that were given too.
@@ -41,6 +41,15 @@ impl Log {
         rotated.sort();
         rotated.dedup();
         Log { rotated, ..self }
+    }
+
+    /// Returns whether none of its rotated files is newer than one with a lower number. Logs that are written side by side have any order.
+    pub(crate) fn grows_older_with_numbers(&self) -> bool {
+        let mut files: Vec<_> =
+            self.rotated.iter().map(|file| (Name::of(file, &self.path), rotation::modified(file))).collect();
+        files.retain(|(name, _)| matches!(name, Some(Name::Number(_))));
+        files.sort();
+        files.is_sorted_by(|lower, higher| lower.1 >= higher.1)
     }
 
     /// The start of a sentence about its rotated files.
