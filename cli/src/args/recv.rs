@@ -86,14 +86,13 @@ the command runs again for each record after the position that --cursor or --pos
 
 Loading a database:
   This loads orders into SQLite by their field id, each once, though a record can come again:
+    sqlite3 shop.db \"CREATE TABLE orders (id TEXT UNIQUE, body, earlier, note);
+      CREATE TABLE rejects (body UNIQUE, times, CONSTRAINT 'needs --json' CHECK (body NOT NULL))\"
     netchan recv orders --from earliest --position orders.at --json \\
       --batch 10000 --exec 'sh load.sh' --on-failure retry
   with this in load.sh:
     sqlite3 -bail -newline '' -cmd '.timeout 5000' shop.db \"BEGIN IMMEDIATE;
-    CREATE TABLE IF NOT EXISTS orders (id TEXT UNIQUE, body, earlier, note);
-    CREATE TABLE IF NOT EXISTS rejects (time, pos, body, UNIQUE (time, pos),
-      CONSTRAINT 'recv needs --json' CHECK (time NOT NULL));
-    CREATE TEMP TABLE batch AS SELECT r, iif(json_valid(line), json(line), line) AS body,
+    CREATE TEMP TABLE batch AS SELECT iif(json_valid(line), json(line), line) AS body,
         nullif(trim(iif(json_valid(line),
           (SELECT iif(type IN ('text', 'null'), atom, line -> fullkey)
             FROM json_each(line) WHERE key LIKE 'id'),
@@ -101,8 +100,8 @@ Loading a database:
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS line
         FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'));
-    INSERT INTO rejects SELECT r ->> 'time', r ->> 'offset', body FROM batch
-      WHERE id IS NULL AND body IS NOT '' ON CONFLICT DO NOTHING
+    INSERT INTO rejects SELECT body, 1 FROM batch WHERE id IS NULL AND body IS NOT ''
+      ON CONFLICT DO UPDATE SET times = times + 1
       RETURNING 'rejected, since it has no ID or is no JSON: ' || body || char(10);
     INSERT INTO orders (id, body) SELECT id, body FROM batch WHERE id NOT NULL
       ON CONFLICT (id) DO UPDATE SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
@@ -114,7 +113,7 @@ Loading a database:
     COMMIT\"
   It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change LIKE 'id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
   Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
-  Other lines: the table rejects gets each line without an ID, whenever it is sent, in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.
+  Other lines: the table rejects gets each line without an ID, and counts how often it came; in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
@@ -286,7 +285,7 @@ pub(crate) struct Recv {
     /// Save the position in this file, and continue there
     ///
     /// A saved position overrides --from, --since, --last and --current. Even a run that receives nothing saves where it started, so
-    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current and --no-follow it saves nothing, and the next run counts back anew.
+    /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current, the next run counts back anew, and also gets all that was sent since, unless --no-follow is given.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
     /// none comes again.

@@ -111,8 +111,8 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     dir.run_with_stdin("send numbers --listen none", lines.as_bytes()).success();
     let delete = "sqlite3 shop.db \"DELETE FROM orders WHERE id GLOB '[12]*' RETURNING id\" | sort";
     assert_eq!(shell(&dir, &format!("{}; {delete}", load.replace("nan", "numbers"))).lines(), numbers);
-    let rows = shell(&dir, "sqlite3 shop.db 'SELECT id, body FROM orders; SELECT pos, body FROM rejects'");
-    assert_eq!(rows.lines(), ["7|{\"ID\":7,\"again\":1}", "a'b|{\"id\":\"a'b\"}", "4|{\"id", "5|/w=="]);
+    let rows = shell(&dir, "sqlite3 shop.db 'SELECT id, body FROM orders; SELECT times, body FROM rejects'");
+    assert_eq!(rows.lines(), ["7|{\"ID\":7,\"again\":1}", "a'b|{\"id\":\"a'b\"}", "2|{\"id", "2|/w=="]);
     let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, earlier FROM orders WHERE earlier NOT NULL'");
     assert_eq!(changed.lines(), ["7|{\"id\":7}"]);
 }

@@ -143,12 +143,13 @@ pub(super) enum Bound {
 }
 
 impl Bound {
-    pub(super) fn excludes(&mut self, channel: &ChannelName, offset: Offset) -> bool {
+    pub(super) fn excludes(&mut self, channel: &ChannelName, Position { log, offset, .. }: Position) -> bool {
         match self {
             Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
             Bound::Only { offsets, until } => {
-                until.as_ref().is_none_or(|until| until.get(channel).is_some_and(|end| offset < end.offset))
-                    && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))
+                until.as_ref().is_none_or(|until| {
+                    until.get(channel).is_some_and(|end| end.log == log && offset < end.offset)
+                }) && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))
             }
             Bound::Count(count, ends) => match ends.get(channel) {
                 Some(end) => offset >= *end,

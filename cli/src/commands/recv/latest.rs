@@ -39,7 +39,9 @@ pub(super) async fn mention(
     let names = Names::new(&args);
     // A check that cannot fire looks like one that finds all well.
     let is_check = args.current && args.filter.is_some();
-    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && args.filter.is_none() {
+    let is_alert = !args.no_follow && args.filter.is_some();
+    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && !is_check && !is_alert
+    {
         return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -113,8 +115,9 @@ pub(super) async fn mention(
 /// Advice for a name that is no channel, but the first level of others, or one letter away from one.
 pub(super) async fn channels_meant(node: &Node, target: &str) -> Option<String> {
     let Target { remote, name } = target.parse().ok()?;
-    let all = remote.map_or_else(|| "**".to_owned(), |remote| format!("{remote}/**"));
-    let all = timeout(ANSWER_TIME, node.channels(&all)).await.ok()?.ok()?;
+    let (prefix, place) =
+        remote.map(|remote| (format!("{remote}/"), format!(" {remote}"))).unwrap_or_default();
+    let all = timeout(ANSWER_TIME, node.channels(&format!("{prefix}**"))).await.ok()?.ok()?;
     let (names, name) = (all.iter().map(|info| info.name.as_str()), name.as_str());
     if names.clone().any(|other| other == name) {
         return None;
@@ -126,7 +129,7 @@ pub(super) async fn channels_meant(node: &Node, target: &str) -> Option<String> 
     }
     let near =
         names.into_iter().find(|other| name.len() >= MIN_NAME && strsim::osa_distance(other, name) == 1)?;
-    Some(format!("did you mean {near}? netchan ls lists the existing channels"))
+    Some(format!("did you mean {prefix}{near}? netchan ls{place} lists the existing channels"))
 }
 
 /// Some of the channels whose recent records have different keys.

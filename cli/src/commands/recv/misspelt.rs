@@ -15,7 +15,7 @@ const MIN_NAME: usize = 3;
 /// Fields of a record that a message lists.
 const MAX_NAMES: usize = 12;
 
-/// Parts of the names of fields that tell sensors apart. Others, such as a state, are what a filter asks about.
+/// Words in the names of fields that tell sensors apart. Others, such as a state, are what a filter asks about.
 const SENSOR_FIELDS: [&str; 6] = ["sensor", "id", "name", "device", "room", "host"];
 
 /// The parts of records that a command line names.
@@ -127,7 +127,7 @@ impl Names {
         })?;
         let is_wanted = |term: &Term| matches!(&term.test, Test::Equal(Operand::Text(text)) if text == value);
         let field = field.join(".");
-        (self.terms.iter().all(|term| !is_wanted(term)) && SENSOR_FIELDS.iter().any(|word| field.contains(word))).then(|| {
+        (self.terms.iter().all(|term| !is_wanted(term)) && field.split(['.', '_']).any(|word| SENSOR_FIELDS.contains(&word))).then(|| {
             format!("--current gives only the newest record, whose {field} is {value:?}: send with --key-field {field}, and add --each-key")
         })
     }

@@ -94,16 +94,16 @@ impl InvalidLines {
         self.lines.iter_mut().try_for_each(|lines| lines.write(bytes))
     }
 
-    /// Reports a line, and keeps it. `rest` are those of its bytes that were not [kept](Self::keep) before. The line that `is_first` in its
-    /// file is reported however many others there were.
+    /// Reports a line, and keeps it. `rest` are those of its bytes that were not [kept](Self::keep) before. The first line in its
+    /// file has `advice`, and is reported however many others there were.
     ///
     /// # Errors
     /// A file cannot be written.
-    pub(super) fn add(&mut self, why: &str, rest: &[u8], is_first: bool) -> Result<()> {
+    pub(super) fn add(&mut self, why: &str, rest: &[u8], advice: Option<&str>) -> Result<()> {
         self.count += 1;
-        match is_first {
-            true => self.status.warn(format_args!("skipped {why}")),
-            false => self.status.warn_often("invalid line", format_args!("skipped {why}")),
+        match advice {
+            Some(advice) => self.status.warn(format_args!("skipped {why}{advice}")),
+            None => self.status.warn_often("invalid line", format_args!("skipped {why}")),
         }
         self.end_line(why, rest)
     }

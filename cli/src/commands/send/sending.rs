@@ -534,7 +534,14 @@ impl Sending {
         match &mut self.invalid {
             Some(invalid) => {
                 self.lag.add_skipped(at);
-                invalid.add(&why, rest, !std::mem::replace(&mut source.has_invalid, true))
+                let is_first = !std::mem::replace(&mut source.has_invalid, true);
+                let is_log = self.table.is_none() && !self.is_in_order;
+                let advice = if is_first && is_log {
+                    ". To correct it, append it again: an edit in place may be missed"
+                } else {
+                    ""
+                };
+                invalid.add(&why, rest, is_first.then_some(advice))
             }
             None => {
                 self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));

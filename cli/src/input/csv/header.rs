@@ -244,7 +244,9 @@ impl Columns {
     pub(super) fn key_of_totals<'a>(&self, fields: &'a [String]) -> Option<&'a String> {
         let is_it = |key: &&String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
-            let is_count = key.contains(' ') && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
+            let is_count = key.contains(' ')
+                && (key.contains(':') || !key.starts_with(char::is_alphabetic))
+                && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
             is_count || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
         };
         fields.get(self.key?).filter(is_it)

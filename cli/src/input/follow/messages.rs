@@ -39,12 +39,15 @@ pub(super) fn cannot_list(path: &Path) -> String {
 
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0}: lines may be lost or repeated: the file that the last run read is gone, or was edited ({1} sent of it{2}). If it was edited, it is \
-         sent again from its first line. Otherwise its later lines are missing, and later files may be too. {FILL_GAP} {0}. To avoid this, {3}",
+        "{0}: lines may be lost: the file that the last run read is gone or edited ({1} sent of it{2}). Later files may be \
+         gone too. {FILL_GAP} {0}. To avoid this, {3}. If it was only edited, its lines are sent a second time",
         path.display(),
         format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
         modified
-            .map(|time| format!(", up to {}", in_message(Timestamp(time / SECOND * SECOND))))
+            .map(|time| format!(
+                ", up to {} or somewhat later",
+                in_message(Timestamp(time / SECOND * SECOND))
+            ))
             .unwrap_or_default(),
         how_to_keep(path, options),
     )
