@@ -95,7 +95,7 @@ Loading a database:
     CREATE TEMP TABLE batch AS SELECT iif(json_valid(line), json(line), line) AS body,
         nullif(trim(iif(json_valid(line),
           (SELECT iif(type IN ('text', 'null'), atom, line -> fullkey)
-            FROM json_each(line) WHERE key LIKE 'id'),
+            FROM json_each(line) WHERE key LIKE 'id' ORDER BY key DESC),
           iif(line LIKE '%NaN%' OR line LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
       FROM (SELECT value AS r,
           trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS line
@@ -111,7 +111,7 @@ Loading a database:
         WHERE body <> excluded.body
       RETURNING coalesce(note || char(10), '');
     COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, so 7 and 7.0 differ. If your IDs are in another field, change LIKE 'id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, without the spaces around them, so 7 and 7.0 differ. The field may have any case, and lower case wins. If your IDs are in another field, change LIKE 'id'. `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
   Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
   Other lines: the table rejects gets each line without an ID, and counts how often it came; in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.
 
@@ -178,8 +178,8 @@ pub(crate) struct Recv {
     pub(crate) current: bool,
     /// With --current: the newest record of each key, for several sensors in one channel
     ///
-    /// All stored records are read for that, and they may have a million keys. Records without a key count as one. Only the newest record of a
-    /// channel is checked for fields that the filter may misjudge.
+    /// All stored records are read for that, and they may have a million keys. Records without a key count as one. Of up to 256 keys, those
+    /// are named on stderr whose record lacks the number or time that the filter compares.
     #[arg(long, requires = "current", conflicts_with_all = ["position", "cursor"], hide_short_help = true)]
     pub(crate) each_key: bool,
     /// Stop before the first record of this time or later

@@ -21,7 +21,7 @@ use crate::terminal::status;
 fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option<Vec<u8>> {
     let text = String::from_utf8_lossy(&record.payload);
     let found = json::at_path(text.as_bytes(), path).unwrap_or_else(|why| {
-        let why = if text.is_empty() { "it is empty" } else { &why };
+        let why = if text.is_empty() { "it is empty" } else { why.trim_start_matches("it is not JSON: ") };
         warn_once(
             channel,
             record,

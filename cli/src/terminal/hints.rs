@@ -90,6 +90,9 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         (ErrorKind::Target, _) if text.starts_with("\"/") => format!(
             "{text}; to name a channel of another data directory, use --data-dir DIR, and for the TO of `copy` --to-data-dir DIR"
         ),
+        (ErrorKind::Target, Some(target)) if target.ends_with('/') && text.contains("segment") => {
+            format!("{text}; a pattern for all channels below a name ends with /**")
+        }
         (ErrorKind::Auth, _) => {
             let place = with_place.map(|target| format!(", or write {target} for the token of that place"));
             let how = match text.contains("wrong token") {

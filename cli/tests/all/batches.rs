@@ -107,7 +107,7 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
     assert_eq!(ids.lines(), ["9"]);
     shell(&dir, &load.replace("nan", "orders")).success();
     let numbers = ["1.1", "1.10", "20261226120000000001"];
-    let lines = numbers.map(|id| format!("{{\"id\":{id}}}\n")).concat();
+    let lines = numbers.map(|id| format!("{{\"ID\":0,\"id\":{id}}}\n")).concat();
     dir.run_with_stdin("send numbers --listen none", lines.as_bytes()).success();
     let delete = "sqlite3 shop.db \"DELETE FROM orders WHERE id GLOB '[12]*' RETURNING id\" | sort";
     assert_eq!(shell(&dir, &format!("{}; {delete}", load.replace("nan", "numbers"))).lines(), numbers);

@@ -126,6 +126,8 @@ fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
     assert_eq!(current("s/a --filter payload>30"), ["h=51"]);
     assert_eq!(current("s/b"), ["h=2", "t=40"]);
     assert_eq!(current("s/a* --filter payload<30"), ["t=20"]);
+    let said = dir.run("recv s/a --current --each-key --no-follow --filter payload>30 -q").success().stderr;
+    assert!(said.contains("s/a, key \"\": the current value has no number"), "{said}");
     let following = dir.spawn("recv s/a --current --each-key --count 5");
     following.wait_for_stdout("plain\n51\n20\n".len());
     dir.run_with_stdin("send s/a -K :", b"t:1\nt:2\n").success();

@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use netchan::{
-    ChannelName, ChannelPositions, Epoch, ErrorKind, LogId, Node, Offset, Pattern, Position, Record, Start,
-    Timestamp,
+    ChannelName, ChannelPositions, Epoch, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position, Record,
+    Start, Timestamp,
 };
 use tokio::time::Instant;
 
+use super::current;
 use super::source::Source;
 use crate::args;
 use crate::args::time::{self, When};
@@ -29,11 +30,13 @@ const MAX_COUNT: u64 = 1_000_000;
 /// How many records of each channel are looked at first. Then it is [`GROWTH`] times as many, and so on.
 const FIRST_REACH: u64 = 1 << 10;
 const GROWTH: u64 = 8;
+/// Keys whose values are checked for what the filter compares. Each record keeps its batch in memory.
+const MAX_CHECKED: usize = 256;
 /// A node that answers within this time has not kept the command waiting.
 const PROMPT: Duration = Duration::from_millis(250);
 
-/// A record for each channel and key.
-type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Position>;
+/// For each channel and key, the position of a record, and of the first [`MAX_CHECKED`] keys that record.
+type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), (Position, Option<Record>)>;
 
 /// Receives a part of what the arguments ask for, to its end.
 struct Search<'a> {
@@ -123,7 +126,14 @@ pub(super) async fn find_by_key(
         found => found?,
     };
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
-    for ((channel, _), position) in newest {
+    let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
+    for ((channel, key), (position, record)) in newest {
+        if let Some(hint) =
+            record.filter(|_| !terms.is_empty()).and_then(|record| current::missing_value(&record, &terms))
+        {
+            let key = String::from_utf8_lossy(key.as_deref().unwrap_or_default());
+            status.warn_often("key", format_args!("{channel}, key {key:?}: {hint}"));
+        }
         if first.get(&channel).is_none_or(|first| position.offset < first.offset) {
             first.set(channel.clone(), position);
         }
@@ -205,7 +215,9 @@ impl Search<'_> {
         let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
-                newest.insert((channel.clone(), record.key().map(|key| key.to_vec())), position);
+                let key = (channel.clone(), record.key().map(|key| key.to_vec()));
+                let record = (newest.len() <= MAX_CHECKED).then_some(record);
+                newest.insert(key, (position, record));
             }
             ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");
         }

@@ -144,8 +144,8 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
              backup, run this command again: it loses and repeats nothing. Cloned machines need a `--source NAME` each"
         ),
         ErrorKind::OtherLog => anyhow!(
-            "the channel was deleted and created again, or its node was restored from a backup without it. The next run begins with the first line of each file, \
-             and says how to add the rotated ones"
+            "the channel was deleted and created again, or its node was restored from a backup without it. It has none of the lines that were sent. \
+             The next run says how to add the rotated files"
         ),
         ErrorKind::Sealed => anyhow!("{error}; {SEALED}"),
         ErrorKind::Deleted => anyhow!(

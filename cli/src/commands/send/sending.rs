@@ -535,11 +535,12 @@ impl Sending {
             Some(invalid) => {
                 self.lag.add_skipped(at);
                 let is_first = !std::mem::replace(&mut source.has_invalid, true);
-                let is_log = self.table.is_none() && !self.is_in_order;
-                let advice = if is_first && is_log {
-                    ". To correct it, append it again: an edit in place may be missed"
-                } else {
-                    ""
+                let advice = match self.table.is_none() {
+                    true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
+                    true if !self.is_in_order => {
+                        ". To correct it, append it again: an edit in place may be missed"
+                    }
+                    _ => "",
                 };
                 invalid.add(&why, rest, is_first.then_some(advice))
             }
