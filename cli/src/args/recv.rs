@@ -111,7 +111,7 @@ Loading a database:
         WHERE body <> excluded.body
       RETURNING coalesce(note || char(10), '');
     COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe. To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, without the spaces around them, so 7 and 7.0 differ. The field may have any case, and lower case wins. If your IDs are in another field, change LIKE 'id'.
+  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe; without --json it fails, perhaps with \"malformed JSON\". To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, without the spaces around them, so 7 and 7.0 differ. The field may have any case, and lower case wins. If your IDs are in another field, change LIKE 'id'.
   `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
   Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
   Other lines: the table rejects gets each line without an ID, and counts how often it came; in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.

@@ -673,7 +673,7 @@ fn a_current_value_that_cannot_be_compared_with_a_limit_is_named() {
 fn an_alert_that_waits_for_a_first_level_is_told_the_pattern() {
     let dir = TestDir::new();
     dir.run_with_stdin("send s/a", b"1\n").success();
-    dir.spawn("recv s --filter payload>30").wait_for_line("'s/**' receives s/a");
+    dir.spawn("recv s --filter payload>30 -q").wait_for_line("'s/**' receives s/a");
 }
 
 #[test]

@@ -411,3 +411,10 @@ fn a_second_table_below_an_empty_row_is_named() {
         assert_eq!(said.contains("header of another table"), is_named, "{said}");
     }
 }
+
+#[test]
+fn a_footer_is_named() {
+    let rows = b"id,item,n\n1,tea,2\nExported today,,\n";
+    let said = TestDir::new().run_with_stdin("send x --csv --key-field id", rows).success().stderr;
+    assert!(said.contains("row 3: it looks like a line of totals or a footer"), "{said}");
+}

@@ -58,7 +58,7 @@ pub(super) async fn mention(
             && !Pattern::is_meant(&args.target)
             && let Some(advice) = channels_meant(&node, &args.target).await
         {
-            status.tell(advice);
+            status.warn(advice);
         }
         pause = MAX_PAUSE.min(pause * 2);
     }

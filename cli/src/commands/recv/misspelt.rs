@@ -175,7 +175,8 @@ impl Names {
 
 /// The payload, or null if it is no JSON. One text in another encoding does not spoil it.
 fn json_of(record: &Record) -> Value {
-    serde_json::from_str(&String::from_utf8_lossy(&record.payload)).unwrap_or(Value::Null)
+    serde_json::from_str(String::from_utf8_lossy(&record.payload).trim_start_matches('\u{feff}'))
+        .unwrap_or(Value::Null)
 }
 
 fn compares_payload(term: &Term) -> bool {

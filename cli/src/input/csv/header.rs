@@ -240,14 +240,20 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// The key of a row, if it is a word that spreadsheets have before their sums, or a count of the rows.
+    /// The key of a row, if it is a word that spreadsheets have before their sums, a count of the rows, or words with no other value.
     pub(super) fn key_of_totals<'a>(&self, fields: &'a [String]) -> Option<&'a String> {
+        let is_sentence = |key: &str| {
+            let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
+            fields.len() > 2 && filled == 1 && key.trim().contains(' ')
+        };
         let is_it = |key: &&String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            is_count || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
+            is_count
+                || is_sentence(key)
+                || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
         };
         fields.get(self.key?).filter(is_it)
     }

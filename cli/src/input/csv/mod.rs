@@ -270,8 +270,9 @@ impl Table {
             );
         } else if let Some(key) = columns.key_of_totals(&fields) {
             let advice = format!("A receiver leaves it out with --filter \"not key == '{key}'\"");
-            self.warning =
-                Some(format!("it looks like a line of totals, but is sent as a row. {advice}").into());
+            self.warning = Some(
+                format!("it looks like a line of totals or a footer, but is sent as a row. {advice}").into(),
+            );
         } else if is_after_gap && !fields.iter().any(has_digit) {
             self.warning = Some(
                 "it follows an empty row and looks like the header of another table, but it and the rows after it are sent with the names above".into(),
