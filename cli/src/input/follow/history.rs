@@ -15,7 +15,7 @@ use crate::input::content::{Content, FileId, Version};
 /// Files of one log that are remembered. Of more, the oldest are forgotten.
 const MAX_FILES: usize = 10_000;
 
-/// An export that was not looked at for so long may have had versions that were not seen.
+/// A log that was not looked at for so long may have been files that were not seen.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A file that had the name of the log.

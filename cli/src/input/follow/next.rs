@@ -32,10 +32,8 @@ impl Tail {
         let keep = messages::how_to_keep(&self.path, &self.options);
         let is_after_deleted =
             self.current.as_ref().is_some_and(|last| last.is_gone() && last.content.id != file.content.id);
-        let is_export = rows::is_export(&self.path, &self.options);
-        // An export that is named like a rotation need not have been the log.
-        let is_unseen =
-            || !(self.history.has_seen(&file.content) || is_export && self.history.is_complete(&self.path));
+        // It may have got its lines just before it was rotated, or be an export that is only named like a rotation.
+        let is_unseen = || !(self.history.has_seen(&file.content) || self.history.is_complete(&self.path));
         let was_log = self.upcoming.as_ref().is_some_and(|log| log.id == file.content.id);
         if is_after_deleted && !is_log && !was_log && !file.head.is_empty() && is_unseen() {
             out(Step::Lost(format!(
@@ -45,7 +43,7 @@ impl Tail {
                 file.path.display()
             )))?;
         }
-        if is_export {
+        if rows::is_export(&self.path, &self.options) {
             self.history.pass(&file.content);
         }
         let gone = self.history.read(&file.content, &self.path, is_log);
