@@ -101,7 +101,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         limits::survive_large_files();
         match command {
             Command::Send(args) => commands::send::run(*args, status).await,
-            Command::Recv(args) => commands::recv::run(args, status).await,
+            Command::Recv(args) => commands::recv::run(*args, status).await,
             Command::Copy(args) => commands::copy::run(args, status).await,
             Command::Work(args) => commands::work::run(args, status).await,
             Command::Call(args) => commands::call::run(args, status).await,

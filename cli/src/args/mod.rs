@@ -127,7 +127,7 @@ pub(crate) enum Color {
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Command {
     Send(Box<Send>),
-    Recv(Recv),
+    Recv(Box<Recv>),
     Copy(Copy),
     Work(Work),
     Call(Call),

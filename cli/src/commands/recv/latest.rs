@@ -117,7 +117,7 @@ pub(super) async fn channels_meant(node: &Node, target: &str) -> Option<String> 
     let Target { remote, name } = target.parse().ok()?;
     let (prefix, place) =
         remote.map(|remote| (format!("{remote}/"), format!(" {remote}"))).unwrap_or_default();
-    let all = timeout(ANSWER_TIME, node.channels(&format!("{prefix}**"))).await.ok()?.ok()?;
+    let all = timeout(ANSWER_TIME, node.channels(format!("{prefix}**"))).await.ok()?.ok()?;
     let (names, name) = (all.iter().map(|info| info.name.as_str()), name.as_str());
     if names.clone().any(|other| other == name) {
         return None;
