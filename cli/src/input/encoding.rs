@@ -51,6 +51,11 @@ impl Kind {
     }
 }
 
+/// A line without the NUL bytes before it, which a truncation or a power failure leaves in a file.
+pub(crate) fn after_nuls(line: &[u8]) -> &[u8] {
+    &line[line.iter().take_while(|byte| **byte == 0).count()..]
+}
+
 /// A line without a byte-order mark at its beginning, and without the carriage return of CRLF.
 pub(crate) fn trim(line: &[u8]) -> &[u8] {
     let line = line.strip_prefix(MARK).unwrap_or(line);

@@ -11,6 +11,7 @@ use regex::bytes::Regex;
 use tokio::sync::mpsc;
 
 use super::csv::RowEnds;
+use super::encoding::after_nuls;
 
 /// Bytes of one read.
 const READ: usize = 128 << 10;
@@ -394,9 +395,7 @@ impl<R: Read> Splitter<R> {
     /// Whether the line is the first of another record than the one that began at `record`.
     fn begins_record(&self, record: usize, line: usize, line_end: usize) -> bool {
         let Split::Before(first) = &self.split else { return false };
-        // A power failure leaves NUL bytes in a log, and the next line begins after them.
-        let text = &self.buffer[line..line_end];
-        let text = &text[text.iter().take_while(|byte| **byte == 0).count()..];
+        let text = after_nuls(&self.buffer[line..line_end]);
         line > record && (line_end - record > MAX_MULTILINE || first.0.is_match(text))
     }
 

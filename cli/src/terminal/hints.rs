@@ -133,8 +133,10 @@ pub(crate) fn at_node(text: String, target: &str) -> String {
 /// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl, or asks for current values of the past.
 pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
-    let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
-    if error.kind() == clap::error::ErrorKind::ArgumentConflict && has("--current") && has("--until") {
+    if error.kind() == clap::error::ErrorKind::ArgumentConflict
+        && has_option(words, "--current")
+        && has_option(words, "--until")
+    {
         let tip = "the values at an earlier time are --last 1 --each --until TIME";
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         return error;
@@ -197,18 +199,22 @@ pub(crate) fn token_as_file(words: &[OsString]) -> Option<&'static str> {
 
 /// A notice if the command line `words` gives a token to a `send` that connects to no other node, and names no port: its address may be missing.
 pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<String> {
-    let has = |option: &str| words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()));
     let is_local = matches!(parse_names(&send.target), Ok((None, _)))
         && send.via.is_none()
         && host_without_port(&send.target).is_none()
         && !Path::new(&send.target).is_file();
     let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();
-    (has("--token") && is_local && !serves).then(|| {
+    (has_option(words, "--token") && is_local && !serves).then(|| {
         format!(
             "{0} is a channel of this machine, so the token is not needed here; one of another machine is HOST:PORT/{0}",
             send.target
         )
     })
+}
+
+/// Returns whether one of the command line's `words` begins with `option`.
+fn has_option(words: &[OsString], option: &str) -> bool {
+    words.iter().any(|word| word.as_encoded_bytes().starts_with(option.as_bytes()))
 }
 
 /// The error and its causes, except those that the text already has: the library's errors include theirs.

@@ -97,7 +97,10 @@ fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
         ]
     );
     dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
-    shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh' 2>&1 | grep 'needs --json'").success();
+    let said = shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'")
+        .code(5)
+        .stderr;
+    assert!(said.contains("needs --json"), "{said}");
     dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();
     let load = "$NC recv nan --from earliest --no-follow --json --batch 10 --exec 'sh load.sh'";
     let ids = shell(

@@ -153,12 +153,18 @@ pub(super) enum Bound {
 }
 
 impl Bound {
-    pub(super) fn excludes(&mut self, channel: &ChannelName, Position { log, offset, .. }: Position) -> bool {
+    /// `log` looks up which log the channel has now.
+    pub(super) fn excludes(
+        &mut self,
+        channel: &ChannelName,
+        offset: Offset,
+        log: impl Fn() -> Option<LogId>,
+    ) -> bool {
         match self {
             Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
             Bound::Only { offsets, until } => {
                 until.as_ref().is_none_or(|until| {
-                    until.get(channel).is_some_and(|end| end.log == log && offset < end.offset)
+                    until.get(channel).is_some_and(|end| offset < end.offset && log() == Some(end.log))
                 }) && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))
             }
             Bound::Count(count, ends) => match ends.get(channel) {

@@ -39,9 +39,9 @@ pub(super) async fn mention(
     let names = Names::new(&args);
     // A check that cannot fire looks like one that finds all well.
     let is_check = args.current && args.filter.is_some();
+    let is_terse = status.is_quiet() && !is_check;
     let is_alert = !args.no_follow && args.filter.is_some();
-    if names.is_empty() && !args.current || args.via.is_some() || status.is_quiet() && !is_check && !is_alert
-    {
+    if names.is_empty() && !args.current || args.via.is_some() || is_terse && !is_alert {
         return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -71,10 +71,8 @@ pub(super) async fn mention(
     }
     let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
     for (channel, record) in &latest {
-        let mut hints = names.hints(record);
-        if status.is_quiet() && !is_check {
-            hints = names.misspelt(record);
-        } else if args.current {
+        let mut hints = if is_terse { names.misspelt(record) } else { names.hints(record) };
+        if args.current && !is_terse {
             if !args.each_key && record.key().is_none() && !Pattern::is_meant(&args.target) {
                 hints.extend(names.other_sensor(record));
             }
@@ -84,7 +82,8 @@ pub(super) async fn mention(
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             hints.extend(current::hints(record, names.terms(), status.is_quiet()));
-        } else if !is_json(record)
+        } else if !is_terse
+            && !is_json(record)
             && !latest.iter().any(|(other, record)| other == channel && !names.hints(record).is_empty())
         {
             hints.extend(current::unreadable(record, names.terms()).map(|Unreadable { field, kind }| {

@@ -269,7 +269,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
-    bound.into_iter().for_each(|bound| receiving.end_at(bound));
+    if let Some(bound) = bound {
+        receiving.end_at(bound);
+    }
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));

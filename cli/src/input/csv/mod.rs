@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 pub(crate) use self::header::KeyColumn;
 use self::header::{Columns, has_digits_as, is_value};
-use super::encoding::{not_utf8, trim};
+use super::encoding::{after_nuls, not_utf8, trim};
 use crate::terminal::units::counted;
 
 /// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
@@ -317,7 +317,7 @@ impl Table {
 
 /// A row without its byte-order mark and carriage return, and without the NUL bytes of a truncated file.
 fn clean(row: &[u8]) -> &[u8] {
-    trim(&row[row.iter().take_while(|byte| **byte == 0).count()..])
+    trim(after_nuls(row))
 }
 
 /// Spreadsheets end with rows of nothing but separators, and may begin with `sep=;`.

@@ -153,11 +153,7 @@ impl Tail {
             match rows::is_export(&self.path, &self.options) {
                 true => self.options.status.tell(replaced(&self.path)),
                 // A sensor writes each value over the last.
-                false if is_value(&current, &self.path) => {
-                    if !std::mem::replace(&mut self.has_mentioned_value, true) {
-                        self.options.status.warn(overwritten(&self.path));
-                    }
-                }
+                false if is_value(&current, &self.path) => self.mention_overwritten(),
                 false
                     if current.line <= VALUE_LINES
                         && std::mem::replace(&mut self.has_mentioned_value, true) => {}
@@ -174,6 +170,13 @@ impl Tail {
         self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
         Ok(())
+    }
+
+    /// Warns once that the log is a value which each next one replaces.
+    fn mention_overwritten(&mut self) {
+        if !std::mem::replace(&mut self.has_mentioned_value, true) {
+            self.options.status.warn(overwritten(&self.path));
+        }
     }
 
     /// Goes to the end of a copy that `begins_alike`, and ends before `place`: the lines between the copy and the truncation were sent too.
@@ -228,9 +231,7 @@ impl Tail {
         } else if rows::is_export(&self.path, &self.options) && current.content.is_deleted() {
             self.options.status.tell(replaced(&self.path));
         } else if current.content.is_deleted() && rotated.is_empty() && is_value(current, &self.path) {
-            if !std::mem::replace(&mut self.has_mentioned_value, true) {
-                self.options.status.warn(overwritten(&self.path));
-            }
+            self.mention_overwritten();
         } else if current.path == self.path
             && current.content.is_deleted()
             && current.offset > 0

@@ -168,8 +168,8 @@ impl Receiving {
 
     fn is_after_end(&mut self, record: &Record) -> bool {
         let Some(bound) = &mut self.bound else { return false };
-        let at = self.source.channel().zip(self.source.position_at(record.offset));
-        at.is_some_and(|(channel, position)| bound.excludes(channel, position))
+        let log = || self.source.position_at(record.offset).map(|position| position.log);
+        self.source.channel().is_some_and(|channel| bound.excludes(channel, record.offset, log))
     }
 
     /// Says what the filter may have been meant to be, if none of the records matched. `has_fields` if they are known to have its fields.
