@@ -7,7 +7,7 @@
 //! | `secret_args` | tokens on the command line, hidden from other users |
 //! | `terminal` | status lines, logs, progress bars, tables, and what is safe to show |
 //! | `input` | stdin or a file as records |
-//! | `output` | records to stdout, files or commands, and the position of the next run |
+//! | `output` | records to stdout, files, commands or a table, and the position of the next run |
 //! | `connect` | time limits, `--via` commands, channels with partitions |
 //! | `settings` | the configuration file, `NETCHAN_` variables, and nodes built from them |
 //! | `metrics` | what a node counts, over HTTP |
@@ -16,11 +16,15 @@
 //! Modules import only from rows above their own.
 #![deny(unsafe_code)]
 
-use std::process::ExitCode;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{self, ExitCode};
 
 use anyhow::Result;
 
 use crate::args::{Command, Limits};
+use crate::commands::send::StartAgain;
 use crate::exit::Exit;
 use crate::settings::{Settled, address};
 use crate::terminal::hints;
@@ -78,6 +82,10 @@ fn main() -> ExitCode {
         run(cli.command.clone(), &settled, status)
     });
     status::finish();
+    let exit = exit.map_err(|error| match error.is::<StartAgain>() {
+        true => anyhow::Error::new(start_again(&words)).context(StartAgain),
+        false => error,
+    });
     let exit = exit.unwrap_or_else(|error| {
         let target = cli.command.clone().target().cloned().filter(|_| !cli.command.has_via());
         let place = target
@@ -88,6 +96,14 @@ fn main() -> ExitCode {
         Exit::Error
     });
     exit.into()
+}
+
+/// Replaces this process by a new run of the command line `words`. Returns why that failed.
+fn start_again(words: &[OsString]) -> io::Error {
+    // After an upgrade, only the name leads to a file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).map(OsString::from);
+    let Some((name, arguments)) = words.split_first() else { return io::ErrorKind::NotFound.into() };
+    process::Command::new(program.as_ref().unwrap_or(name)).arg0(name).args(arguments).exec()
 }
 
 fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
@@ -103,6 +119,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Send(args) => commands::send::run(*args, status).await,
             Command::Recv(args) => commands::recv::run(*args, status).await,
             Command::Copy(args) => commands::copy::run(args, status).await,
+            Command::Load(args) => commands::load::run(args, status).await,
             Command::Work(args) => commands::work::run(args, status).await,
             Command::Call(args) => commands::call::run(args, status).await,
             Command::Serve(args) => commands::serve::run(args, status).await,

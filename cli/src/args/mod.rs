@@ -15,6 +15,7 @@ pub(crate) mod filter;
 pub(crate) mod format;
 mod grant;
 pub(crate) mod help;
+mod load;
 mod members;
 mod options;
 mod program;
@@ -44,6 +45,7 @@ pub(crate) use self::cursor::{Cursor, CursorLs, CursorShow, Of as CursorOf, What
 pub(crate) use self::demo::Demo;
 pub(crate) use self::doctor::Doctor;
 pub(crate) use self::grant::{Grant, grant_parts};
+pub(crate) use self::load::Load;
 pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
 pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Limits, Listen, WhenFull};
@@ -78,9 +80,9 @@ Exit codes:
      or the reader of stdout has left, as `head` does
   1  an error, described on stderr
   2  the command line, a NETCHAN_ variable or the configuration file is invalid
-  3  recv, copy, work: done, but some records had been deleted before they were received (a gap)
+  3  recv, copy, load, work: done, but some records had been deleted before they were received (a gap)
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
-  4  recv, copy: done, but the node no longer has some records that you received earlier,
+  4  recv, copy, load: done, but the node no longer has some records that you received earlier,
      for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0";
@@ -129,6 +131,7 @@ pub(crate) enum Command {
     Send(Box<Send>),
     Recv(Box<Recv>),
     Copy(Copy),
+    Load(Load),
     Work(Work),
     Call(Call),
     Serve(Serve),
@@ -195,6 +198,7 @@ impl Command {
                     &mut args.from
                 }
             }
+            Command::Load(args) => &mut args.target,
             Command::Work(args) => &mut args.target,
             Command::Call(args) => &mut args.target,
             Command::Ls(args) => &mut args.place,

@@ -85,36 +85,7 @@ NETCHAN_TIME, NETCHAN_EVENT_TIME, NETCHAN_CONTENT_TYPE, NETCHAN_KEY, NETCHAN_KEY
 the command runs again for each record after the position that --cursor or --position last saved.
 
 Loading a database:
-  This loads orders into SQLite by their field id, each once, though a record can come again:
-    sqlite3 shop.db \"CREATE TABLE orders (id TEXT UNIQUE, body, earlier, note);
-      CREATE TABLE rejects (body UNIQUE, times, CONSTRAINT 'needs --json' CHECK (body NOT NULL))\"
-    netchan recv orders --from earliest --position orders.at --json \\
-      --batch 10000 --exec 'sh load.sh' --on-failure retry
-  with this in load.sh:
-    sqlite3 -bail -newline '' -cmd '.timeout 5000' shop.db \"BEGIN IMMEDIATE;
-    CREATE TEMP TABLE batch AS SELECT iif(json_valid(line), json(line), line) AS body,
-        nullif(trim(iif(json_valid(line),
-          (SELECT iif(type IN ('text', 'null'), atom, line -> fullkey)
-            FROM json_each(line) WHERE key LIKE 'id' ORDER BY key DESC),
-          iif(line LIKE '%NaN%' OR line LIKE '%Infinity%', r ->> 'key', NULL))), '') AS id
-      FROM (SELECT value AS r,
-          trim(coalesce(value ->> 'payload', value ->> 'payload_base64'), char(13, 65279)) AS line
-        FROM json_each('[' || rtrim(replace(readfile('/dev/stdin'), char(10), ','), ',') || ']'));
-    INSERT INTO rejects SELECT body, 1 FROM batch WHERE id IS NULL AND body IS NOT ''
-      ON CONFLICT DO UPDATE SET times = times + 1
-      RETURNING 'rejected, since it has no ID or is no JSON: ' || body || char(10);
-    INSERT INTO orders (id, body) SELECT id, body FROM batch WHERE id NOT NULL
-      ON CONFLICT (id) DO UPDATE SET (body, earlier, note) = (SELECT iif(old, body, excluded.body),
-          iif(old, earlier, coalesce(earlier || char(10), '') || body),
-          'order ' || id || iif(old, ' is not changed back to ', ' replaced by ') || excluded.body
-          FROM (SELECT instr(char(10) || earlier, char(10) || excluded.body) AS old))
-        WHERE body <> excluded.body
-      RETURNING coalesce(note || char(10), '');
-    COMMIT\"
-  It takes SQLite 3.38 or later, and the stdin that recv gives it, not a pipe; without --json it fails, perhaps with \"malformed JSON\". To restore or replace shop.db, stop recv, and delete orders.at too: the next run loads what is missing. IDs are compared as texts, without the spaces around them, so 7 and 7.0 differ. The field may have any case, and lower case wins. If your IDs are in another field, change LIKE 'id'.
-  `netchan send --csv` makes such JSON of the rows of a CSV file, with texts as values.
-  Corrections: if an ID comes again with another body (also with its fields in another order, or 5 as a text), the new one wins, and `earlier` keeps what was replaced. Two orders with one ID count as that too. A body that was replaced never comes back, so exports that are sent again, after an edit or a restored backup, undo no correction. The script prints both cases. If orders can change back, give each version a time, or set `earlier` to NULL first.
-  Other lines: the table rejects gets each line without an ID, and counts how often it came; in base64 if it is not UTF-8. Empty lines are left out. JSON with NaN or Infinity is an order if the record has a key.
+  `netchan load` loads SQLite. For another database, use --exec with --batch and --position, and a unique key in the table: after a crash the last batch can come again.
 
 Exit codes:
   3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
@@ -292,7 +263,7 @@ pub(crate) struct Recv {
     /// none comes again.
     ///
     /// A record counts as received once it is in a pipe. If sqlite3 dies in `recv | sqlite3`, the next run skips what was in the pipe.
-    /// --exec, --output and `netchan copy` skip nothing.
+    /// --exec, --output, `netchan copy` and `netchan load` skip nothing.
     ///
     /// For a pattern, the file holds a position for each channel.
     #[arg(long, help_heading = POSITION, value_name = "FILE")]

@@ -112,8 +112,8 @@ pub(crate) struct Send {
     /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
-    /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. It ends with an error if the channel's node was restored from
-    /// a backup; the next run sends the missing lines that the files still have.
+    /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. If the channel's node is restored from
+    /// a backup, the missing lines that the files still have are sent again (with --acks or --from-start, by the next run).
     ///
     /// If the same command runs already, this one waits until that ends, and --resume leaves the file to it (and fails if
     /// it is given neither other files nor rotated ones). Two different --follow
@@ -201,7 +201,7 @@ pub(crate) struct Send {
     /// title, are invalid, and so are all rows of a FILE without it. A row such as ID,4711 is a title too, but another title with that name may be taken for the header, with a warning: remove it. Without --key-field the header is the first row. See --columns for FILEs that have none.
     /// An empty or repeated name gets the number of its column, as in item_3.
     ///
-    /// A row with another number of fields or a quoted field that is not closed properly is invalid. Empty rows and repeats of the header are
+    /// A row with another number of fields, a quoted field that is not closed properly, or a --key-field such as `Total` is invalid. Empty rows and repeats of the header are
     /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,

@@ -11,6 +11,7 @@ pub(crate) mod demo;
 pub(crate) mod doctor;
 mod groups;
 mod kept_settings;
+pub(crate) mod load;
 pub(crate) mod manual;
 pub(crate) mod members;
 pub(crate) mod recv;

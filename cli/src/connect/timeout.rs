@@ -90,6 +90,11 @@ impl ConnectTimeout {
         self
     }
 
+    /// For the receiver of a pattern, even if the pattern is a plain name.
+    pub(crate) fn of_pattern(self) -> ConnectTimeout {
+        ConnectTimeout { is_pattern: true, ..self }
+    }
+
     /// Adds advice to the message that there is no channel.
     pub(crate) fn advise(self, advice: String) -> ConnectTimeout {
         ConnectTimeout { advice, ..self }
@@ -117,7 +122,9 @@ impl ConnectTimeout {
             // With a time to wait, a channel must match in that time.
             Event::Connected { .. } if self.is_pattern && !self.was_connected && self.waits() => {
                 self.report_at.get_or_insert(now + NODE_STARTS);
-                self.set_missing(Error::new(ErrorKind::NoChannel, "no channel matches"), now);
+                let why =
+                    if self.target.contains('*') { "no channel matches" } else { "there is no such channel" };
+                self.set_missing(Error::new(ErrorKind::NoChannel, why), now);
             }
             Event::Connected { .. } if self.is_pattern => self.set_connected(),
             Event::Opened { .. } | Event::Resumed { .. } | Event::Joined { .. } => self.set_connected(),

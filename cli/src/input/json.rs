@@ -259,7 +259,7 @@ pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, S
 }
 
 /// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes, and C as `nan` and `inf`.
-fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
     static WORDS: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r#"(?-u)("(?:[^"\\]|\\.)*")|-?(?i:nan|inf(?:inity)?)"#).ok());
     let string_or_null =

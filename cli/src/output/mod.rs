@@ -1,4 +1,4 @@
-//! Writes received records: to stdout or a file, into a file per channel or per record, or to a command.
+//! Writes received records: to stdout or a file, into a file per channel or per record, to a command, or into a [`table`].
 //!
 //! [`encoder`] turns records into bytes; [`stream`], [`channel_files`], [`record_files`] and [`exec`] are the outputs they can go to.
 //! [`position`] and [`commit_schedule`] keep track of where the next run continues. Nothing here knows a connection.
@@ -13,4 +13,5 @@ pub(crate) mod file;
 pub(crate) mod position;
 pub(crate) mod record_files;
 pub(crate) mod stream;
+pub(crate) mod table;
 mod template;

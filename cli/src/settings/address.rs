@@ -27,6 +27,7 @@ pub(crate) async fn check(command: &Command, config: &Config) -> Result<()> {
             check_target(&args.from, &args.home, config).await?;
             check_target(&args.to, &args.home, config).await
         }
+        Command::Load(args) => check_target(&args.target, &args.home, config).await,
         Command::Work(args) => check_target(&args.target, &args.home, config).await,
         Command::Call(args) => check_target(&args.target, &args.home, config).await,
         Command::Create(args) => check_target(&args.target, &args.home, config).await,

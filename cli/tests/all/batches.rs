@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use crate::disks::shell;
-use crate::program::{TestDir, is_missing};
+use crate::program::TestDir;
 
 fn receive(dir: &TestDir, words: &str, command: &str) -> crate::program::Output {
     shell(dir, &format!("$NC recv {words} --from earliest --no-follow --exec '{command}'"))
@@ -69,55 +69,6 @@ fn no_record_is_lost_when_the_receiver_is_killed_within_a_batch() {
         let loaded = fs::read_to_string(dir.path("loaded")).unwrap();
         assert_eq!(loaded.lines().collect::<BTreeSet<_>>().len(), 1000, "{place}");
     }
-}
-
-#[test]
-fn the_recipe_in_the_help_loads_each_order_once_and_keeps_broken_lines() {
-    let dir = TestDir::new();
-    if is_missing("sqlite3") || shell(&dir, "sqlite3 :memory: \"SELECT '[1]' ->> 0\"; true").lines() != ["1"]
-    {
-        return;
-    }
-    let help = String::from_utf8(dir.run("help recv").success().stdout).unwrap();
-    let part = |from: &str, to: &str| help.split_once(from).unwrap().1.split_once(to).unwrap().0;
-    let (commands, script) =
-        (part("can come again:\n", "  with this in"), part("load.sh:\n", "  It takes SQLite"));
-    fs::write(dir.path("load.sh"), script).unwrap();
-    let orders =
-        b"\xef\xbb\xbf{\"id\":7}\r\n{\"id\":\"a'b\"}\n{ \"id\": 7 }\n{\"ID\":7,\"again\":1}\n{\"id\n\xff\n\n{\"id\":7}\n";
-    dir.run_with_stdin("send orders --seal --listen none", orders).success();
-    let replaced = shell(&dir, &commands.replace("netchan", "$NC")).success().lines();
-    assert_eq!(
-        replaced,
-        [
-            "rejected, since it has no ID or is no JSON: {\"id",
-            "rejected, since it has no ID or is no JSON: /w==",
-            "order 7 replaced by {\"ID\":7,\"again\":1}",
-            "order 7 is not changed back to {\"id\":7}"
-        ]
-    );
-    dir.run_with_stdin("send plain --listen none", b"{\"id\":8}\n").success();
-    let said = shell(&dir, "$NC recv plain --from earliest --no-follow --batch 10 --exec 'sh load.sh'")
-        .code(5)
-        .stderr;
-    assert!(said.contains("needs --json"), "{said}");
-    dir.run_with_stdin("send nan --key-field id --listen none", b"{\"id\":9,\"p\":NaN}\n").success();
-    let load = "$NC recv nan --from earliest --no-follow --json --batch 10 --exec 'sh load.sh'";
-    let ids = shell(
-        &dir,
-        &format!("{load}; sqlite3 shop.db \"DELETE FROM orders WHERE body LIKE '%NaN%' RETURNING id\""),
-    );
-    assert_eq!(ids.lines(), ["9"]);
-    shell(&dir, &load.replace("nan", "orders")).success();
-    let numbers = ["1.1", "1.10", "20261226120000000001"];
-    let lines = numbers.map(|id| format!("{{\"ID\":0,\"id\":{id}}}\n")).concat();
-    dir.run_with_stdin("send numbers --listen none", lines.as_bytes()).success();
-    let delete = "sqlite3 shop.db \"DELETE FROM orders WHERE id GLOB '[12]*' RETURNING id\" | sort";
-    assert_eq!(shell(&dir, &format!("{}; {delete}", load.replace("nan", "numbers"))).lines(), numbers);
-    let rows = shell(&dir, "sqlite3 shop.db 'SELECT id, body FROM orders; SELECT times, body FROM rejects'");
-    assert_eq!(rows.lines(), ["7|{\"ID\":7,\"again\":1}", "a'b|{\"id\":\"a'b\"}", "2|{\"id", "2|/w=="]);
-    let changed = shell(&dir, "sqlite3 shop.db 'SELECT id, earlier FROM orders WHERE earlier NOT NULL'");
-    assert_eq!(changed.lines(), ["7|{\"id\":7}"]);
 }
 
 #[test]

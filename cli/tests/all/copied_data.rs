@@ -112,6 +112,37 @@ fn a_sender_whose_node_was_restored_says_so_and_its_next_run_fills_the_hole() {
 }
 
 #[test]
+fn a_follower_sends_again_what_its_node_has_lost_by_a_restore_or_with_its_directory() {
+    let dir = TestDir::new();
+    let mut node = dir.spawn("serve --data-dir node --listen 127.0.0.1:0");
+    let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let wait_for = |count| {
+        let received = || dir.run(&format!("recv {address}/x --from earliest --no-follow")).stdout;
+        wait_until("the lines", || (received() == lines(0..count)).then_some(()));
+    };
+    let serve = |data| dir.spawn(&format!("serve --data-dir {data} --listen {address}"));
+    let mut log = std::fs::File::create(dir.path("app.log")).unwrap();
+    log.write_all(b"0\n").unwrap();
+    let mut sender = dir.spawn(&format!("send {address}/x --follow app.log"));
+    wait_for(1);
+    node.kill();
+    copy(&dir, "node", "backup");
+    node = serve("node");
+    log.write_all(b"1\n").unwrap();
+    wait_for(2);
+    for data in ["backup", "empty"] {
+        // A node that stops acknowledges what it has.
+        node.signal("TERM");
+        node.wait();
+        node = serve(data);
+        wait_for(2);
+    }
+    sender.wait_for_line("Sending them again");
+    log.write_all(b"2\n").unwrap();
+    wait_for(3);
+}
+
+#[test]
 fn running_receivers_with_cursors_are_told_of_a_restored_backup_and_skip_nothing() {
     // Before and beyond the offset that the receivers had reached.
     for end in [11, 15] {

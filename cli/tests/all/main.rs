@@ -29,6 +29,7 @@ mod followed_rotations;
 mod help;
 mod inputs;
 mod listening;
+mod load;
 mod logging;
 mod members;
 mod metrics;

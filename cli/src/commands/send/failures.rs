@@ -136,6 +136,20 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     }
 }
 
+/// Returns whether one of `senders` has ended because the channel no longer has lines that it had acknowledged.
+pub(super) async fn is_restored(senders: OpenLogs) -> bool {
+    for sender in senders.now().iter().filter(|sender| sender.is_closed()) {
+        if sender
+            .close()
+            .await
+            .is_err_and(|error| matches!(error.kind(), ErrorKind::Config | ErrorKind::OtherLog))
+        {
+            return true;
+        }
+    }
+    false
+}
+
 /// Adds what to do to an error that ends the sending of a file over several runs.
 pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
     match error.kind() {
@@ -145,7 +159,7 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
         ),
         ErrorKind::OtherLog => anyhow!(
             "the channel was deleted and created again, or its node was restored from a backup without it. It has none of the lines that were sent. \
-             The next run says how to add the rotated files"
+             Run this command again: it sends the present file, and says how to add the rotated ones"
         ),
         ErrorKind::Sealed => anyhow!("{error}; {SEALED}"),
         ErrorKind::Deleted => anyhow!(

@@ -75,6 +75,11 @@ const DRAIN_TIME: Duration = Duration::from_millis(250);
 /// How long a stopped guest waits for its node, which may have got the same signal. Without the last place, the next run begins earlier.
 const LAST_PLACE: Duration = Duration::from_millis(500);
 
+/// The program is to run again with the same arguments: only a start asks the channel how far each file is.
+#[derive(Debug, thiserror::Error)]
+#[error("the command cannot start again by itself: run it again")]
+pub(crate) struct StartAgain;
+
 /// How sending ended.
 enum End {
     /// All of the input is durable.
@@ -158,6 +163,14 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if !matches!(end, Ok(Ok(End::Complete | End::Stopped(_)))) {
         lag.mention_dropped(status);
         sending.save_lists();
+        // These options would mean something else the second time.
+        if args.follow && !args.from_start && !args.acks && failures::is_restored(sending.logs()).await {
+            status.warn(format_args!(
+                "{target} no longer has lines that it had acknowledged: its node was restored from a backup or lost power, or the channel \
+                 was created again. Sending them again"
+            ));
+            bail!(StartAgain);
+        }
     }
     let end = end.map_err(|error| with_outcome(error, sending.unconfirmed()))?;
     if let Ok(End::Complete | End::Stopped(_)) = &end {

@@ -538,7 +538,7 @@ impl Sending {
                 let advice = match self.table.is_none() {
                     true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
                     true if !self.is_in_order => {
-                        ". To correct it, append it again: an edit in place may be missed"
+                        ". Append the corrected line: an edit in place may be missed"
                     }
                     _ => "",
                 };

@@ -14,6 +14,7 @@ use crate::program::{Output, Process, TestDir, wait_until};
 pub(crate) const ENDLESS: &[(&str, &str)] = &[
     ("tail -f", "sending to"),
     ("netchan copy app build7", "connected"),
+    ("--table users --follow", "receiving from"),
     ("--follow", "sending to"),
     ("netchan top", "Channels"),
     ("--watch", "STATE"),

@@ -1,0 +1,96 @@
+//! The command line of `netchan load`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use netchan::Filter;
+
+use super::field_path::FieldPath;
+use super::filter;
+use super::options::{CONNECTION, Home};
+use super::recv::By;
+use super::units::duration_or_zero;
+
+const LOAD_HELP: &str = "\
+The table:
+  A new table has the columns id and body, which is the record's JSON: SELECT body ->> 'item' FROM orders.
+  For columns of your own, create the table first:
+    CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
+  Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
+else into id; that must be the primary key or unique. Values of CSV files are texts, and a column of a number type converts them. \
+NaN and Infinity become null.
+
+IDs that come again:
+  IDs are compared as texts, without the spaces around them: 7 and \"7\" are one ID, 007 is another.
+  A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
+  A record with other values replaces the whole row, with a notice. TABLE_versions keeps each version that has come.
+  If records are sent with `--file-header file`, an export that is sent again or copied undoes no correction: a version that was replaced \
+comes back only from the file that has replaced it.
+
+Rejected records:
+  A record that is no JSON object, has no ID or breaks a constraint of the table goes into TABLE_rejects, with the reason and a warning, \
+and loading goes on. Equal ones share a row there, which counts them. Empty records are left out.
+
+After a crash or a restore:
+  Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \
+that is restored from a backup or deleted, and a table that is dropped, get what they lack from the channel, also while the command runs. \
+While another program has the database locked, the command waits.
+
+Exit codes:
+  0 also if records were rejected. 3 if some had been deleted before they were loaded (a gap), 4 if the channel's node lost records that \
+had been loaded. On SIGTERM it exits with 143.
+
+Examples:
+  netchan load orders shop.db --key-field id
+  netchan load build7:4747/app shop.db --key-field id --table events --wait 30s
+  netchan load 'logs/*' shop.db --key-field user.id --table users --follow
+  netchan load orders shop.db --key-field id --table paid --filter \"json.state == 'paid'\"
+  netchan load orders shop.db --key-field id --by event-time   # the newest event of an ID wins
+  netchan load orders shop.db --key-field id --from-start      # brings back deleted rows";
+
+/// Load a channel's JSON records into a SQLite table, one row for each ID
+///
+/// Loads the records that earlier runs have not loaded, from the first one on, and ends at the current end of the channel. The database and
+/// the table are created if they do not exist. `netchan send --csv` makes JSON records of the rows of a CSV file. For another database, see
+/// `netchan recv --exec`.
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = LOAD_HELP)]
+pub(crate) struct Load {
+    /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'orders/*' for several
+    #[arg(value_name = "CHANNEL")]
+    pub(crate) target: String,
+    /// File of the SQLite database
+    pub(crate) database: PathBuf,
+    /// Field that has the ID of a record, in any case: id, user.id
+    #[arg(long, value_name = "FIELD")]
+    pub(crate) key_field: FieldPath,
+    /// Name of the table [default: that of the channel, with _ for / and other signs]
+    ///
+    /// Several commands can load different channels into one table.
+    #[arg(long, value_name = "TABLE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) table: Option<String>,
+    /// Keep running, and load new records as they come, until the channel is sealed
+    #[arg(long)]
+    pub(crate) follow: bool,
+    /// Load only records that match; `netchan help recv` has the syntax
+    ///
+    /// A run with a new filter, or a new --key-field, begins with the first record. It deletes no rows.
+    #[arg(long = "filter", value_name = "FILTER", value_parser = filter::parse)]
+    pub(crate) filters: Vec<Filter>,
+    /// Timestamp by which the newest version of a row is chosen [default: time]
+    ///
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change.
+    #[arg(long, value_name = "CLOCK", value_enum)]
+    pub(crate) by: Option<By>,
+    /// Begin with the first record again, so that deleted rows come back
+    #[arg(long)]
+    pub(crate) from_start: bool,
+    /// Time to wait for a node or channel that is missing: 30s, 5m
+    ///
+    /// Without it the command fails at once, or waits forever with --follow.
+    #[arg(long, value_name = "TIME", value_parser = duration_or_zero, help_heading = CONNECTION)]
+    pub(crate) wait: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) home: Home,
+}

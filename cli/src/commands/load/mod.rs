@@ -1,0 +1,345 @@
+//! `netchan load`: loads the records of a channel, or of all that match a pattern, into a SQLite [`Table`].
+//!
+//! The database alone knows where to continue. Whenever it has another position than expected, receiving begins anew from there.
+
+mod report;
+
+use std::future::poll_fn;
+use std::os::unix::fs::MetadataExt;
+use std::task::Poll;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail};
+use netchan::{
+    ChannelPositions, Error, ErrorKind, Event, Filter, Node, Pattern, PatternReceiver, Received, Start,
+    Tokio, parse_pattern,
+};
+use netchan_store::Standby;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+
+use self::report::Report;
+use crate::args;
+use crate::connect::existing;
+use crate::connect::partitions::infos;
+use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL, no_answer};
+use crate::exit::Exit;
+use crate::output::table::{Saved, Source, Table, is_locked};
+use crate::stop::Stop;
+use crate::terminal::events::{self, print_missing};
+use crate::terminal::status::Status;
+
+/// The most records of one transaction. Other programs may have to wait for it.
+const BATCH: usize = 4096;
+/// How often to look whether the database was replaced, or `serve` waits for the data directory.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long the database may be locked before that is reported.
+const SLOW_LOCK: Duration = Duration::from_secs(3);
+/// The pause between attempts to get the database, or a channel that is missing.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long the node may take to close its connections.
+const SHUTDOWN: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(args: args::Load, status: Status) -> Result<Exit> {
+    let filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
+    let table = table(&args, filter.as_ref())?;
+    if args.wait.is_none() && !args.follow {
+        existing::require(&args.home, &args.target)?;
+    }
+    let mut loading = Loading {
+        report: Report::new(&args.target, &table, status),
+        stop: Stop::listen()?,
+        exit: Exit::Done,
+        args: &args,
+        table: &table,
+        filter,
+        channels: args.target.clone(),
+        follows: args.follow,
+        is_from_start: args.from_start,
+        status,
+    };
+    let loaded = loading.run().await;
+    loading.report.finish(loaded.is_ok());
+    match loaded {
+        Err(error) => error.downcast().map(|Stopped(exit)| exit),
+        Ok(()) => Ok(loading.exit),
+    }
+}
+
+fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
+    let (remote, pattern) = parse_pattern(&args.target)?;
+    let name = match &args.table {
+        Some(name) => name.clone(),
+        None if Pattern::is_meant(&args.target) => {
+            bail!("a pattern needs the name of the table: add --table NAME")
+        }
+        None => pattern.as_str().replace(|c: char| !c.is_alphanumeric(), "_"),
+    };
+    let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
+    options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
+    let source =
+        Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
+    Ok(Table {
+        database: args.database.clone(),
+        name,
+        key: args.key_field.clone(),
+        by: args.by.unwrap_or_default(),
+        source,
+    })
+}
+
+/// A signal has ended the command. All that was loaded is committed.
+#[derive(Debug, thiserror::Error)]
+#[error("stopped")]
+struct Stopped(Exit);
+
+/// Why a receiver has ended.
+enum Ended {
+    Done,
+    /// The database has another position.
+    Moved,
+    /// `netchan serve` waits for the data directory, or the channel has turned out to be sealed or to have partitions.
+    ToReopen,
+}
+
+enum Next {
+    Event(Event),
+    Records(Result<Vec<Received>, Error>),
+    Tick,
+}
+
+struct Loading<'a> {
+    args: &'a args::Load,
+    table: &'a Table,
+    filter: Option<Filter>,
+    /// The target, or the pattern of its partitions.
+    channels: String,
+    follows: bool,
+    /// `--from-start` was given, and no position is saved yet.
+    is_from_start: bool,
+    report: Report<'a>,
+    stop: Stop,
+    exit: Exit,
+    status: Status,
+}
+
+impl Loading<'_> {
+    async fn run(&mut self) -> Result<()> {
+        let (args, table) = (self.args, self.table);
+        let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
+        self.report.begin(&saved);
+        let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
+        loop {
+            let builder = if self.is_local() { args.home.here(true)? } else { args.home.away()? };
+            let node = builder.start().await?;
+            let ended = self.receive(&node, &mut saved).await;
+            node.shutdown(SHUTDOWN).await?;
+            let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
+            match ended {
+                Ok(Ended::Done) => return Ok(()),
+                Ok(Ended::ToReopen) => {}
+                Ok(Ended::Moved) => {
+                    saved = self.unlocked(|| table.begin(true)).await?;
+                    self.report.moved(&saved);
+                }
+                Err(error)
+                    if may_wait && error.downcast_ref().map(Error::kind) == Some(ErrorKind::NoChannel) =>
+                {
+                    self.pause().await?
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn is_local(&self) -> bool {
+        self.table.source.node.is_empty()
+    }
+
+    /// Loads from the `saved` positions on.
+    async fn receive(&mut self, node: &Node, saved: &mut Saved) -> Result<Ended> {
+        let (args::Load { target, wait, home, .. }, follows) = (self.args, self.follows);
+        let mut limit = ConnectTimeout::new(target, *wait, !self.args.follow, self.args.follow)
+            .local(self.is_local())
+            .of_pattern();
+        let start = if self.is_from_start { ChannelPositions::default() } else { saved.start.clone() };
+        let mut builder = node.receiver_of(&self.channels).from(Start::ZERO).resume(start).follow(follows);
+        if let Some(filter) = &self.filter {
+            builder = builder.filter(filter.text());
+        }
+        let mut receiver = tokio::select! {
+            receiver = builder.open() => receiver?,
+            error = no_answer(target, *wait) => return Err(error),
+            exit = self.stop.wait() => bail!(Stopped(exit)),
+        };
+        let standby = (follows && self.is_local())
+            .then(|| home.data_dir())
+            .transpose()?
+            .map(|dir| Standby::of(Some(&dir)));
+        let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut checked = None;
+        loop {
+            let next = tokio::select! {
+                biased;
+                exit = self.stop.wait() => bail!(Stopped(exit)),
+                _ = ticks.tick() => Next::Tick,
+                next = next(&mut receiver) => next,
+                error = limit.expired(self.status) => return Err(error),
+            };
+            let (records, ended) = match next {
+                Next::Event(event) => {
+                    limit.see(&event, Instant::now());
+                    match event {
+                        Event::Recreated { channel } => self.report.other_log(&channel),
+                        Event::Left { is_deleted: false, .. } if follows && self.is_sealed(node).await => {
+                            self.follows = false;
+                            return Ok(Ended::ToReopen);
+                        }
+                        event => events::print(&event, target, self.status),
+                    }
+                    continue;
+                }
+                Next::Tick if follows && self.was_moved(saved, &mut checked) => return Ok(Ended::Moved),
+                Next::Tick if limit.is_channel_missing() && self.finds_partitions(node).await => {
+                    return Ok(Ended::ToReopen);
+                }
+                Next::Tick => {
+                    let is_wanted = node.is_holder() && standby.as_ref().is_some_and(Standby::is_waiting);
+                    (Vec::new(), is_wanted.then_some(Ended::ToReopen))
+                }
+                Next::Records(Ok(records)) if records.is_empty() => (records, Some(Ended::Done)),
+                Next::Records(Ok(records)) => {
+                    limit.see_record(self.status);
+                    (records, None)
+                }
+                Next::Records(Err(error))
+                    if error.kind() == ErrorKind::NoChannel && self.finds_partitions(node).await =>
+                {
+                    return Ok(Ended::ToReopen);
+                }
+                Next::Records(Err(error)) => {
+                    self.missing(error, &receiver)?;
+                    continue;
+                }
+            };
+            if !self.commit(&records, saved, &receiver.positions()).await? {
+                return Ok(Ended::Moved);
+            }
+            if let Some(ended) = ended {
+                return Ok(ended);
+            }
+        }
+    }
+
+    /// Loads the records, and saves the positions `after` them, which gaps and the filter move too. Returns false if the database has another position.
+    async fn commit(
+        &mut self,
+        records: &[Received],
+        saved: &mut Saved,
+        after: &ChannelPositions,
+    ) -> Result<bool> {
+        if records.is_empty() && saved.has(after) {
+            return Ok(true);
+        }
+        let table = self.table;
+        let loaded = self.unlocked(|| table.load(records, saved, after)).await?;
+        self.is_from_start &= loaded.is_none();
+        Ok(loaded.map(|loaded| self.report.loaded(records, loaded)).is_some())
+    }
+
+    /// Returns whether the target is a channel with partitions, which are received from now on.
+    async fn finds_partitions(&mut self, node: &Node) -> bool {
+        let has_partitions = !Pattern::is_meant(&self.channels)
+            && !self.channels.rsplit('/').take(1).any(|name| name.contains('@'))
+            && timeout(INTERVAL, node.info(&self.channels))
+                .await
+                .is_ok_and(|info| info.is_err_and(|error| error.partitions().is_some()));
+        if has_partitions {
+            self.channels += "@*";
+        }
+        has_partitions
+    }
+
+    /// Returns whether the target is a channel that is sealed, with all its partitions.
+    async fn is_sealed(&self, node: &Node) -> bool {
+        let Ok(target) = self.args.target.parse() else { return false };
+        matches!(timeout(INTERVAL, infos(node, &target)).await, Ok(Ok(infos)) if infos.iter().all(|info| info.sealed))
+    }
+
+    /// Reports a gap, a roll-back or the end of one channel of a pattern.
+    ///
+    /// # Errors
+    /// The error ends the command.
+    fn missing(&mut self, error: Error, receiver: &PatternReceiver<Tokio>) -> Result<()> {
+        let exit = match print_missing(error, &self.args.target, self.status) {
+            Ok(exit) => exit,
+            Err(error) if receiver.is_closed() || !Pattern::is_meant(&self.args.target) => bail!(error),
+            Err(error) => {
+                self.status.warn_often("ended", error);
+                Exit::Error
+            }
+        };
+        if exit == Exit::Truncated {
+            self.report.rolled_back();
+        }
+        self.exit = self.exit.max(exit);
+        Ok(())
+    }
+
+    /// Returns whether the database is known to have another position. It is only opened if its file has changed since it was `checked`,
+    /// since a reader can make a writer fail.
+    fn was_moved(&self, saved: &Saved, checked: &mut Option<(u64, SystemTime)>) -> bool {
+        let file =
+            self.table.database.metadata().ok().and_then(|file| Some((file.ino(), file.modified().ok()?)));
+        if file.is_some() && file == *checked {
+            return false;
+        }
+        // It may be locked, or half copied. A lasting error is met with the next record.
+        self.table.is_at(saved).is_ok_and(|is_at| {
+            *checked = file;
+            !is_at
+        })
+    }
+
+    /// Repeats an attempt for as long as another program has the database locked.
+    async fn unlocked<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let path = self.table.database.display();
+        let (mut report_at, mut was_reported) = (Instant::now() + SLOW_LOCK, false);
+        loop {
+            match attempt() {
+                Err(error) if is_locked(&error) => self.pause().await?,
+                done => {
+                    if was_reported && done.is_ok() {
+                        self.status.tell(format_args!("{path} is no longer locked"));
+                    }
+                    return done.map_err(without_code).with_context(|| format!("cannot load into {path}"));
+                }
+            }
+            if Instant::now() >= report_at {
+                self.status.warn(format_args!("another program has {path} locked: waiting for it"));
+                (report_at, was_reported) = (Instant::now() + REPORT_INTERVAL, true);
+            }
+        }
+    }
+
+    async fn pause(&mut self) -> Result<()> {
+        tokio::select! {
+            exit = self.stop.wait() => bail!(Stopped(exit)),
+            () = sleep(PAUSE) => Ok(()),
+        }
+    }
+}
+
+/// The cause of an error of SQLite only repeats it, with a number.
+fn without_code(error: anyhow::Error) -> anyhow::Error {
+    if error.is::<rusqlite::Error>() { anyhow::Error::msg(error.to_string()) } else { error }
+}
+
+/// The next event, or else the records that have arrived. Cancel safe.
+async fn next(receiver: &mut PatternReceiver<Tokio>) -> Next {
+    poll_fn(|cx| match receiver.poll_event(cx) {
+        Poll::Ready(Some(event)) => Poll::Ready(Next::Event(event)),
+        _ => receiver.poll_recv_batch(cx, BATCH).map(Next::Records),
+    })
+    .await
+}

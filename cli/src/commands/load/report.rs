@@ -1,0 +1,171 @@
+//! What `netchan load` says about the records that it has loaded.
+
+use std::collections::BTreeSet;
+
+use netchan::{ChannelName, Received};
+
+use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of};
+use crate::terminal::hints::at_node;
+use crate::terminal::status::Status;
+use crate::terminal::units::counted;
+
+/// The most fields without a column that are named.
+const MAX_NAMED: usize = 100;
+
+pub(super) struct Report<'a> {
+    /// As the user named it.
+    target: &'a str,
+    table: &'a Table,
+    status: Status,
+    new: u64,
+    replaced: u64,
+    repeats: u64,
+    outdated: u64,
+    rejected: u64,
+    /// Fields without a column that were named.
+    named: BTreeSet<String>,
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn new(target: &'a str, table: &'a Table, status: Status) -> Report<'a> {
+        Report {
+            target,
+            table,
+            status,
+            new: 0,
+            replaced: 0,
+            repeats: 0,
+            outdated: 0,
+            rejected: 0,
+            named: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn begin(&self, saved: &Saved) {
+        if saved.start.is_empty() && saved.has_other_options {
+            self.status.tell(format_args!(
+                "{}: beginning with the first record, since --key-field or --filter has changed; the rows of earlier runs stay",
+                self.target
+            ));
+        }
+    }
+
+    /// The database has another position than the one that this command has saved.
+    pub(super) fn moved(&mut self, saved: &Saved) {
+        if saved.start.is_empty() {
+            *self = Report::new(self.target, self.table, self.status);
+        }
+        let (path, table) = (self.table.database.display(), &self.table.name);
+        let text = match saved.start.is_empty() {
+            true => format!("the table {table} of {path} is new: loading it from the first record"),
+            false => format!(
+                "{path} was restored, or another `netchan load` loads the same records: continuing at its position"
+            ),
+        };
+        self.status.tell_often("moved", text);
+    }
+
+    pub(super) fn other_log(&self, channel: &ChannelName) {
+        let text = format!(
+            "{channel} was created again, or is not the channel of that name that was loaded before: loading it from its first record"
+        );
+        self.status.warn_often("deleted", at_node(text, self.target));
+    }
+
+    pub(super) fn rolled_back(&self) {
+        let table = &self.table.name;
+        self.status.warn_often(
+            "kept",
+            format_args!("the table {table} keeps their rows, and gets none twice if they are sent again"),
+        );
+    }
+
+    pub(super) fn loaded(&mut self, records: &[Received], Loaded { outcomes, left_out }: Loaded) {
+        let (status, table) = (self.status, &self.table.name);
+        for (Received { channel, record }, outcome) in records.iter().zip(outcomes) {
+            let place = || {
+                let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
+                at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
+            };
+            match outcome {
+                Outcome::Empty => {}
+                Outcome::Taken(_, Change::New) => self.new += 1,
+                Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
+                Outcome::Taken(id, Change::Replaced(fields)) => {
+                    self.replaced += 1;
+                    let changed = if fields.is_empty() {
+                        String::new()
+                    } else {
+                        format!("; changed: {}", fields.join(", "))
+                    };
+                    status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
+                }
+                Outcome::Taken(id, Change::Superseded(file)) => {
+                    self.outdated += 1;
+                    let by = file.unwrap_or_else(|| "a later record".into());
+                    status.tell_often(
+                        "outdated",
+                        format_args!(
+                            "{}: row {id} stays as it is, since {by} has replaced this version",
+                            place()
+                        ),
+                    );
+                }
+                Outcome::Taken(id, Change::Older) => {
+                    self.outdated += 1;
+                    status.tell_often(
+                        "outdated",
+                        format_args!("{}: row {id} stays as it is, since it has a later event time", place()),
+                    );
+                }
+                Outcome::Rejected(why) => {
+                    self.rejected += 1;
+                    status.warn_often(
+                        "rejected",
+                        format_args!("{}: put into {}, since {why}", place(), self.table.rejects()),
+                    );
+                }
+            }
+        }
+        let room = MAX_NAMED.saturating_sub(self.named.len());
+        let unnamed: Vec<_> =
+            left_out.into_iter().filter(|name| !self.named.contains(name)).take(room).collect();
+        if !unnamed.is_empty() {
+            status.tell(format_args!(
+                "the table {table} has no column for {}; {} has the whole records",
+                unnamed.join(", "),
+                self.table.versions()
+            ));
+            self.named.extend(unnamed);
+        }
+    }
+
+    /// Says how many records were loaded, if there were any or the command `has_succeeded`.
+    pub(super) fn finish(&self, has_succeeded: bool) {
+        let counts = [
+            (self.new, "new"),
+            (self.replaced, "changed"),
+            (self.repeats, "repeated"),
+            (self.outdated, "outdated"),
+            (self.rejected, "rejected"),
+        ];
+        let total = counts.iter().map(|(count, _)| count).sum();
+        let parts: Vec<_> = counts
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, word)| format!("{count} {word}"))
+            .collect();
+        let (target, table, path) = (self.target, &self.table.name, self.table.database.display());
+        let text = format!(
+            "{target}: {} for the table {table} of {path}: {}",
+            counted(total, "record"),
+            parts.join(", ")
+        );
+        match total {
+            0 if has_succeeded => self.status.say(format_args!("{target}: there is nothing new to load")),
+            0 => {}
+            _ if self.rejected > 0 => self.status.warn(text),
+            _ => self.status.tell(text),
+        }
+    }
+}

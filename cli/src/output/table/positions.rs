@@ -1,0 +1,101 @@
+//! The table `netchan_positions`: how far each channel is loaded into each table.
+
+use anyhow::{Context, Result};
+use netchan::{ChannelName, ChannelPositions, Pattern, Position};
+use rusqlite::Connection;
+
+/// The channels that a command loads, and how it selects their records.
+#[derive(Debug)]
+pub(crate) struct Source {
+    /// The address of the node. Empty for this machine.
+    pub(crate) node: String,
+    pub(crate) pattern: Pattern,
+    /// With other options, other records may be loaded, so they have other positions.
+    pub(crate) options: String,
+}
+
+/// Positions that the database has.
+#[derive(Debug, Default)]
+pub(crate) struct Saved {
+    /// Those that this source has saved.
+    pub(super) own: ChannelPositions,
+    /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
+    /// and if it is not, the position is of another log, and receiving begins with the first record.
+    pub(crate) start: ChannelPositions,
+    /// There are positions with other options.
+    pub(crate) has_other_options: bool,
+}
+
+impl Saved {
+    /// Returns whether receiving that began at `earlier` is still at the right place. Once it has saved a position, others may move theirs.
+    pub(super) fn is_as(&self, earlier: &Saved) -> bool {
+        self.own == earlier.own && (!self.own.is_empty() || self.start == earlier.start)
+    }
+
+    /// Returns whether saving `positions` would change nothing.
+    pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
+        positions.iter().all(|(channel, position)| self.own.get(channel) == Some(*position))
+    }
+}
+
+pub(super) fn create(connection: &Connection) -> Result<()> {
+    Ok(connection.execute_batch(
+        "CREATE TABLE IF NOT EXISTS netchan_positions (name TEXT COLLATE NOCASE, node TEXT, channel TEXT, options TEXT, position TEXT,
+            PRIMARY KEY (name, node, channel, options))",
+    )?)
+}
+
+/// Deletes the positions of all sources of a table.
+pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
+    connection.execute("DELETE FROM netchan_positions WHERE name = ?1", [table])?;
+    Ok(())
+}
+
+impl Source {
+    pub(super) fn read(&self, connection: &Connection, table: &str) -> Result<Saved> {
+        // The last one of a channel counts: its own, or else the one that was saved last.
+        let query = "SELECT channel, position, node = ?2, options = ?3 FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
+        let mut statement = connection.prepare(query)?;
+        let mut rows = statement.query([table, &self.node, &self.options])?;
+        let mut saved = Saved::default();
+        while let Some(row) = rows.next()? {
+            let (channel, position): (String, String) = (row.get(0)?, row.get(1)?);
+            let (channel, position) =
+                ChannelName::new(&channel).ok().zip(position.parse::<Position>().ok()).with_context(
+                    || format!("netchan_positions has an invalid row for the channel {channel}: delete it"),
+                )?;
+            let whole = channel.as_str().rsplit_once('@').filter(|_| channel.partition().is_some());
+            if !self.pattern.matches(&channel) && whole.is_none_or(|(name, _)| name != self.pattern.as_str())
+            {
+                continue;
+            }
+            if !row.get::<_, bool>(3)? {
+                saved.has_other_options = true;
+                continue;
+            }
+            if row.get(2)? {
+                saved.own.set(channel.clone(), position);
+            }
+            saved.start.set(channel, position);
+        }
+        Ok(saved)
+    }
+
+    /// Saves those of `positions` that differ from what is `saved`.
+    pub(super) fn write(
+        &self,
+        connection: &Connection,
+        table: &str,
+        saved: &Saved,
+        positions: &ChannelPositions,
+    ) -> Result<()> {
+        let mut insert =
+            connection.prepare("INSERT OR REPLACE INTO netchan_positions VALUES (?1, ?2, ?3, ?4, ?5)")?;
+        for (channel, position) in
+            positions.iter().filter(|(channel, at)| saved.own.get(channel) != Some(**at))
+        {
+            insert.execute([table, &self.node, channel.as_str(), &self.options, &position.to_string()])?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! A record as a row: its ID, its fields, and how they differ from those of another.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::args::field_path::FieldPath;
+use crate::input::json;
+
+type Fields = BTreeMap<String, Box<RawValue>>;
+
+/// A JSON object.
+#[derive(Debug)]
+pub(super) struct Row<'a> {
+    source: &'a str,
+    /// With null in place of NaN and Infinity.
+    valid: Cow<'a, str>,
+    fields: Fields,
+}
+
+/// The value of a field. Numbers stay as they are written, since they may have any number of digits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Field<'a> {
+    Null,
+    Bool(bool),
+    Number(&'a str),
+    Text(String),
+    /// An array or an object.
+    Json(&'a str),
+}
+
+/// A payload without a byte-order mark, and the white space around it.
+pub(super) fn trimmed(payload: &[u8]) -> &[u8] {
+    payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii()
+}
+
+impl<'a> Row<'a> {
+    /// # Errors
+    /// Says why it is no JSON object.
+    pub(super) fn parse(payload: &'a [u8]) -> Result<Row<'a>, String> {
+        let source = std::str::from_utf8(payload).map_err(|_| "it is not UTF-8")?;
+        if let Ok(fields) = serde_json::from_str(source) {
+            return Ok(Row { source, valid: source.into(), fields });
+        }
+        // It says best what is wrong.
+        json::at_path(payload, &[])?;
+        let valid = String::from_utf8_lossy(&json::without_nan(payload)).into_owned();
+        let fields = serde_json::from_str(&valid).map_err(|error| format!("it is not JSON: {error}"))?;
+        Ok(Row { source, valid: valid.into(), fields })
+    }
+
+    /// The text as it came.
+    pub(super) fn source(&self) -> &'a str {
+        self.source
+    }
+
+    /// The text as valid JSON.
+    pub(super) fn body(&self) -> &str {
+        &self.valid
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.fields.keys().map(String::as_str)
+    }
+
+    /// The field of this name, or else one whose name differs only in its case.
+    pub(super) fn field(&self, name: &str) -> Option<Field<'_>> {
+        find(&self.fields, name).map(Field::new)
+    }
+
+    /// # Errors
+    /// Says why it has no ID at `path`.
+    pub(super) fn id(&self, FieldPath(path): &FieldPath) -> Result<String, String> {
+        let value = path.split_first().and_then(|(first, rest)| {
+            let inner = |value: Box<RawValue>, name: &String| {
+                find(&serde_json::from_str(value.get()).ok()?, name).map(RawValue::to_owned)
+            };
+            rest.iter().try_fold(find(&self.fields, first)?.to_owned(), inner)
+        });
+        let name = || path.join(".");
+        match value.as_deref().map(Field::new) {
+            None => Err(format!("it has no field {}", name())),
+            Some(Field::Number(id)) => Ok(id.to_owned()),
+            Some(Field::Text(id)) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
+            Some(Field::Null | Field::Text(_)) => Err(format!("its field {} is empty", name())),
+            Some(Field::Bool(_) | Field::Json(_)) => {
+                Err(format!("its field {} is neither a text nor a number", name()))
+            }
+        }
+    }
+
+    /// The names of the fields whose values differ.
+    pub(super) fn differences(&self, other: &Row<'_>) -> Vec<String> {
+        let differs = |name: &&str| {
+            !self.field(name).unwrap_or(Field::Null).is_like(&other.field(name).unwrap_or(Field::Null))
+        };
+        let mut named = BTreeSet::new();
+        let names = self.names().chain(other.names()).filter(differs);
+        names.filter(|name| named.insert(name.to_ascii_lowercase())).map(str::to_owned).collect()
+    }
+}
+
+fn find<'a>(fields: &'a Fields, name: &str) -> Option<&'a RawValue> {
+    let in_any_case = || fields.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
+    fields.get_key_value(name).or_else(in_any_case).map(|(_, value)| &**value)
+}
+
+impl<'a> Field<'a> {
+    fn new(value: &'a RawValue) -> Field<'a> {
+        let text = value.get();
+        match text.as_bytes().first() {
+            Some(b'n') | None => Field::Null,
+            Some(b't' | b'f') => Field::Bool(text == "true"),
+            // Half of a surrogate pair is no text.
+            Some(b'"') => serde_json::from_str(text).map_or(Field::Json(text), Field::Text),
+            Some(b'[' | b'{') => Field::Json(text),
+            Some(_) => Field::Number(text),
+        }
+    }
+
+    /// Returns whether both are the same value, if one may have been a text in a CSV file.
+    fn is_like(&self, other: &Field<'_>) -> bool {
+        let parsed = |text| serde_json::from_str::<Value>(text).ok();
+        match (self, other) {
+            (Field::Text(one), Field::Text(other)) => one == other,
+            (Field::Text(_), _) => other.is_like(self),
+            (Field::Null, Field::Text(text)) => text.is_empty(),
+            (Field::Bool(value), Field::Text(text)) => text.eq_ignore_ascii_case(&value.to_string()),
+            (Field::Number(one), Field::Text(other)) => shortest(one) == shortest(other.trim()),
+            (Field::Number(one), Field::Number(other)) => shortest(one) == shortest(other),
+            (Field::Json(one), Field::Json(other)) => {
+                one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))
+            }
+            _ => self == other,
+        }
+    }
+}
+
+/// A decimal number without the zeros at the end of its fraction.
+fn shortest(number: &str) -> &str {
+    match number.split_once('.') {
+        Some((_, fraction)) if fraction.bytes().all(|byte| byte.is_ascii_digit()) => {
+            number.trim_end_matches('0').trim_end_matches('.')
+        }
+        _ => number,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(line: &str, path: &str) -> Result<String, String> {
+        Row::parse(line.as_bytes())?.id(&path.parse()?)
+    }
+
+    #[test]
+    fn an_id_is_the_text_of_a_string_or_a_number_in_a_field_of_any_case() {
+        for (line, path, expected) in [
+            (r#"{"id":" a'b "}"#, "id", "a'b"),
+            (r#"{"ID":0,"id":1.10}"#, "id", "1.10"),
+            (r#"{"Id":20261226120000000001}"#, "id", "20261226120000000001"),
+            (r#"{"User":{"ID":7},"price":NaN}"#, "user.id", "7"),
+        ] {
+            assert_eq!(id(line, path).as_deref(), Ok(expected));
+        }
+        for (line, why) in [
+            ("{}", "no field id"),
+            (r#"{"id":" "}"#, "is empty"),
+            (r#"{"id":null}"#, "is empty"),
+            (r#"{"id":[1]}"#, "neither"),
+            (r#"{"id":1}{"id":2}"#, "not JSON"),
+            ("[1]", "not an object"),
+        ] {
+            assert!(id(line, "id").is_err_and(|error| error.contains(why)), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_row_of_csv_differs_from_its_json_only_where_the_values_do() -> Result<(), String> {
+        let differences = |one: &str, other: &str| -> Result<String, String> {
+            Ok(Row::parse(one.as_bytes())?.differences(&Row::parse(other.as_bytes())?).join(" "))
+        };
+        let json = r#"{"id":7,"sum":12.5,"count":100,"paid":true,"note":null,"tags":[1, 2]}"#;
+        let csv =
+            r#"{"tags":[1,2],"Sum":"12.50","count":"100.0","paid":"TRUE","note":"","more":"","id":"7"}"#;
+        assert_eq!((differences(json, csv)?, differences(csv, json)?), (String::new(), String::new()));
+        for (one, other) in
+            [(r#""1.1""#, r#""1.10""#), ("7", r#""007""#), ("10", "100"), ("1.0e10", "1.0e1"), ("0", "null")]
+        {
+            assert_eq!(differences(&format!(r#"{{"a":{one}}}"#), &format!(r#"{{"A":{other}}}"#))?, "a");
+        }
+        assert_eq!(differences(r#"{"a":1}"#, r#"{"b":1}"#)?, "a b");
+        Ok(())
+    }
+}

@@ -1,0 +1,225 @@
+//! `netchan load`: a row for each ID, whatever is sent again, killed or restored.
+
+use std::fs;
+use std::time::Duration;
+
+use rusqlite::Connection;
+
+use crate::program::{Output, Random, TestDir, wait_until};
+use crate::sigkill::{assert_interrupted, free_port, kills};
+
+const LOAD: &str = "load orders shop.db --key-field id";
+
+fn send(dir: &TestDir, words: &str, lines: &[&str]) {
+    dir.run_with_stdin(&format!("send {words} --listen none"), (lines.join("\n") + "\n").as_bytes())
+        .success();
+}
+
+fn database(dir: &TestDir) -> Connection {
+    Connection::open(dir.path("shop.db")).unwrap()
+}
+
+/// The rows of a query for one text. None while the table is missing.
+fn select(dir: &TestDir, query: &str) -> Vec<String> {
+    let connection = database(dir);
+    let Ok(mut statement) = connection.prepare(query) else { return Vec::new() };
+    statement.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+}
+
+fn states(dir: &TestDir) -> String {
+    select(dir, "SELECT id || coalesce(body ->> 'state', '') FROM orders ORDER BY id").join(" ")
+}
+
+fn wait_for_states(dir: &TestDir, expected: &str) {
+    wait_until(expected, || (states(dir) == expected).then_some(()));
+}
+
+#[track_caller]
+fn assert_says(output: &Output, text: &str) {
+    assert!(output.stderr.contains(text), "{}", output.stderr);
+}
+
+#[test]
+fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
+    let dir = TestDir::new();
+    let lines = [
+        "\u{feff}{\"id\":7,\"n\":2}\r",
+        r#"{"n":"2.0","ID":"7"}"#,
+        r#"{"id":"a'b","n":NaN}"#,
+        "",
+        "{\"id",
+        "{}",
+        "{}",
+    ];
+    send(&dir, "orders", &lines);
+    dir.run_with_stdin("send orders", b"\xff\n").success();
+    assert_says(&dir.run(LOAD).success(), "2 new, 1 repeated, 4 rejected");
+    assert_eq!(dir.run(LOAD).success().stderr, "");
+    dir.run(&format!("{LOAD} --from-start")).success();
+    assert_eq!(select(&dir, "SELECT body FROM orders"), [r#"{"id":7,"n":2}"#, r#"{"id":"a'b","n":null}"#]);
+    assert_eq!(
+        select(
+            &dir,
+            "SELECT times || ' ' || quote(body) || ' ' || substr(reason, 1, 14) FROM orders_rejects"
+        ),
+        ["1 '{\"id' it is not JSON", "2 '{}' it has no fiel", "1 X'FF' it is not UTF-"]
+    );
+}
+
+#[test]
+fn a_version_comes_back_from_the_file_that_replaced_it_and_not_from_another() {
+    let dir = TestDir::new();
+    let (open, held) = (r#"{"id":1,"state":"open"}"#, r#"{"id":1,"state":"held"}"#);
+    for (words, lines, expected, said) in [
+        ("orders -H file=a", &[open, held, open][..], "1open", "row 1 is replaced; changed: state"),
+        ("orders -H file=b", &[held.replace("held", "paid").as_str()], "1paid", "(b): row 1 is replaced"),
+        (
+            "orders -H file=a",
+            &[open, held, open],
+            "1paid",
+            "stays as it is, since b has replaced this version",
+        ),
+        ("orders", &[open], "1open", "1 changed"),
+    ] {
+        send(&dir, words, lines);
+        assert_says(&dir.run(LOAD).success(), said);
+        assert_eq!(states(&dir), expected);
+    }
+}
+
+#[test]
+fn by_event_time_the_latest_version_wins_in_any_order() {
+    let dir = TestDir::new();
+    let version =
+        |(state, time): (&str, u64)| format!(r#"{{"id":1,"state":"{state}","t":{}}}"#, 1_700_000_000 + time);
+    let versions = [("b", 2), ("c", 3), ("a", 1)].map(version);
+    send(&dir, "orders --event-time t", &versions.each_ref().map(String::as_str));
+    assert_says(&dir.run(&format!("{LOAD} --by event-time")).success(), "1 new, 1 changed, 1 outdated");
+    assert_eq!(states(&dir), "1c");
+}
+
+#[test]
+fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
+    let dir = TestDir::new();
+    let create = "CREATE TABLE orders (number INTEGER PRIMARY KEY, id TEXT, sum REAL CHECK (sum >= 0), zip TEXT, seen DEFAULT 'no')";
+    database(&dir).execute_batch(create).unwrap();
+    let lines = [
+        r#"{"id":1,"Sum":"2.50","zip":"007"}"#,
+        r#"{"id":2,"sum":"","zip":1.10,"more":0}"#,
+        r#"{"id":3,"sum":-1}"#,
+        r#"{"id":1,"sum":3}"#,
+    ];
+    send(&dir, "orders", &lines);
+    assert_says(&dir.run(LOAD).code(1), "run CREATE UNIQUE INDEX orders_id ON orders (id)");
+    database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
+    let loaded = dir.run(LOAD).success();
+    assert_says(&loaded, "has no column for more");
+    assert_says(&loaded, "CHECK constraint failed");
+    let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
+    assert_eq!(rows, ["1 1 3.0 NULL no", "2 2 NULL '1.10' no"]);
+}
+
+#[test]
+fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_rejected() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    assert_says(&dir.run("load ordrs shop.db --key-field id").code(1), "there is no channel ordrs");
+    assert!(!dir.path("shop.db").exists());
+    assert_says(&dir.run("load orders shop.db --key-field di").success(), "it has no field di");
+    assert_says(&dir.run(LOAD).success(), "--key-field or --filter has changed");
+    assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
+}
+
+#[test]
+fn deleted_rows_come_back_only_with_from_start_or_a_new_table() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.run(LOAD).success();
+    for (sql, words, expected) in [
+        ("DELETE FROM orders", "", ""),
+        ("", "--from-start", "1"),
+        ("DROP TABLE orders; CREATE TABLE orders (id UNIQUE, body)", "", "1"),
+    ] {
+        database(&dir).execute_batch(sql).unwrap();
+        dir.run(&format!("{LOAD} {words}")).success();
+        assert_eq!(states(&dir), expected, "{sql}");
+    }
+}
+
+#[test]
+fn a_running_command_fills_a_database_that_is_restored_waits_for_a_lock_and_ends_with_the_seal() {
+    let dir = TestDir::new();
+    let mut load = dir.spawn(&format!("{LOAD} --follow"));
+    let mut serve = dir.spawn("serve --listen 127.0.0.1:0");
+    serve.wait_for_line("netchan: serving");
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    wait_for_states(&dir, "1");
+    database(&dir).execute("VACUUM INTO ?1", [dir.path("backup").to_str()]).unwrap();
+    let holder = database(&dir);
+    holder.execute_batch("BEGIN IMMEDIATE").unwrap();
+    send(&dir, "orders", &[r#"{"id":2}"#]);
+    load.wait_for_line("has shop.db locked");
+    drop(holder);
+    wait_for_states(&dir, "1 2");
+    fs::rename(dir.path("backup"), dir.path("shop.db")).unwrap();
+    load.wait_for_line("was restored");
+    wait_for_states(&dir, "1 2");
+    send(&dir, "orders --seal", &[r#"{"id":3}"#]);
+    load.wait().success();
+    assert_eq!(states(&dir), "1 2 3");
+}
+
+#[test]
+fn partitions_patterns_and_a_channel_that_is_created_again_are_loaded() {
+    let dir = TestDir::new();
+    send(&dir, "orders --partitions 2", &[r#"{"id":1}"#, r#"{"id":2}"#]);
+    dir.run(LOAD).success();
+    assert_eq!(dir.run(LOAD).success().stderr, "");
+    let pattern = "load shops/* shop.db --key-field id";
+    send(&dir, "shops/a", &[r#"{"id":3}"#]);
+    assert_says(&dir.run(pattern).code(1), "--table");
+    dir.run(&format!("{pattern} --table orders")).success();
+    dir.run("rm shops/a --yes").success();
+    send(&dir, "shops/a", &[r#"{"id":4}"#]);
+    assert_says(&dir.run(&format!("{pattern} --table orders")).success(), "created again");
+    assert_eq!(states(&dir), "1 2 3 4");
+}
+
+#[test]
+fn records_that_were_deleted_before_they_were_loaded_are_a_gap() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#, r#"{"id":2}"#]);
+    dir.run("truncate orders --before 1 --yes").success();
+    dir.run(LOAD).code(3);
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "2");
+}
+
+/// Each record changes one of a few rows, so a record that is loaded twice, or not at all, shows in the versions.
+#[test]
+fn each_record_is_loaded_once_although_the_command_and_the_node_are_killed() {
+    let dir = TestDir::new();
+    let (mut random, port, count) = (Random(0x6c6f_6164), free_port(), kills() * 200);
+    let input: String = (0..count).map(|n| format!("{{\"id\":{},\"n\":{n}}}\n", n % 7)).collect();
+    fs::write(dir.path("input"), &input).unwrap();
+    let serve = || dir.spawn(&format!("serve --data-dir node --listen 127.0.0.1:{port}"));
+    let command = format!("load 127.0.0.1:{port}/orders shop.db --key-field id --follow -q");
+    let (mut node, mut load, mut middle) = (serve(), dir.spawn(&command), 0);
+    let sender = dir.spawn(&format!("send 127.0.0.1:{port}/orders input --seal --rate 2000"));
+    for _ in 0..kills() {
+        std::thread::sleep(Duration::from_micros(random.below(200_000)));
+        middle += u64::from(load.is_running());
+        if random.below(4) == 0 {
+            node.kill();
+            node = serve();
+        } else {
+            load.kill();
+            load = dir.spawn(&command);
+        }
+    }
+    sender.wait().success();
+    load.wait().success();
+    assert_interrupted(middle);
+    assert!(select(&dir, "SELECT body FROM orders_versions ORDER BY rowid").iter().eq(input.lines()));
+    assert_eq!(select(&dir, "SELECT body FROM orders").len(), 7);
+}
