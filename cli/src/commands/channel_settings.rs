@@ -82,14 +82,11 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
         && (first.is_some_and(|first| first < info.first)
             || info.records() > 0 && info.first_time < time::When::Ago(limit).at(time::now()))
     {
-        let except = match retention.keep_records.or(retention.keep_bytes) {
-            Some(_) => {
-                ", except for each whole segment of which --least-records or --least-size keeps a record, so all may stay"
-            }
-            None => "",
-        };
+        let has_least = retention.keep_records.or(retention.keep_bytes).is_some();
+        let or = if has_least { ", or one that --least-records or --least-size keeps" } else { "" };
         status.tell(format_args!(
-            "{target} had records older than {}: they are deleted within seconds{except}",
+            "{target} had records older than {0}. They are deleted in segments: within seconds, unless their segment has newer records{or}. \
+             netchan truncate --before deletes all of them now",
             age(limit)
         ));
     }

@@ -758,7 +758,7 @@ fn an_empty_search_by_the_time_of_sending_names_event_times() {
 fn a_count_of_the_rows_is_named_like_totals() {
     let said = TestDir::new()
         .run_with_stdin("send y --csv --key-field id", b"id,item\n1,a\n(1 row),\n")
-        .success()
+        .code(1)
         .stderr;
     assert_says(&said, &["line of totals"]);
 }
@@ -787,4 +787,26 @@ fn a_channel_that_is_one_letter_away_is_named() {
     let dir = TestDir::new();
     dir.run_with_stdin("send shop/app", b"1\n").success();
     assert_says(&dir.run("recv shop/ap --last 1 --no-follow").code(1).stderr, &["did you mean shop/app?"]);
+}
+
+#[test]
+fn a_current_value_that_lacks_the_newline_of_the_one_before_may_be_cut_off() {
+    let dir = TestDir::new();
+    for (values, is_named) in [(&b"35.1\n3"[..], true), (b"35.2", false)] {
+        dir.run_with_stdin("send temp", values).success();
+        let said = dir.run("recv temp --current --no-follow").success().stderr;
+        assert_eq!(said.contains("may be cut off"), is_named, "{said}");
+    }
+}
+
+#[test]
+fn a_followed_file_whose_lines_end_with_carriage_returns_is_named_while_it_grows() {
+    let dir = TestDir::new();
+    let mut file = std::fs::File::create(dir.path("serial.log")).unwrap();
+    let sender = dir.spawn("send temp --follow serial.log");
+    crate::program::wait_until("the warning", || {
+        std::io::Write::write_all(&mut file, b"35.5\r").unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(400));
+        sender.stderr().contains("add --delimiter").then_some(())
+    });
 }

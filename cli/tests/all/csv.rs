@@ -277,23 +277,11 @@ fn a_row_with_the_name_of_the_key_in_its_column_is_another_header_or_is_named() 
     assert!(titled.stderr.contains("remove the title"), "{}", titled.stderr);
     let yearly = dir.run_with_stdin("send y --csv --key-field id --listen none", b"id,2025\n1,3\n");
     assert!(yearly.stderr.contains("give it as --columns"), "{}", yearly.stderr);
-    let summed = dir.run_with_stdin("send y --csv --key-field id --listen none", b"id,n\n1,3\nTotal:,3\n");
-    assert!(summed.stderr.contains("not key == 'Total:'"), "{}", summed.stderr);
-}
-
-#[test]
-fn a_file_of_which_all_was_skipped_is_read_again_with_other_options() {
-    let dir = TestDir::new();
-    shell(&dir, r"mkdir in; printf 'id,item\n1,a\n' >in/a.csv; printf 'oid,item\n2,b\n' >in/b.csv").success();
-    let send = |key| {
-        dir.run(&format!("send x in --resume --csv --key-field {key} --skip-invalid=bad --listen none"))
-    };
-    send("oid").success();
-    assert_eq!(send("oid").success().stderr, "");
-    assert!(send("id").success().stderr.contains("a.csv is read again"));
-    assert_eq!(send("oid").success().stderr, "");
-    assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["2", "1"]);
-    assert_eq!(shell(&dir, "cat bad").lines(), ["id,item", "1,a"]);
+    let summed =
+        dir.run_with_stdin("send z --csv --key-field id --skip-invalid=bad", b"id,n\n1,3\nTotal:,3\n");
+    assert!(summed.success().stderr.contains("line of totals"));
+    assert_eq!(dir.run("recv z --from earliest --no-follow --format %k").success().lines(), ["1"]);
+    assert_eq!(std::fs::read(dir.path("bad")).unwrap(), b"Total:,3\n");
 }
 
 #[test]
@@ -413,8 +401,25 @@ fn a_second_table_below_an_empty_row_is_named() {
 }
 
 #[test]
-fn a_footer_is_named() {
+fn a_footer_is_invalid() {
     let rows = b"id,item,n\n1,tea,2\nExported today,,\n";
-    let said = TestDir::new().run_with_stdin("send x --csv --key-field id", rows).success().stderr;
-    assert!(said.contains("row 3: it looks like a line of totals or a footer"), "{said}");
+    let said = TestDir::new().run_with_stdin("send x --csv --key-field id", rows).code(1).stderr;
+    assert!(said.contains("it looks like a line of totals or a footer"), "{said}");
+}
+
+#[test]
+fn exports_that_share_only_a_line_of_a_field_and_their_totals_are_different_ones() {
+    let dir = TestDir::new();
+    for n in 1..=2 {
+        std::fs::write(
+            dir.path("m.csv"),
+            format!("id,address\nA{n},\"Name {n}\nBerlin\"\nB{n},x\n,\nTotal,2\n"),
+        )
+        .unwrap();
+        dir.run("send m m.csv --resume --csv --key-field id --complete --skip-invalid").success();
+    }
+    assert_eq!(
+        dir.run("recv m --from earliest --no-follow --format %k").success().lines(),
+        ["A1", "B1", "A2", "B2"]
+    );
 }

@@ -16,6 +16,7 @@ use super::event_time;
 use super::misspelt::Names;
 use super::notices::ANSWER_TIME;
 use crate::args;
+use crate::input::UNTERMINATED;
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.
@@ -64,10 +65,10 @@ pub(super) async fn mention(
     }
     let mut channels_of = BTreeMap::<String, Vec<String>>::new();
     if args.current && !args.each_key {
-        let hint = "it has several keys, and --current gives only its newest record: --each-key gives that of each key";
-        let keyed = timeout(ANSWER_TIME, with_several_keys(&node, &args.target, &latest)).await;
-        channels_of
-            .extend(keyed.ok().filter(|keyed| !keyed.is_empty()).map(|keyed| (hint.to_owned(), keyed)));
+        let found = timeout(ANSWER_TIME, recent_hints(&node, &args.target, &latest)).await;
+        for (hint, channel) in found.unwrap_or_default() {
+            channels_of.entry(hint.to_owned()).or_default().push(channel);
+        }
     }
     let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
     for (channel, record) in &latest {
@@ -131,14 +132,26 @@ pub(super) async fn channels_meant(node: &Node, target: &str) -> Option<String> 
     Some(format!("did you mean {prefix}{near}? netchan ls{place} lists the existing channels"))
 }
 
-/// Some of the channels whose recent records have different keys.
-async fn with_several_keys(node: &Node, target: &str, latest: &[(String, Record)]) -> Vec<String> {
+/// Hints about the current value that the records before it give, for some of the channels.
+async fn recent_hints(node: &Node, target: &str, latest: &[(String, Record)]) -> Vec<(&'static str, String)> {
+    let is_unterminated = |record: &Record| record.headers().any(|(name, _)| name == UNTERMINATED);
+    // What is cut off of an object leaves no JSON, which other hints say.
+    let may_be_cut = |record: &Record| is_unterminated(record) && !record.payload.starts_with(b"{");
     let mut found = Vec::new();
-    for (channel, _) in latest.iter().filter(|(_, record)| record.key().is_some()).take(MAX_CHANNELS) {
+    for (channel, _) in
+        latest.iter().filter(|(_, record)| record.key().is_some() || may_be_cut(record)).take(MAX_CHANNELS)
+    {
         let name = if Pattern::is_meant(target) { at_node_of(target, channel) } else { target.to_owned() };
         let last = last_records(node, &name, RECENT).await.unwrap_or_default();
         if last.windows(2).any(|pair| pair[0].key() != pair[1].key()) {
-            found.push(channel.clone());
+            let hint = "it has several keys, and --current gives only its newest record: --each-key gives that of each key";
+            found.push((hint, channel.clone()));
+        }
+        if matches!(&last[..], [.., before, current] if may_be_cut(current) && !is_unterminated(before)) {
+            found.push((
+                "the current value may be cut off: unlike the one before, it came without a newline",
+                channel.clone(),
+            ));
         }
     }
     found

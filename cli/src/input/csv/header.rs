@@ -240,13 +240,13 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// The key of a row, if it is a word that spreadsheets have before their sums, a count of the rows, or words with no other value.
-    pub(super) fn key_of_totals<'a>(&self, fields: &'a [String]) -> Option<&'a String> {
+    /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or words with no other value.
+    pub(super) fn has_totals(&self, fields: &[String]) -> bool {
         let is_sentence = |key: &str| {
             let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
             fields.len() > 2 && filled == 1 && key.trim().contains(' ')
         };
-        let is_it = |key: &&String| {
+        let is_it = |key: &String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
@@ -255,7 +255,7 @@ impl Columns {
                 || is_sentence(key)
                 || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
         };
-        fields.get(self.key?).filter(is_it)
+        self.key.and_then(|at| fields.get(at)).is_some_and(is_it)
     }
 
     /// Returns whether a row is the header of other columns. It has only their names, but fewer, or in another order or case. Or it has nothing like a value, and the name of the

@@ -261,17 +261,18 @@ impl Table {
                 }
             ));
         }
+        if columns.has_totals(&fields) {
+            return Err(
+                "it looks like a line of totals or a footer (if such rows are data, leave out --key-field)"
+                    .into(),
+            );
+        }
         let has_digit = |field: &String| field.contains(|c: char| c.is_ascii_digit());
         let is_after_gap = self.after_id == Some(true);
         self.after_id = fields.first().is_some_and(has_digit).then_some(false);
         if columns.may_be_header(&fields) {
             self.warning = Some(
                 "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
-            );
-        } else if let Some(key) = columns.key_of_totals(&fields) {
-            let advice = format!("A receiver leaves it out with --filter \"not key == '{key}'\"");
-            self.warning = Some(
-                format!("it looks like a line of totals or a footer, but is sent as a row. {advice}").into(),
             );
         } else if is_after_gap && !fields.iter().any(has_digit) {
             self.warning = Some(
@@ -296,6 +297,17 @@ impl Table {
         self.columns.iter().flatten().any(|columns| {
             columns.names.len() > 1
                 && columns.split(clean(row)).is_ok_and(|fields| fields.len() == columns.names.len())
+        })
+    }
+
+    /// Returns whether a line is neither a row of values by itself, nor unknown for want of a header: many exports may have it.
+    pub(crate) fn is_filler(&self, line: &[u8]) -> bool {
+        self.columns.iter().flatten().any(|columns| {
+            !columns.split(clean(line)).is_ok_and(|fields| {
+                fields.len() == columns.names.len()
+                    && !columns.has_totals(&fields)
+                    && !self.is_empty(clean(line))
+            })
         })
     }
 

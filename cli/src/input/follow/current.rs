@@ -440,6 +440,14 @@ impl Current {
         {
             return Ok(false);
         }
+        if self.offset == 0
+            && !self.is_unmatched
+            && let Some(warning) =
+                options.split.unmatched(&self.content.bytes(0, WINDOW)?, self.path.display())
+        {
+            self.is_unmatched = true;
+            options.status.warn(warning);
+        }
         self.rest = Some(version.len);
         self.see(version);
         Ok(true)

@@ -41,12 +41,21 @@ impl Rows {
         }
         let header = header_lines(path, head, options);
         let is_cut = offset > tail.len() as u64;
+        let mut table = options.table.clone();
+        table.iter_mut().for_each(|table| {
+            head.split(|byte| *byte == b'\n').take(header).for_each(|line| table.pass(line))
+        });
+        let hash =
+            |line: &[u8]| hash(line).filter(|_| !table.as_ref().is_some_and(|table| table.is_filler(line)));
         let first = head.split(|byte| *byte == b'\n').skip(header).filter_map(hash).take(COUNT);
         let mut last: Vec<_> = tail.split(|byte| *byte == b'\n').skip(header.max(is_cut.into())).collect();
         last.reverse();
         let rows: Vec<Hash> = first.chain(last.into_iter().filter_map(hash).take(COUNT)).collect();
         // Longer rows than these bytes say nothing.
-        let some = Some(rows).filter(|rows| !is_cut || rows.len() > COUNT);
+        // So do rows of several lines, but any file has none of no rows.
+        let is_unknown = rows.is_empty()
+            && head.split(|byte| *byte == b'\n').skip(header).any(|line| line.contains(&b'"'));
+        let some = Some(rows).filter(|rows| !is_unknown && (!is_cut || rows.len() > COUNT));
         let is_checked = options.follows && is_cut && offset <= MAX_CHECKED && !content.is_gzip;
         Rows { some, all: is_checked.then(|| Some((offset, checksum(content, offset)?))).flatten() }
     }
