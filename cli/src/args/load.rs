@@ -18,18 +18,18 @@ The table:
   For columns of your own, create the table first:
     CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
   Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
-else into id; that must be the primary key or unique. Values of CSV files are texts, and a column of a number type converts them. \
-NaN and Infinity become null.
+else into id; that must be the primary key or unique. Values of CSV files are texts. A column for numbers converts them, also 4,50 and 1,234.50, \
+and rejects a record with another text, such as n/a or the ambiguous 1,234. NaN and Infinity become null.
 
 IDs that come again:
-  IDs are compared as texts, without the spaces around them: 7 and \"7\" are one ID, 007 is another.
+  IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. TABLE_versions keeps each version that has come.
-  If records are sent with `--file-header file`, an export that is sent again or copied undoes no correction: a version that was replaced \
-comes back only from the file that has replaced it.
+  `send` sends an edited file again whole. With `--file-header file`, its unchanged rows undo no correction from another file. A copy under \
+another name is a new file, whose rows replace the earlier ones.
 
 Rejected records:
-  A record that is no JSON object, has no ID or breaks a constraint of the table goes into TABLE_rejects, with the reason and a warning, \
+  A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
 and loading goes on. Equal ones share a row there, which counts them. Empty records are left out.
 
 After a crash or a restore:
@@ -38,7 +38,7 @@ that is restored from a backup or deleted, and a table that is dropped, get what
 While another program has the database locked, the command waits.
 
 Exit codes:
-  0 also if records were rejected. 3 if some had been deleted before they were loaded (a gap), 4 if the channel's node lost records that \
+  0 also if records were rejected, unless a first run rejects all. 3 if some had been deleted before they were loaded (a gap), 4 if the channel's node lost records that \
 had been loaded. On SIGTERM it exits with 143.
 
 Examples:
@@ -75,7 +75,7 @@ pub(crate) struct Load {
     pub(crate) follow: bool,
     /// Load only records that match; `netchan help recv` has the syntax
     ///
-    /// A run with a new filter, or a new --key-field, begins with the first record. It deletes no rows.
+    /// A run with a new filter, --key-field or --by begins with the first record. It deletes no rows.
     #[arg(long = "filter", value_name = "FILTER", value_parser = filter::parse)]
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
@@ -83,7 +83,7 @@ pub(crate) struct Load {
     /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
-    /// Begin with the first record again, so that deleted rows come back
+    /// Begin with the first record again, so that deleted rows come back and new columns are filled
     #[arg(long)]
     pub(crate) from_start: bool,
     /// Time to wait for a node or channel that is missing: 30s, 5m

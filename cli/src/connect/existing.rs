@@ -33,8 +33,9 @@ pub(crate) fn require(home: &Home, text: &str) -> Result<()> {
     if host_without_port(text).is_some() {
         return Err(missing_port(text).into());
     }
+    let missing = if text.contains('*') { "no channel matches" } else { "there is no channel" };
     bail!(
-        "there is no channel {text}, since there is no data directory {}; --data-dir names another one, and on another machine it is \
+        "{missing} {text}, since there is no data directory {}; --data-dir names another one, and on another machine it is \
          HOST:PORT/{text} or @PLACE/{text}",
         dir.display()
     );

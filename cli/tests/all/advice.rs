@@ -810,3 +810,16 @@ fn a_followed_file_whose_lines_end_with_carriage_returns_is_named_while_it_grows
         sender.stderr().contains("add --delimiter").then_some(())
     });
 }
+
+#[test]
+fn a_slow_sensor_beside_a_fast_one_or_one_without_a_key_is_not_overlooked() {
+    let dir = TestDir::new();
+    let fast = "f'ast,20\n".repeat(500);
+    for (values, is_named) in [(format!("slow,45\n{fast}"), true), ("a,45\n20\n".into(), true), (fast, false)]
+    {
+        dir.run_with_stdin("send temp --key-delimiter ,", values.as_bytes()).success();
+        let said = dir.run("recv temp --current --no-follow").success().stderr;
+        assert_eq!(said.contains("--each-key"), is_named, "{said}");
+        dir.run("rm temp --yes").success();
+    }
+}

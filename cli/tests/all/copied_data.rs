@@ -137,7 +137,7 @@ fn a_follower_sends_again_what_its_node_has_lost_by_a_restore_or_with_its_direct
         node = serve(data);
         wait_for(2);
     }
-    sender.wait_for_line("Sending them again");
+    sender.wait_for_line("Sending the files again, but not their rotations");
     log.write_all(b"2\n").unwrap();
     wait_for(3);
 }

@@ -67,19 +67,17 @@ fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
 }
 
 #[test]
-fn a_version_comes_back_from_the_file_that_replaced_it_and_not_from_another() {
+fn a_version_comes_back_unless_its_file_is_sent_again_after_a_correction_by_another() {
     let dir = TestDir::new();
     let (open, held) = (r#"{"id":1,"state":"open"}"#, r#"{"id":1,"state":"held"}"#);
     for (words, lines, expected, said) in [
         ("orders -H file=a", &[open, held, open][..], "1open", "row 1 is replaced; changed: state"),
         ("orders -H file=b", &[held.replace("held", "paid").as_str()], "1paid", "(b): row 1 is replaced"),
-        (
-            "orders -H file=a",
-            &[open, held, open],
-            "1paid",
-            "stays as it is, since b has replaced this version",
-        ),
-        ("orders", &[open], "1open", "1 changed"),
+        ("orders -H file=a", &[open, held, open], "1paid", "and b has replaced it"),
+        ("orders -H file=c", &[open], "1open", "1 changed"),
+        ("orders -H file=d", &[open], "1open", "1 repeated"),
+        ("orders", &[held], "1held", "1 changed"),
+        ("orders -H file=d", &[open], "1held", "1 outdated"),
     ] {
         send(&dir, words, lines);
         assert_says(&dir.run(LOAD).success(), said);
@@ -106,7 +104,8 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     let lines = [
         r#"{"id":1,"Sum":"2.50","zip":"007"}"#,
         r#"{"id":2,"sum":"","zip":1.10,"more":0}"#,
-        r#"{"id":3,"sum":-1}"#,
+        r#"{"id":3,"sum":"-1,50"}"#,
+        r#"{"id":4,"sum":"n/a"}"#,
         r#"{"id":1,"sum":3}"#,
     ];
     send(&dir, "orders", &lines);
@@ -114,6 +113,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
     let loaded = dir.run(LOAD).success();
     assert_says(&loaded, "has no column for more");
+    assert_says(&loaded, "not clearly a number");
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
     assert_eq!(rows, ["1 1 3.0 NULL no", "2 2 NULL '1.10' no"]);
@@ -125,8 +125,8 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
     send(&dir, "orders", &[r#"{"id":1}"#]);
     assert_says(&dir.run("load ordrs shop.db --key-field id").code(1), "there is no channel ordrs");
     assert!(!dir.path("shop.db").exists());
-    assert_says(&dir.run("load orders shop.db --key-field di").success(), "it has no field di");
-    assert_says(&dir.run(LOAD).success(), "--key-field or --filter has changed");
+    assert_says(&dir.run("load orders shop.db --key-field di").code(1), "it has no field di");
+    assert_says(&dir.run(LOAD).success(), "--key-field, --filter or --by has changed");
     assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
 }
 
@@ -139,6 +139,11 @@ fn deleted_rows_come_back_only_with_from_start_or_a_new_table() {
         ("DELETE FROM orders", "", ""),
         ("", "--from-start", "1"),
         ("DROP TABLE orders; CREATE TABLE orders (id UNIQUE, body)", "", "1"),
+        (
+            "DROP TABLE orders; CREATE TABLE orders (id UNIQUE, body); INSERT INTO orders VALUES ('0', '{}')",
+            "",
+            "0 1",
+        ),
     ] {
         database(&dir).execute_batch(sql).unwrap();
         dir.run(&format!("{LOAD} {words}")).success();
@@ -166,6 +171,41 @@ fn a_running_command_fills_a_database_that_is_restored_waits_for_a_lock_and_ends
     wait_for_states(&dir, "1 2");
     send(&dir, "orders --seal", &[r#"{"id":3}"#]);
     load.wait().success();
+    assert_eq!(states(&dir), "1 2 3");
+}
+
+#[test]
+fn records_that_are_read_again_or_late_undo_nothing_and_fill_new_columns() {
+    let dir = TestDir::new();
+    send(&dir, "old", &[r#"{"id":1,"state":"old"}"#]);
+    send(&dir, "orders", &[r#"{"id":1,"state":"a"}"#]);
+    send(&dir, "orders -H file=b", &[r#"{"id":1,"state":"b"}"#]);
+    send(&dir, "orders -H file=c", &[r#"{"id":1,"state":"c"}"#]);
+    send(&dir, "orders -H file=b", &[r#"{"State":"b","id":"1"}"#]);
+    dir.run(LOAD).success();
+    database(&dir).execute_batch("ALTER TABLE orders ADD state").unwrap();
+    assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "3 repeated, 1 outdated");
+    dir.run(&format!("{LOAD} --filter json.state=='a'")).success();
+    assert_says(
+        &dir.run("load old shop.db --key-field id --table orders").success(),
+        "since it was sent later",
+    );
+    assert_eq!((states(&dir), select(&dir, "SELECT state FROM orders")), ("1c".into(), vec!["c".into()]));
+}
+
+#[test]
+fn a_table_of_another_program_and_a_trigger_that_rolls_back_end_the_command_and_lose_nothing() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3}"#]);
+    let run = |sql| database(&dir).execute_batch(sql).unwrap();
+    run("CREATE TABLE orders_rejects (who); INSERT INTO orders_rejects VALUES ('me')");
+    assert_says(&dir.run(&format!("{LOAD} --follow")).code(1), "the table orders_rejects exists");
+    assert_eq!(select(&dir, "SELECT who FROM orders_rejects"), ["me"]);
+    run("DROP TABLE orders_rejects; CREATE TABLE orders (id UNIQUE, body);
+        CREATE TRIGGER no BEFORE INSERT ON orders WHEN new.id = '2' BEGIN SELECT RAISE(ROLLBACK, 'no'); END");
+    assert_says(&dir.run(LOAD).code(1), "rolled the transaction back at the ID 2");
+    run("DROP TRIGGER no");
+    dir.run(LOAD).success();
     assert_eq!(states(&dir), "1 2 3");
 }
 

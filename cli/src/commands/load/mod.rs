@@ -76,6 +76,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
     };
     let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
     options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
+    options.extend((args.by == Some(args::By::EventTime)).then_some(" --by event-time"));
     let source =
         Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
     Ok(Table {
@@ -127,6 +128,7 @@ impl Loading<'_> {
         let (args, table) = (self.args, self.table);
         let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
         self.report.begin(&saved);
+        let is_first_run = saved.start.is_empty();
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {
             let builder = if self.is_local() { args.home.here(true)? } else { args.home.away()? };
@@ -135,6 +137,11 @@ impl Loading<'_> {
             node.shutdown(SHUTDOWN).await?;
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
+                Ok(Ended::Done) if is_first_run && self.report.has_only_rejects() => {
+                    bail!(
+                        "no row was loaded, since all records were rejected: check --key-field and the columns of the table"
+                    )
+                }
                 Ok(Ended::Done) => return Ok(()),
                 Ok(Ended::ToReopen) => {}
                 Ok(Ended::Moved) => {

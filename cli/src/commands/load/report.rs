@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use netchan::{ChannelName, Received};
 
+use crate::args::By;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of};
 use crate::terminal::hints::at_node;
 use crate::terminal::status::Status;
@@ -44,7 +45,7 @@ impl<'a> Report<'a> {
     pub(super) fn begin(&self, saved: &Saved) {
         if saved.start.is_empty() && saved.has_other_options {
             self.status.tell(format_args!(
-                "{}: beginning with the first record, since --key-field or --filter has changed; the rows of earlier runs stay",
+                "{}: beginning with the first record, since --key-field, --filter or --by has changed; the rows of earlier runs stay",
                 self.target
             ));
         }
@@ -106,16 +107,17 @@ impl<'a> Report<'a> {
                     status.tell_often(
                         "outdated",
                         format_args!(
-                            "{}: row {id} stays as it is, since {by} has replaced this version",
+                            "{}: row {id} stays as it is, since this file had this version before, and {by} has replaced it. To change it back, send it in a new file",
                             place()
                         ),
                     );
                 }
-                Outcome::Taken(id, Change::Older) => {
+                Outcome::Taken(id, Change::Older(by)) => {
+                    let clock = if by == By::EventTime { "has a later event time" } else { "was sent later" };
                     self.outdated += 1;
                     status.tell_often(
                         "outdated",
-                        format_args!("{}: row {id} stays as it is, since it has a later event time", place()),
+                        format_args!("{}: row {id} stays as it is, since it {clock}", place()),
                     );
                 }
                 Outcome::Rejected(why) => {
@@ -138,6 +140,11 @@ impl<'a> Report<'a> {
             ));
             self.named.extend(unnamed);
         }
+    }
+
+    /// Returns whether there were records, and all were rejected.
+    pub(super) fn has_only_rejects(&self) -> bool {
+        self.rejected > 0 && self.new + self.replaced + self.repeats + self.outdated == 0
     }
 
     /// Says how many records were loaded, if there were any or the command `has_succeeded`.

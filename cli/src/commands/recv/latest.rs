@@ -26,8 +26,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const MAX_CHANNELS: usize = 8;
 /// Shorter names of channels are one letter apart on purpose.
 const MIN_NAME: usize = 4;
-/// Records that are looked at if the last one is no JSON, or has a key.
+/// Records that are looked at if the last one is no JSON.
 const RECENT: u64 = 16;
+/// Records that the node searches for another key.
+const SEARCHED: u64 = 10_000;
 
 /// Says what the command line expects and the latest records lack. Waits for a first record until the `end`. Returns true if the
 /// filter compares only numbers, and the records have them.
@@ -138,16 +140,17 @@ async fn recent_hints(node: &Node, target: &str, latest: &[(String, Record)]) ->
     // What is cut off of an object leaves no JSON, which other hints say.
     let may_be_cut = |record: &Record| is_unterminated(record) && !record.payload.starts_with(b"{");
     let mut found = Vec::new();
-    for (channel, _) in
-        latest.iter().filter(|(_, record)| record.key().is_some() || may_be_cut(record)).take(MAX_CHANNELS)
-    {
+    let (likely, others): (Vec<_>, Vec<_>) =
+        latest.iter().partition(|(_, record)| record.key().is_some() || may_be_cut(record));
+    for (channel, record) in likely.into_iter().chain(others).take(MAX_CHANNELS) {
         let name = if Pattern::is_meant(target) { at_node_of(target, channel) } else { target.to_owned() };
-        let last = last_records(node, &name, RECENT).await.unwrap_or_default();
-        if last.windows(2).any(|pair| pair[0].key() != pair[1].key()) {
+        if has_other_key(node, &name, record.key().map(|key| &**key)).await.is_ok_and(|has| has) {
             let hint = "it has several keys, and --current gives only its newest record: --each-key gives that of each key";
             found.push((hint, channel.clone()));
         }
-        if matches!(&last[..], [.., before, current] if may_be_cut(current) && !is_unterminated(before)) {
+        if may_be_cut(record)
+            && matches!(last_records(node, &name, 2).await.as_deref(), Ok([before, _]) if !is_unterminated(before))
+        {
             found.push((
                 "the current value may be cut off: unlike the one before, it came without a newline",
                 channel.clone(),
@@ -155,6 +158,13 @@ async fn recent_hints(node: &Node, target: &str, latest: &[(String, Record)]) ->
         }
     }
     found
+}
+
+/// Returns whether one of the last records of a channel has a key that is not `key`.
+async fn has_other_key(node: &Node, channel: &str, key: Option<&[u8]>) -> Result<bool, netchan::Error> {
+    let escaped: String = key.unwrap_or_default().iter().map(|byte| format!("\\x{byte:02x}")).collect();
+    let builder = node.receiver(channel).from(Start::Last(SEARCHED)).filter(format!("key != '{escaped}'"));
+    Ok(builder.follow(false).wait(false).open().await?.recv().await?.is_some())
 }
 
 /// A channel on the node of `pattern`.

@@ -136,18 +136,25 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     }
 }
 
-/// Returns whether one of `senders` has ended because the channel no longer has lines that it had acknowledged.
-pub(super) async fn is_restored(senders: OpenLogs) -> bool {
+/// Says what has happened and what follows, if one of `senders` has ended because the channel no longer has lines that it had acknowledged.
+pub(super) async fn restored(senders: OpenLogs) -> Option<&'static str> {
     for sender in senders.now().iter().filter(|sender| sender.is_closed()) {
-        if sender
-            .close()
-            .await
-            .is_err_and(|error| matches!(error.kind(), ErrorKind::Config | ErrorKind::OtherLog))
-        {
-            return true;
+        match sender.close().await.map_err(|error| error.kind()) {
+            Err(ErrorKind::Config) => {
+                return Some(
+                    "its node was restored from a backup or lost power, and has lost lines. Sending them again",
+                );
+            }
+            Err(ErrorKind::OtherLog) => {
+                return Some(
+                    "the channel was created again, or its node was restored from a backup without it. Sending the files again, but not \
+                     their rotations: `netchan send CHANNEL FILE* --resume`, with the same options, adds those",
+                );
+            }
+            _ => {}
         }
     }
-    false
+    None
 }
 
 /// Adds what to do to an error that ends the sending of a file over several runs.

@@ -164,11 +164,12 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         lag.mention_dropped(status);
         sending.save_lists();
         // These options would mean something else the second time.
-        if args.follow && !args.from_start && !args.acks && failures::is_restored(sending.logs()).await {
-            status.warn(format_args!(
-                "{target} no longer has lines that it had acknowledged: its node was restored from a backup or lost power, or the channel \
-                 was created again. Sending them again"
-            ));
+        if args.follow
+            && !args.from_start
+            && !args.acks
+            && let Some(text) = failures::restored(sending.logs()).await
+        {
+            status.warn(format_args!("{target}: {text}"));
             bail!(StartAgain);
         }
     }

@@ -11,6 +11,9 @@ const MIN_HEX: usize = 8;
 /// Names of a row that a message lists.
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 7] = ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt"];
+/// Words that a footer begins with.
+const FOOTERS: [&str; 8] =
+    ["exported", "export", "generated", "created", "printed", "report", "end", "total"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
 const COUNTS: [&str; 8] = ["row", "rows", "records", "lines", "orders", "items", "count", "total"];
 
@@ -240,11 +243,21 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or words with no other value.
+    /// Returns whether a row has several words as its key, and no other value.
+    pub(super) fn has_only_words(&self, fields: &[String]) -> bool {
+        let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
+        fields.len() > 2
+            && filled == 1
+            && self.key.and_then(|at| fields.get(at)).is_some_and(|key| key.trim().contains(' '))
+    }
+
+    /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or the words of a footer.
     pub(super) fn has_totals(&self, fields: &[String]) -> bool {
-        let is_sentence = |key: &str| {
-            let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
-            fields.len() > 2 && filled == 1 && key.trim().contains(' ')
+        let is_footer = |key: &str| {
+            let first = key.split([' ', ':']).next().unwrap_or_default();
+            self.has_only_words(fields)
+                && (key.starts_with(['#', '*', '-', '='])
+                    || FOOTERS.iter().any(|word| first.eq_ignore_ascii_case(word)))
         };
         let is_it = |key: &String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
@@ -252,7 +265,7 @@ impl Columns {
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
             is_count
-                || is_sentence(key)
+                || is_footer(key.trim())
                 || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
         };
         self.key.and_then(|at| fields.get(at)).is_some_and(is_it)

@@ -5,17 +5,22 @@ use rusqlite::types::Value;
 use rusqlite::{Connection, params_from_iter};
 
 use super::quoted;
-use super::row::{Field, Row};
+use super::row::{Field, Row, with_point};
 use crate::args::field_path::FieldPath;
 
 /// The column that gets the whole record.
 const BODY: &str = "body";
+
+/// Characters of a value that a message has.
+const MAX_SHOWN: usize = 40;
 
 #[derive(Debug)]
 pub(super) struct Columns {
     /// In quotes.
     table: String,
     key: String,
+    /// The column of the ID converts texts to integers.
+    is_integer: bool,
     /// The field at the top of a record that the ID is in.
     key_field: String,
     others: Vec<Column>,
@@ -28,16 +33,22 @@ struct Column {
     kind: String,
     /// It is the primary key, or a part of it.
     is_primary: bool,
+    has_default: bool,
 }
 
 impl Columns {
     /// # Errors
     /// The table has no unique column for the ID.
     pub(super) fn read(connection: &Connection, table: &str, FieldPath(path): &FieldPath) -> Result<Columns> {
-        let mut statement =
-            connection.prepare("SELECT name, upper(type), pk > 0 FROM pragma_table_info(?1)")?;
+        let mut statement = connection
+            .prepare("SELECT name, upper(type), pk > 0, dflt_value NOT NULL FROM pragma_table_info(?1)")?;
         let read = |row: &rusqlite::Row<'_>| {
-            Ok(Column { name: row.get(0)?, kind: row.get(1)?, is_primary: row.get(2)? })
+            Ok(Column {
+                name: row.get(0)?,
+                kind: row.get(1)?,
+                is_primary: row.get(2)?,
+                has_default: row.get(3)?,
+            })
         };
         let mut others = statement.query_map([table], read)?.collect::<Result<Vec<_>, _>>()?;
         let find = |name: &str| others.iter().position(|column| column.name.eq_ignore_ascii_case(name));
@@ -45,9 +56,10 @@ impl Columns {
         let at = find(&path.join("_")).or_else(|| find(field)).or_else(|| find("id")).with_context(|| {
             format!("the table {table} has no column {field} for the ID: add it, or choose another table with --table")
         })?;
-        let key = others.remove(at).name;
+        let parts = others.iter().filter(|column| column.is_primary).count();
+        let Column { name: key, kind, .. } = others.remove(at);
         // A number that SQLite gives each row is not to be overwritten.
-        others.retain(|column| !column.is_primary);
+        others.retain(|column| !(column.is_primary && parts == 1 && column.kind == "INTEGER"));
         let (name, column) = (quoted(table), quoted(&key));
         let upsert = connection
             .prepare(&format!("INSERT INTO {name} ({column}) VALUES (?1) ON CONFLICT ({column}) DO NOTHING"));
@@ -57,7 +69,13 @@ impl Columns {
             "the column {key} of the table {table} is neither its primary key nor unique: run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
         );
         upsert?;
-        Ok(Columns { table: name, key, key_field: path.first().cloned().unwrap_or_default(), others })
+        Ok(Columns {
+            table: name,
+            key,
+            is_integer: kind.contains("INT"),
+            key_field: path.first().cloned().unwrap_or_default(),
+            others,
+        })
     }
 
     /// The name of the column of the ID.
@@ -65,12 +83,32 @@ impl Columns {
         &self.key
     }
 
-    /// The fields of a row that no column gets.
+    /// An ID as its column has it.
+    pub(super) fn stored_id(&self, id: String) -> String {
+        id.parse::<i64>().ok().filter(|_| self.is_integer).map_or(id, |number| number.to_string())
+    }
+
+    /// The fields of a row that have no column. With a body that matters only if a column stays empty: they may be meant for it.
     pub(super) fn left_out<'a>(&'a self, row: &'a Row<'_>) -> impl Iterator<Item = &'a str> {
-        row.names().filter(|name| {
-            let takes = |column: &Column| column.name.eq_ignore_ascii_case(name) || column.is_body();
-            !name.eq_ignore_ascii_case(&self.key_field) && !self.others.iter().any(takes)
+        let is_filled =
+            |column: &Column| column.is_body() || column.has_default || row.field(&column.name).is_some();
+        let matters = !self.others.iter().any(Column::is_body) || !self.others.iter().all(is_filled);
+        row.names().filter(move |name| {
+            let takes = |column: &Column| column.name.eq_ignore_ascii_case(name);
+            matters && !name.eq_ignore_ascii_case(&self.key_field) && !self.others.iter().any(takes)
         })
+    }
+
+    /// # Errors
+    /// Names a field that is no number, though its column is for numbers. SQLite would store it as a text, which is above any number.
+    pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
+        for column in self.others.iter().filter(|column| column.is_number()) {
+            if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
+                let shown: String = text.chars().take(MAX_SHOWN).collect();
+                return Err(format!("its field {} is {shown:?}, which is not clearly a number", column.name));
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether the table has a row with this ID.
@@ -122,19 +160,31 @@ impl Column {
         !self.kind.contains("INT") && ["CHAR", "CLOB", "TEXT"].iter().any(|word| self.kind.contains(word))
     }
 
+    fn is_number(&self) -> bool {
+        ["INT", "REAL", "FLOA", "DOUB", "DEC", "NUM"].iter().any(|word| self.kind.starts_with(word))
+            || self.kind.ends_with("INT")
+    }
+
     fn value(&self, field: Field<'_>) -> Value {
         match field {
             Field::Null => Value::Null,
             Field::Bool(value) => Value::Integer(value.into()),
-            Field::Number(text) if !self.is_text() => text
-                .parse()
-                .map(Value::Integer)
-                .or_else(|_| text.parse().map(Value::Real))
-                .unwrap_or(Value::Null),
+            Field::Number(text) if !self.is_text() => {
+                number(text).unwrap_or_else(|| Value::Text(text.to_owned()))
+            }
             Field::Number(text) | Field::Json(text) => Value::Text(text.to_owned()),
-            // CSV has no other way to say that a number is missing.
-            Field::Text(text) if text.is_empty() && !self.kind.is_empty() && !self.is_text() => Value::Null,
-            Field::Text(text) => Value::Text(text),
+            Field::Text(text) if self.kind.is_empty() || self.is_text() => Value::Text(text),
+            // CSV has only texts.
+            Field::Text(text) => match text.trim().to_ascii_lowercase().as_str() {
+                "" => Value::Null,
+                word @ ("true" | "false") => Value::Integer((word == "true").into()),
+                _ => number(&with_point(&text)).filter(|_| self.is_number()).unwrap_or(Value::Text(text)),
+            },
         }
     }
+}
+
+fn number(text: &str) -> Option<Value> {
+    let real = || text.parse().ok().filter(|real: &f64| real.is_finite()).map(Value::Real);
+    text.parse().map(Value::Integer).ok().or_else(real)
 }

@@ -3,11 +3,12 @@
 //! The database is opened for each transaction, and the position in it is checked there. So a database that was restored or deleted,
 //! or that another command has loaded further, is never written on from the wrong place.
 //!
-//! [`row`] reads a record, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it, and [`positions`] saves how far
+//! [`row`] reads a record, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it or [`rejects`] keeps it, and [`positions`] saves how far
 //! each channel is.
 
 mod columns;
 mod positions;
+mod rejects;
 mod row;
 mod versions;
 
@@ -15,13 +16,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use netchan::{ChannelPositions, Received};
-use rusqlite::types::ValueRef;
-use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior, params};
+use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
 pub(crate) use self::positions::{Saved, Source};
+use self::rejects::Rejects;
 use self::row::Row;
 pub(crate) use self::versions::Change;
 use self::versions::{Version, Versions};
@@ -109,18 +110,25 @@ impl Table {
         if !found.is_as(saved) {
             return Ok(None);
         }
-        let mut loaded = Loaded::default();
+        let (mut loaded, rejects) = (Loaded::default(), Rejects::new(&transaction, &self.rejects()));
         for received in records {
+            let read = |row| -> Result<_, String> {
+                let id = Row::id(&row, &self.key)?;
+                columns.check(&row).map(|()| (id, row))
+            };
             let payload = row::trimmed(&received.record.payload);
-            let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(&self.key)?, row))) {
+            let outcome = match Row::parse(payload).and_then(read) {
                 _ if payload.is_empty() => Outcome::Empty,
                 Err(why) => Outcome::Rejected(why),
                 Ok((id, row)) => {
                     loaded.left_out.extend(columns.left_out(&row).map(str::to_owned));
-                    self.take(&transaction, &columns, id, &row, received)?
+                    self.take(&transaction, &columns, columns.stored_id(id), &row, received)?
                 }
             };
-            self.note(&transaction, received, &outcome)?;
+            match &outcome {
+                Outcome::Rejected(why) => rejects.add(received, why)?,
+                _ => rejects.remove(received)?,
+            }
             loaded.outcomes.push(outcome);
         }
         self.source.write(&transaction, &self.name, saved, after)?;
@@ -145,6 +153,8 @@ impl Table {
         let path = std::path::absolute(&self.database)?;
         let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE | flags)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
+        // As in SQLite's own shell: an order may come before its customer.
+        connection.pragma_update(None, "foreign_keys", false)?;
         Ok(connection)
     }
 
@@ -159,41 +169,61 @@ impl Table {
         Ok((transaction, columns, saved))
     }
 
-    /// The name of an empty index on the table. It is dropped with the table, so it tells a new table from one whose rows were deleted.
-    fn mark(&self) -> String {
-        format!("netchan_loads_{}", self.name)
+    /// Returns whether the table has the index that marks it as one of this program.
+    fn is_marked(connection: &Connection, table: &str) -> Result<bool> {
+        let query = "SELECT 1 FROM pragma_index_list(?1) WHERE name COLLATE NOCASE = ?2";
+        Ok(connection.prepare_cached(query)?.exists([table, &mark(table)])?)
     }
 
     fn is_prepared(&self, connection: &Connection) -> Result<bool> {
-        let query = "SELECT count(*) = 4 FROM sqlite_schema WHERE name COLLATE NOCASE IN (?1, ?2, 'netchan_positions')
-            OR (name COLLATE NOCASE = ?3 AND tbl_name COLLATE NOCASE = ?4)";
-        Ok(connection.query_row(
-            query,
-            [&self.rejects(), &self.versions(), &self.mark(), &self.name],
-            |row| row.get(0),
-        )?)
+        for table in [&self.name, &self.rejects(), &self.versions()] {
+            if !Table::is_marked(connection, table)? {
+                return Ok(false);
+            }
+        }
+        Ok(connection.table_exists(None::<&str>, positions::TABLE)?)
     }
 
     fn create(&self, transaction: &Transaction<'_>) -> Result<()> {
-        let (table, rejects, mark) = (quoted(&self.name), quoted(&self.rejects()), quoted(&self.mark()));
-        transaction.execute_batch(&format!(
-            "CREATE TABLE IF NOT EXISTS {table} (id TEXT PRIMARY KEY, body TEXT);
-            CREATE TABLE IF NOT EXISTS {rejects} (body UNIQUE, reason TEXT, times INTEGER, channel TEXT, \"offset\" INTEGER, file TEXT);"
-        ))?;
-        let versions = Versions::new(transaction, &self.versions(), self.by);
-        versions.create()?;
-        positions::create(transaction)?;
-        let key = quoted(Columns::read(transaction, &self.name, &self.key)?.key());
-        let is_new = format!(
-            "SELECT NOT EXISTS (SELECT 1 FROM {table}) AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE name COLLATE NOCASE = ?2)"
-        );
-        if transaction.query_row(&is_new, [&self.name, &self.mark()], |row| row.get(0))? {
-            positions::forget_all(transaction, &self.name)?;
-            versions.clear()?;
-            transaction.execute(&format!("DELETE FROM {rejects}"), [])?;
+        let set_mark = |table: &str, columns: &str, condition: &str| {
+            // A table that was renamed has taken it along.
+            let (table, mark) = (quoted(table), quoted(&mark(table)));
+            transaction.execute_batch(&format!(
+                "DROP INDEX IF EXISTS {mark}; CREATE INDEX {mark} ON {table} ({columns}) {condition}"
+            ))
+        };
+        let (table, rejects, versions) = (quoted(&self.name), self.rejects(), self.versions());
+        for (name, columns, index) in
+            [(&rejects, Rejects::COLUMNS, Rejects::INDEX), (&versions, Versions::COLUMNS, Versions::INDEX)]
+        {
+            if !transaction.table_exists(None::<&str>, name.as_str())? {
+                transaction.execute(&format!("CREATE TABLE {} ({columns})", quoted(name)), [])?;
+                set_mark(name, index, "")?;
+            }
+            let is_own = Table::is_marked(transaction, name)?
+                && transaction.column_exists(None::<&str>, name.as_str(), "offset")?;
+            ensure!(
+                is_own,
+                "the table {name} exists, and its name is needed: rename it, or choose another table with --table"
+            );
         }
-        let remark = format!("DROP INDEX IF EXISTS {mark}; CREATE INDEX {mark} ON {table} ({key}) WHERE 0");
-        Ok(transaction.execute_batch(&remark)?)
+        positions::create(transaction)?;
+        if Table::is_marked(transaction, &self.name)? {
+            return Ok(());
+        }
+        // It is new, and may lack any row.
+        transaction
+            .execute(&format!("CREATE TABLE IF NOT EXISTS {table} (id TEXT PRIMARY KEY, body TEXT)"), [])?;
+        positions::forget_all(transaction, &self.name)?;
+        if !transaction.prepare(&format!("SELECT 1 FROM {table}"))?.exists([])? {
+            transaction.execute_batch(&format!(
+                "DELETE FROM {}; DELETE FROM {}",
+                quoted(&rejects),
+                quoted(&versions)
+            ))?;
+        }
+        let key = quoted(Columns::read(transaction, &self.name, &self.key)?.key());
+        Ok(set_mark(&self.name, &key, "WHERE 0")?)
     }
 
     /// Writes the row if it is new or newer, and keeps it as a version.
@@ -203,69 +233,51 @@ impl Table {
         columns: &Columns,
         id: String,
         row: &Row<'_>,
-        Received { record, .. }: &Received,
+        received: &Received,
     ) -> Result<Outcome> {
-        let versions = Versions::new(transaction, &self.versions(), self.by);
-        let version = Version {
-            body: row.source().to_owned(),
-            file: file_of(record),
-            event_time: record.event_time().unwrap_or(record.timestamp).0,
-        };
+        let (versions, version) =
+            (Versions::new(transaction, &self.versions(), self.by), Version::new(received, row));
         let current = versions.current(&id)?;
         let before = current.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
         let change = versions.judge(&id, (&version, row), current.as_ref().zip(before.as_ref()))?;
         let is_there = columns.has(transaction, &id)?;
+        // The table may have other columns than at the first time.
+        let is_read_again = current.as_ref().is_some_and(|current| current.is(&version));
         let written = match (change.replaces(), &before) {
             (true, _) => columns.write(transaction, &id, row, before.as_ref()),
-            (false, Some(before)) if !is_there => columns.write(transaction, &id, before, None),
+            (false, Some(before)) if !is_there || is_read_again => {
+                columns.write(transaction, &id, before, None)
+            }
             (false, _) => Ok(()),
         };
         match written {
             Err(error) if is_refusal(&error) => {
+                ensure!(
+                    !transaction.is_autocommit(),
+                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
+                );
                 return Ok(Outcome::Rejected(format!("the table refuses it: {error}")));
             }
             written => written?,
         }
-        versions.add(&id, &version, &change)?;
+        versions.add(&id, (&version, row), &change)?;
         let change = match change {
             _ if !is_there => Change::New,
-            // Another program has written the row, or its column takes two IDs for one.
+            // Another program has written the row.
             Change::New => Change::Replaced(Vec::new()),
             change => change,
         };
         Ok(Outcome::Taken(id, change))
     }
+}
 
-    /// Keeps a rejected record, or removes one that an earlier run has rejected and this one has not.
-    fn note(
-        &self,
-        transaction: &Transaction<'_>,
-        Received { channel, record }: &Received,
-        outcome: &Outcome,
-    ) -> Result<()> {
-        let (rejects, payload) = (quoted(&self.rejects()), &*record.payload);
-        let is_text = std::str::from_utf8(payload).is_ok_and(|text| !text.contains('\0'));
-        let body = if is_text { ValueRef::Text(payload) } else { ValueRef::Blob(payload) };
-        let Outcome::Rejected(why) = outcome else {
-            transaction.prepare_cached(&format!("DELETE FROM {rejects} WHERE body = ?1"))?.execute([body])?;
-            return Ok(());
-        };
-        // A record that is read again does not count again.
-        let insert = format!(
-            "INSERT INTO {rejects} (body, reason, times, channel, \"offset\", file) VALUES (?1, ?2, 1, ?3, ?4, ?5)
-            ON CONFLICT (body) DO UPDATE SET reason = ?2, times = times + (channel <> ?3 OR \"offset\" < ?4),
-                \"offset\" = iif(channel = ?3, max(\"offset\", ?4), ?4), channel = ?3, file = ?5"
-        );
-        let offset = i64::try_from(record.offset.0).unwrap_or(i64::MAX);
-        transaction.prepare_cached(&insert)?.execute(params![
-            body,
-            why,
-            channel.as_str(),
-            offset,
-            file_of(record)
-        ])?;
-        Ok(())
-    }
+/// The name of an index on a table. It is dropped with that, so it tells a new table from one whose rows were deleted.
+fn mark(table: &str) -> String {
+    format!("netchan_{table}_index")
+}
+
+fn offset_of(record: &netchan::Record) -> i64 {
+    i64::try_from(record.offset.0).unwrap_or(i64::MAX)
 }
 
 /// The file that a record was read from, if its sender has said so.

@@ -4,6 +4,8 @@ use anyhow::{Context, Result};
 use netchan::{ChannelName, ChannelPositions, Pattern, Position};
 use rusqlite::Connection;
 
+pub(super) const TABLE: &str = "netchan_positions";
+
 /// The channels that a command loads, and how it selects their records.
 #[derive(Debug)]
 pub(crate) struct Source {

@@ -2,12 +2,17 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
-use serde_json::Value;
+use regex::Regex;
 use serde_json::value::RawValue;
+use sha2::{Digest, Sha256};
 
 use crate::args::field_path::FieldPath;
 use crate::input::json;
+
+/// Arrays and objects that are nested deeper are compared as texts.
+const MAX_DEPTH: usize = 8;
 
 type Fields = BTreeMap<String, Box<RawValue>>;
 
@@ -82,8 +87,8 @@ impl<'a> Row<'a> {
         let name = || path.join(".");
         match value.as_deref().map(Field::new) {
             None => Err(format!("it has no field {}", name())),
-            Some(Field::Number(id)) => Ok(id.to_owned()),
-            Some(Field::Text(id)) if !id.trim().is_empty() => Ok(id.trim().to_owned()),
+            Some(Field::Number(id)) => Ok(whole(id).to_owned()),
+            Some(Field::Text(id)) if !id.trim().is_empty() => Ok(whole(id.trim()).to_owned()),
             Some(Field::Null | Field::Text(_)) => Err(format!("its field {} is empty", name())),
             Some(Field::Bool(_) | Field::Json(_)) => {
                 Err(format!("its field {} is neither a text nor a number", name()))
@@ -91,10 +96,29 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// It is the same for rows without [differences](Self::differences), unless their arrays or objects are written differently.
+    pub(super) fn checksum(&self) -> i32 {
+        let of_field = |(name, value): (&String, &RawValue)| {
+            let text = match Field::new(value) {
+                Field::Null => String::new(),
+                Field::Bool(value) => value.to_string(),
+                Field::Number(text) => shortest(text).to_owned(),
+                Field::Text(text) => shortest(&with_point(&text)).to_owned(),
+                Field::Json(text) => text.split_ascii_whitespace().collect(),
+            };
+            let digest = Sha256::digest(format!("{name}\0{text}").to_ascii_lowercase());
+            if text.is_empty() { 0 } else { i32::from_le_bytes(std::array::from_fn(|at| digest[at])) }
+        };
+        self.fields.iter().map(|(name, value)| of_field((name, value))).fold(0, i32::wrapping_add)
+    }
+
     /// The names of the fields whose values differ.
     pub(super) fn differences(&self, other: &Row<'_>) -> Vec<String> {
         let differs = |name: &&str| {
-            !self.field(name).unwrap_or(Field::Null).is_like(&other.field(name).unwrap_or(Field::Null))
+            !self
+                .field(name)
+                .unwrap_or(Field::Null)
+                .is_like(&other.field(name).unwrap_or(Field::Null), MAX_DEPTH)
         };
         let mut named = BTreeSet::new();
         let names = self.names().chain(other.names()).filter(differs);
@@ -121,20 +145,56 @@ impl<'a> Field<'a> {
     }
 
     /// Returns whether both are the same value, if one may have been a text in a CSV file.
-    fn is_like(&self, other: &Field<'_>) -> bool {
-        let parsed = |text| serde_json::from_str::<Value>(text).ok();
+    fn is_like(&self, other: &Field<'_>, depth: usize) -> bool {
         match (self, other) {
             (Field::Text(one), Field::Text(other)) => one == other,
-            (Field::Text(_), _) => other.is_like(self),
+            (Field::Text(_), _) => other.is_like(self, depth),
             (Field::Null, Field::Text(text)) => text.is_empty(),
             (Field::Bool(value), Field::Text(text)) => text.eq_ignore_ascii_case(&value.to_string()),
-            (Field::Number(one), Field::Text(other)) => shortest(one) == shortest(other.trim()),
+            (Field::Number(one), Field::Text(other)) => shortest(one) == shortest(&with_point(other)),
             (Field::Number(one), Field::Number(other)) => shortest(one) == shortest(other),
-            (Field::Json(one), Field::Json(other)) => {
-                one == other || parsed(one).is_some_and(|one| Some(one) == parsed(other))
+            (Field::Json(one), Field::Json(other))
+                if one != other && depth > 0 && one.get(..1) == other.get(..1) =>
+            {
+                parts(one).zip(parts(other)).is_some_and(|(one, other)| {
+                    one.keys().eq(other.keys())
+                        && one
+                            .values()
+                            .zip(other.values())
+                            .all(|(one, other)| Field::new(one).is_like(&Field::new(other), depth - 1))
+                })
             }
             _ => self == other,
         }
+    }
+}
+
+/// The fields of an object, or the elements of an array by their numbers.
+fn parts(json: &str) -> Option<Fields> {
+    let numbered =
+        |list: Vec<Box<RawValue>>| (0_usize..).map(|number| number.to_string()).zip(list).collect();
+    serde_json::from_str(json).or_else(|_| serde_json::from_str(json).map(numbered)).ok()
+}
+
+/// An ID without a fraction of zeros, which some programs add to all numbers.
+fn whole(id: &str) -> &str {
+    Some(shortest(id))
+        .filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+        .unwrap_or(id)
+}
+
+/// A text without spaces around it, and in the form `1234.50` if it is a number such as `1.234,50` or `1,234.50`. `1,234` can be two numbers.
+pub(super) fn with_point(text: &str) -> Cow<'_, str> {
+    static NUMBER: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"(?-u)^[-+]?(\d+,(\d{1,2}|\d{4,})|0,\d+|\d{1,3}((\.\d{3})+,|(,\d{3})+\.)\d+)$").ok()
+    });
+    let text = text.trim();
+    match text
+        .rsplit_once([',', '.'])
+        .filter(|_| text.contains(',') && NUMBER.as_ref().is_some_and(|number| number.is_match(text)))
+    {
+        Some((whole, fraction)) => format!("{}.{fraction}", whole.replace([',', '.'], "")).into(),
+        None => text.into(),
     }
 }
 
@@ -160,6 +220,7 @@ mod tests {
     fn an_id_is_the_text_of_a_string_or_a_number_in_a_field_of_any_case() {
         for (line, path, expected) in [
             (r#"{"id":" a'b "}"#, "id", "a'b"),
+            (r#"{"id":"60.0"}"#, "id", "60"),
             (r#"{"ID":0,"id":1.10}"#, "id", "1.10"),
             (r#"{"Id":20261226120000000001}"#, "id", "20261226120000000001"),
             (r#"{"User":{"ID":7},"price":NaN}"#, "user.id", "7"),
@@ -179,6 +240,15 @@ mod tests {
     }
 
     #[test]
+    fn a_decimal_comma_is_read_where_it_can_be_nothing_else() {
+        let numbers = ["-3,50", " 1.234,5", "1,234.50", "0,125", "1,234", "1,2,3", "1.234"];
+        assert_eq!(
+            numbers.map(with_point),
+            ["-3.50", "1234.5", "1234.50", "0.125", "1,234", "1,2,3", "1.234"]
+        );
+    }
+
+    #[test]
     fn a_row_of_csv_differs_from_its_json_only_where_the_values_do() -> Result<(), String> {
         let differences = |one: &str, other: &str| -> Result<String, String> {
             Ok(Row::parse(one.as_bytes())?.differences(&Row::parse(other.as_bytes())?).join(" "))
@@ -187,9 +257,16 @@ mod tests {
         let csv =
             r#"{"tags":[1,2],"Sum":"12.50","count":"100.0","paid":"TRUE","note":"","more":"","id":"7"}"#;
         assert_eq!((differences(json, csv)?, differences(csv, json)?), (String::new(), String::new()));
-        for (one, other) in
-            [(r#""1.1""#, r#""1.10""#), ("7", r#""007""#), ("10", "100"), ("1.0e10", "1.0e1"), ("0", "null")]
-        {
+        assert_eq!(Row::parse(json.as_bytes())?.checksum(), Row::parse(csv.as_bytes())?.checksum());
+        for (one, other) in [
+            (r#""1.1""#, r#""1.10""#),
+            ("7", r#""007""#),
+            ("10", "100"),
+            ("1.0e10", "1.0e1"),
+            ("0", "null"),
+            ("[20261226120000000001]", "[20261226120000000002]"),
+            ("[]", "{}"),
+        ] {
             assert_eq!(differences(&format!(r#"{{"a":{one}}}"#), &format!(r#"{{"A":{other}}}"#))?, "a");
         }
         assert_eq!(differences(r#"{"a":1}"#, r#"{"b":1}"#)?, "a b");

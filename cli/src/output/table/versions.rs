@@ -1,25 +1,25 @@
-//! The versions of each row, by which a correction is told from a record that is sent again.
+//! The versions of each row, by which a correction is told from a record that is sent or read again.
 
 use anyhow::Result;
+use netchan::Received;
 use rusqlite::{Connection, OptionalExtension, params};
-use sha2::{Digest, Sha256};
 
-use super::quoted;
 use super::row::Row;
+use super::{file_of, offset_of, quoted};
 use crate::args::By;
 
 /// What a record means for the row of its ID.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     New,
-    /// It has the values that the row has.
+    /// The row has its values, or had them when it was read before.
     Repeat,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
-    /// A record of another file has replaced it before. That file, if it is known.
+    /// Its file is sent again, and a record of another one has replaced it. That file, if it is known.
     Superseded(Option<String>),
-    /// Its event time is before that of the row.
-    Older,
+    /// The row has a later time of this kind.
+    Older(By),
 }
 
 impl Change {
@@ -28,19 +28,37 @@ impl Change {
     }
 }
 
+/// A record with an ID. Times are nanoseconds since 1970.
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) body: String,
-    pub(super) file: Option<String>,
-    /// Nanoseconds since 1970.
-    pub(super) event_time: i64,
+    file: Option<String>,
+    channel: String,
+    offset: i64,
+    time: i64,
+    event_time: i64,
 }
 
 impl Version {
-    /// It stands for the body in the index.
-    fn checksum(&self) -> i32 {
-        let digest = Sha256::digest(&self.body);
-        i32::from_le_bytes(std::array::from_fn(|at| digest[at]))
+    pub(super) fn new(Received { channel, record }: &Received, row: &Row<'_>) -> Version {
+        Version {
+            body: row.source().to_owned(),
+            file: file_of(record),
+            channel: channel.to_string(),
+            offset: offset_of(record),
+            time: record.timestamp.0,
+            event_time: record.event_time().unwrap_or(record.timestamp).0,
+        }
+    }
+
+    /// Returns whether both are of one record.
+    pub(super) fn is(&self, other: &Version) -> bool {
+        (&self.channel, self.offset, self.time) == (&other.channel, other.offset, other.time)
+    }
+
+    /// Times alone would not do after a clock was set back, nor offsets after a channel was restored.
+    fn was_sent_before(&self, other: &Version) -> bool {
+        self.time < other.time && (self.channel != other.channel || self.offset < other.offset)
     }
 }
 
@@ -48,32 +66,26 @@ impl Version {
 pub(super) struct Versions<'a> {
     connection: &'a Connection,
     table: String,
-    index: String,
     by: By,
 }
 
 impl<'a> Versions<'a> {
+    pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, \
+                                              time INTEGER, event_time INTEGER, checksum INTEGER";
+    pub(super) const INDEX: &'static str = "id, is_current, checksum";
+
     pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Versions<'a> {
-        Versions { connection, table: quoted(name), index: quoted(&format!("netchan_finds_{name}")), by }
-    }
-
-    pub(super) fn create(&self) -> Result<()> {
-        let Versions { table, index, .. } = self;
-        Ok(self.connection.execute_batch(&format!(
-            "CREATE TABLE IF NOT EXISTS {table} (id TEXT, body TEXT, is_current INTEGER, file TEXT, event_time INTEGER, checksum INTEGER);
-            CREATE INDEX IF NOT EXISTS {index} ON {table} (id, is_current, checksum)"
-        ))?)
-    }
-
-    pub(super) fn clear(&self) -> Result<()> {
-        Ok(self.connection.execute_batch(&format!("DELETE FROM {}", self.table))?)
+        Versions { connection, table: quoted(name), by }
     }
 
     pub(super) fn current(&self, id: &str) -> Result<Option<Version>> {
-        let query =
-            format!("SELECT body, file, event_time FROM {} WHERE id = ?1 AND is_current = 1", self.table);
+        let query = format!(
+            "SELECT body, file, channel, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
+            self.table
+        );
         let read = |row: &rusqlite::Row<'_>| {
-            Ok(Version { body: row.get(0)?, file: row.get(1)?, event_time: row.get(2)? })
+            let (body, file, channel, offset, time, event_time) = row.try_into()?;
+            Ok(Version { body, file, channel, offset, time, event_time })
         };
         Ok(self.connection.prepare_cached(&query)?.query_row([id], read).optional()?)
     }
@@ -87,26 +99,30 @@ impl<'a> Versions<'a> {
     ) -> Result<Change> {
         let Some((current, before)) = current else { return Ok(Change::New) };
         let differences = row.differences(before);
-        let time_decides = self.by == By::EventTime && version.event_time != current.event_time;
-        Ok(match () {
-            () if differences.is_empty() => Change::Repeat,
-            () if time_decides && version.event_time < current.event_time => Change::Older,
-            // The versions in one file come in their order, however often that is sent.
-            () if !time_decides
-                && version.file.is_some()
-                && version.file != current.file
-                && self.has(id, version)? =>
-            {
+        let (by, is_older) = match self.by {
+            By::EventTime if version.event_time != current.event_time => {
+                (By::EventTime, version.event_time < current.event_time)
+            }
+            _ => (By::Time, version.was_sent_before(current)),
+        };
+        // The versions in one file come in their order, however often that is sent.
+        let may_be_stale = by == By::Time && version.file.is_some() && version.file != current.file;
+        Ok(match (differences.is_empty(), is_older) {
+            (true, _) => Change::Repeat,
+            (false, true) if self.has(id, row, None)? => Change::Repeat,
+            (false, true) => Change::Older(by),
+            (false, false) if may_be_stale && self.has(id, row, version.file.as_deref())? => {
                 Change::Superseded(current.file.clone())
             }
-            () => Change::Replaced(differences),
+            (false, false) => Change::Replaced(differences),
         })
     }
 
-    /// Keeps a version, unless it is kept and does not become the current one.
-    pub(super) fn add(&self, id: &str, version: &Version, change: &Change) -> Result<()> {
+    /// Keeps a version that becomes the current one, or that its file has not had before.
+    pub(super) fn add(&self, id: &str, (version, row): (&Version, &Row<'_>), change: &Change) -> Result<()> {
         let Versions { connection, table, .. } = self;
-        if matches!(change, Change::Repeat) {
+        // The values still hold at a later event time.
+        if *change == Change::Repeat && self.by == By::EventTime {
             let update = format!(
                 "UPDATE {table} SET event_time = ?2 WHERE id = ?1 AND is_current = 1 AND event_time < ?2"
             );
@@ -115,29 +131,33 @@ impl<'a> Versions<'a> {
         if change.replaces() {
             let update = format!("UPDATE {table} SET is_current = 0 WHERE id = ?1 AND is_current = 1");
             connection.prepare_cached(&update)?.execute([id])?;
-        } else if self.has(id, version)? {
+        } else if self.has(id, row, version.file.as_deref())? {
             return Ok(());
         }
+        let Version { body, file, channel, offset, time, event_time } = version;
         let insert = format!(
-            "INSERT INTO {table} (id, body, is_current, file, event_time, checksum) VALUES (?1, ?2, ?3, ?4, ?5, ?6)"
+            "INSERT INTO {table} (id, body, is_current, file, channel, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
         );
-        let values = params![
-            id,
-            version.body,
-            change.replaces(),
-            version.file,
-            version.event_time,
-            version.checksum()
-        ];
+        let values =
+            params![id, body, change.replaces(), file, channel, offset, time, event_time, row.checksum()];
         connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())
     }
 
-    fn has(&self, id: &str, version: &Version) -> Result<bool> {
+    /// Returns whether a version has the values of `row`, and is from `file` if that is given.
+    fn has(&self, id: &str, row: &Row<'_>, file: Option<&str>) -> Result<bool> {
         let query = format!(
-            "SELECT 1 FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND body = ?3",
+            "SELECT body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND (?3 IS NULL OR file = ?3)",
             self.table
         );
-        Ok(self.connection.prepare_cached(&query)?.exists(params![id, version.checksum(), version.body])?)
+        let mut statement = self.connection.prepare_cached(&query)?;
+        for body in
+            statement.query_map(params![id, row.checksum(), file], |found| found.get::<_, String>(0))?
+        {
+            if Row::parse(body?.as_bytes()).is_ok_and(|earlier| earlier.differences(row).is_empty()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

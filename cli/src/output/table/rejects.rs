@@ -1,0 +1,48 @@
+//! The table of the records that cannot be rows.
+
+use anyhow::Result;
+use netchan::Received;
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, params};
+
+use super::{file_of, offset_of, quoted};
+
+/// Equal records of a channel share a row, with the offset and the file of the last one.
+pub(super) struct Rejects<'a> {
+    connection: &'a Connection,
+    table: String,
+}
+
+impl<'a> Rejects<'a> {
+    pub(super) const COLUMNS: &'static str = "body, reason TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, UNIQUE (body, channel)";
+    pub(super) const INDEX: &'static str = "channel";
+
+    pub(super) fn new(connection: &'a Connection, name: &str) -> Rejects<'a> {
+        Rejects { connection, table: quoted(name) }
+    }
+
+    /// Keeps a record. One that is read again does not count again.
+    pub(super) fn add(&self, Received { channel, record }: &Received, reason: &str) -> Result<()> {
+        let insert = format!(
+            "INSERT INTO {} (body, reason, times, file, channel, \"offset\") VALUES (?1, ?2, 1, ?3, ?4, ?5) ON CONFLICT (body, channel)
+            DO UPDATE SET reason = ?2, times = times + (\"offset\" < ?5), file = ?3, \"offset\" = max(\"offset\", ?5)",
+            self.table
+        );
+        let values =
+            params![body(&record.payload), reason, file_of(record), channel.as_str(), offset_of(record)];
+        self.connection.prepare_cached(&insert)?.execute(values)?;
+        Ok(())
+    }
+
+    /// Removes a record that was rejected before, and is not now.
+    pub(super) fn remove(&self, Received { channel, record }: &Received) -> Result<()> {
+        let delete = format!("DELETE FROM {} WHERE body = ?1 AND channel = ?2", self.table);
+        self.connection.prepare_cached(&delete)?.execute(params![body(&record.payload), channel.as_str()])?;
+        Ok(())
+    }
+}
+
+fn body(payload: &[u8]) -> ValueRef<'_> {
+    let is_text = std::str::from_utf8(payload).is_ok_and(|text| !text.contains('\0'));
+    if is_text { ValueRef::Text(payload) } else { ValueRef::Blob(payload) }
+}
