@@ -18,15 +18,15 @@ The table:
   For columns of your own, create the table first:
     CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
   Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
-else into id; that must be the primary key or unique. Values of CSV files are texts. A column for numbers converts them, also 4,50 and 1,234.50, \
-and rejects a record with another text, such as n/a or the ambiguous 1,234. NaN and Infinity become null.
+else into id; that must be the primary key or unique. Values of CSV files are texts. A column for numbers converts them, \
+and rejects a record with a text that is none, such as n/a; see --decimal-comma. NaN and Infinity become null.
 
 IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. TABLE_versions keeps each version that has come.
-  `send` sends an edited file again whole. With `--file-header file`, its unchanged rows undo no correction from another file. A copy under \
-another name is a new file, whose rows replace the earlier ones.
+  `send` sends an edited file again whole. Send exports with `--file-header file`: a row that a file has had before then undoes no correction from \
+elsewhere. A copy under another name is a new file, whose rows replace the earlier ones.
 
 Rejected records:
   A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
@@ -47,7 +47,8 @@ Examples:
   netchan load 'logs/*' shop.db --key-field user.id --table users --follow
   netchan load orders shop.db --key-field id --table paid --filter \"json.state == 'paid'\"
   netchan load orders shop.db --key-field id --by event-time   # the newest event of an ID wins
-  netchan load orders shop.db --key-field id --from-start      # brings back deleted rows";
+  netchan load orders shop.db --key-field id --from-start      # brings back deleted rows
+  netchan load orders shop.db --key-field id --decimal-comma";
 
 /// Load a channel's JSON records into a SQLite table, one row for each ID
 ///
@@ -75,7 +76,7 @@ pub(crate) struct Load {
     pub(crate) follow: bool,
     /// Load only records that match; `netchan help recv` has the syntax
     ///
-    /// A run with a new filter, --key-field or --by begins with the first record. It deletes no rows.
+    /// A run with a new filter, --key-field, --by or --decimal-comma begins with the first record. It deletes no rows.
     #[arg(long = "filter", value_name = "FILTER", value_parser = filter::parse)]
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
@@ -83,6 +84,9 @@ pub(crate) struct Load {
     /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
+    /// Read texts such as 4,50 and 2.500 as 4.5 and 2500 in columns for numbers
+    #[arg(long)]
+    pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled
     #[arg(long)]
     pub(crate) from_start: bool,

@@ -112,6 +112,8 @@ pub(crate) struct Send {
     /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
+    /// Before you change --multiline, --csv or the delimiter, run the command once with --resume in place of --follow.
+    ///
     /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. If the channel's node is restored from
     /// a backup, the missing lines that the files still have are sent again (with --acks or --from-start, by the next run).
     ///

@@ -43,8 +43,9 @@ fn warn_once(channel: &ChannelName, record: &Record, is_json: bool, what: fmt::A
     let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
     if named.len() < MAX_MATCHES && named.insert((channel.clone(), is_json)) {
         status::warn(format_args!(
-            "{channel}: the record at offset {} {what}. Later records of this channel with that fault are not named",
-            record.offset
+            "{channel}: the record at offset {} {what}. Later records of this channel that are {} are not named",
+            record.offset,
+            if is_json { "not UTF-8" } else { "no JSON object" }
         ));
     }
 }

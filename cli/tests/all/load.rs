@@ -104,7 +104,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     let lines = [
         r#"{"id":1,"Sum":"2.50","zip":"007"}"#,
         r#"{"id":2,"sum":"","zip":1.10,"more":0}"#,
-        r#"{"id":3,"sum":"-1,50"}"#,
+        r#"{"id":3,"sum":"-1"}"#,
         r#"{"id":4,"sum":"n/a"}"#,
         r#"{"id":1,"sum":3}"#,
     ];
@@ -113,7 +113,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
     let loaded = dir.run(LOAD).success();
     assert_says(&loaded, "has no column for more");
-    assert_says(&loaded, "not clearly a number");
+    assert_says(&loaded, "which is no number");
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
     assert_eq!(rows, ["1 1 3.0 NULL no", "2 2 NULL '1.10' no"]);
@@ -126,7 +126,7 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
     assert_says(&dir.run("load ordrs shop.db --key-field id").code(1), "there is no channel ordrs");
     assert!(!dir.path("shop.db").exists());
     assert_says(&dir.run("load orders shop.db --key-field di").code(1), "it has no field di");
-    assert_says(&dir.run(LOAD).success(), "--key-field, --filter or --by has changed");
+    assert_says(&dir.run(LOAD).success(), "the options have changed");
     assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
 }
 
@@ -207,6 +207,38 @@ fn a_table_of_another_program_and_a_trigger_that_rolls_back_end_the_command_and_
     run("DROP TRIGGER no");
     dir.run(LOAD).success();
     assert_eq!(states(&dir), "1 2 3");
+}
+
+#[test]
+fn a_decimal_comma_is_read_only_if_it_is_announced() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n REAL)").unwrap();
+    let rows = ["2.500", "4,50", "-1.234,5", "1,234.50", "4.50", "0.125", "1,234"]
+        .map(|n| format!(r#"{{"id":"x{n}","n":"{n}"}}"#));
+    send(&dir, "orders", &rows.each_ref().map(String::as_str));
+    let numbers = || select(&dir, "SELECT quote(n) FROM orders ORDER BY rowid").join(" ");
+    assert_says(&dir.run(LOAD).success(), "--decimal-comma");
+    assert_eq!(numbers(), "2.5 1234.5 4.5 0.125");
+    dir.run(&format!("{LOAD} --decimal-comma")).success();
+    assert_eq!(numbers(), "2500.0 1234.5 4.5 0.125 4.5 -1234.5 1.234");
+    assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
+}
+
+#[test]
+fn records_that_a_channel_has_lost_undo_nothing_when_they_come_again_in_any_order() {
+    let (a, b) = (r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#);
+    for again in [&[a, a, b][..], &[b, a]] {
+        let dir = TestDir::new();
+        send(&dir, "orders", &[a, a, b]);
+        dir.run(LOAD).success();
+        dir.run("rm orders --yes").success();
+        send(&dir, "orders", again);
+        assert_says(&dir.run(LOAD).success(), &format!(": {} repeated", again.len()));
+        assert_eq!(states(&dir), "1b");
+        send(&dir, "orders", &[a]);
+        dir.run(LOAD).success();
+        assert_eq!(states(&dir), "1a");
+    }
 }
 
 #[test]

@@ -77,6 +77,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
     let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
     options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
     options.extend((args.by == Some(args::By::EventTime)).then_some(" --by event-time"));
+    options.extend(args.decimal_comma.then_some(" --decimal-comma"));
     let source =
         Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
     Ok(Table {
@@ -84,6 +85,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
         name,
         key: args.key_field.clone(),
         by: args.by.unwrap_or_default(),
+        has_decimal_comma: args.decimal_comma,
         source,
     })
 }
@@ -142,7 +144,12 @@ impl Loading<'_> {
                         "no row was loaded, since all records were rejected: check --key-field and the columns of the table"
                     )
                 }
-                Ok(Ended::Done) => return Ok(()),
+                Ok(Ended::Done) => {
+                    if is_first_run && self.filter.is_some() {
+                        self.report.filtered();
+                    }
+                    return Ok(());
+                }
                 Ok(Ended::ToReopen) => {}
                 Ok(Ended::Moved) => {
                     saved = self.unlocked(|| table.begin(true)).await?;

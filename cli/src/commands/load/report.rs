@@ -45,7 +45,7 @@ impl<'a> Report<'a> {
     pub(super) fn begin(&self, saved: &Saved) {
         if saved.start.is_empty() && saved.has_other_options {
             self.status.tell(format_args!(
-                "{}: beginning with the first record, since --key-field, --filter or --by has changed; the rows of earlier runs stay",
+                "{}: beginning with the first record, since the options have changed; the rows of earlier runs stay",
                 self.target
             ));
         }
@@ -145,6 +145,16 @@ impl<'a> Report<'a> {
     /// Returns whether there were records, and all were rejected.
     pub(super) fn has_only_rejects(&self) -> bool {
         self.rejected > 0 && self.new + self.replaced + self.repeats + self.outdated == 0
+    }
+
+    /// A first run with a filter has ended.
+    pub(super) fn filtered(&self) {
+        if self.new + self.replaced + self.repeats + self.outdated == 0 {
+            self.status.tell(format_args!(
+                "{}: no record matched the filter; netchan recv with that filter names mistyped fields",
+                self.target
+            ));
+        }
     }
 
     /// Says how many records were loaded, if there were any or the command `has_succeeded`.

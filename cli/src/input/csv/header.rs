@@ -10,10 +10,10 @@ const MIN_ID: usize = 3;
 const MIN_HEX: usize = 8;
 /// Names of a row that a message lists.
 const MAX_LISTED: usize = 20;
-const TOTALS: [&str; 7] = ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt"];
+const TOTALS: [&str; 9] =
+    ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt", "gesamtsumme", "zwischensumme"];
 /// Words that a footer begins with.
-const FOOTERS: [&str; 8] =
-    ["exported", "export", "generated", "created", "printed", "report", "end", "total"];
+const FOOTERS: [&str; 8] = ["exported", "export", "generated", "created", "printed", "report", "end", "page"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
 const COUNTS: [&str; 8] = ["row", "rows", "records", "lines", "orders", "items", "count", "total"];
 
@@ -253,6 +253,8 @@ impl Columns {
 
     /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or the words of a footer.
     pub(super) fn has_totals(&self, fields: &[String]) -> bool {
+        let is_total =
+            |text: &str| TOTALS.iter().any(|word| text.trim_end_matches(':').eq_ignore_ascii_case(word));
         let is_footer = |key: &str| {
             let first = key.split([' ', ':']).next().unwrap_or_default();
             self.has_only_words(fields)
@@ -264,9 +266,9 @@ impl Columns {
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            is_count
-                || is_footer(key.trim())
-                || TOTALS.iter().any(|word| key.trim().trim_end_matches(':').eq_ignore_ascii_case(word))
+            let is_subtotal = key.trim().split_once(' ').is_some_and(|(first, _)| is_total(first))
+                && fields.iter().any(|field| field.trim().is_empty());
+            is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };
         self.key.and_then(|at| fields.get(at)).is_some_and(is_it)
     }

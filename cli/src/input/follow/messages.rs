@@ -112,26 +112,45 @@ pub(super) fn edited(log: &Path) -> String {
     )
 }
 
-/// The warning for a run that splits a file otherwise than the last one, of which only the hash is known.
-pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
+/// The option that has a file split so, if its hash tells that.
+fn split_name(hash: Hash) -> Option<&'static str> {
     let known = [
         (Split::At(b"\n".into()), "as single lines"),
         (Split::At(b"\0".into()), "with --null"),
         (Split::Rows(RowEnds::default()), "with --csv"),
+        (Split::Whole, "with --whole"),
     ];
-    let name = |hash| known.iter().find(|(split, _)| Hash::of_split(split) == hash).map(|(_, name)| *name);
+    known.iter().find(|(split, _)| Hash::of_split(split) == hash).map(|(_, name)| *name)
+}
+
+/// How the last run has split a file, if this one does that in another way.
+fn earlier_split(before: Hash, now: &Split) -> &'static str {
+    split_name(before).unwrap_or(match split_name(Hash::of_split(now)) {
+        None => "with another --multiline or --delimiter",
+        Some(_) => "with --multiline or --delimiter",
+    })
+}
+
+/// The warning for a run that splits a file otherwise than the last one.
+pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
     let after = match now {
         Split::Before(_) => "with this --multiline",
-        _ => name(Hash::of_split(now)).unwrap_or("with these options"),
+        _ => split_name(Hash::of_split(now)).unwrap_or("with these options"),
     };
     format!(
         "the last run sent {} {}, and those lines stay in the channel as they are. Only lines that are added to it are sent {after}. If that is a mistake, \
          give the earlier option again; --from-start would send all its lines a second time",
         path.display(),
-        name(before).unwrap_or(if name(Hash::of_split(now)).is_none() {
-            "with another --multiline or --delimiter"
-        } else {
-            "with --multiline or --delimiter"
-        })
+        earlier_split(before, now)
+    )
+}
+
+/// The error for such a run, if the last one has sent records after its last place.
+pub(super) fn needs_split(path: &Path, before: Hash, now: &Split) -> String {
+    format!(
+        "the last run sent {} {}, and was stopped while it was sending, so that only the same options find where it ended. To change them, run it \
+         once more with --resume and the earlier options",
+        path.display(),
+        earlier_split(before, now)
     )
 }

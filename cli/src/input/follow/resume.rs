@@ -8,7 +8,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
-use super::messages::{SHARED_SOURCE, cannot_list, edited, emptied, gone, other_split, replaced, rewritten};
+use super::messages::{
+    SHARED_SOURCE, cannot_list, edited, emptied, gone, needs_split, other_split, replaced, rewritten,
+};
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
@@ -187,16 +189,11 @@ impl Tail {
         let (path, next) = (self.path.clone(), known.sequence);
         let what = || cannot_list(&path);
         let split = Hash::of_split(&self.options.split);
-        let is_same_split = match &note {
-            Note::Place { sequence, place } => next <= *sequence || place.split == split,
-            Note::Prefix(prefix) => next == prefix.records || prefix.split == split,
+        let (before, is_at_place) = match &note {
+            Note::Place { sequence, place } => (place.split, next <= *sequence),
+            Note::Prefix(prefix) => (prefix.split, next == prefix.records),
         };
-        ensure!(
-            is_same_split,
-            "{} was split into records in another way before: use --null, --delimiter, --csv, --multiline and --whole as before. \
-             To change them, first send this file once with --resume and the earlier options",
-            self.path.display()
-        );
+        ensure!(is_at_place || before == split, needs_split(&self.path, before, &self.options.split));
         if let Note::Place { place, .. } = &note
             && place.split != split
             && place.offset > 0

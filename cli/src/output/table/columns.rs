@@ -4,8 +4,8 @@ use anyhow::{Context, Result, ensure};
 use rusqlite::types::Value;
 use rusqlite::{Connection, params_from_iter};
 
-use super::quoted;
 use super::row::{Field, Row, with_point};
+use super::{Table, quoted};
 use crate::args::field_path::FieldPath;
 
 /// The column that gets the whole record.
@@ -34,12 +34,14 @@ struct Column {
     /// It is the primary key, or a part of it.
     is_primary: bool,
     has_default: bool,
+    has_decimal_comma: bool,
 }
 
 impl Columns {
     /// # Errors
     /// The table has no unique column for the ID.
-    pub(super) fn read(connection: &Connection, table: &str, FieldPath(path): &FieldPath) -> Result<Columns> {
+    pub(super) fn read(connection: &Connection, of: &Table) -> Result<Columns> {
+        let Table { name: table, key: FieldPath(path), has_decimal_comma, .. } = of;
         let mut statement = connection
             .prepare("SELECT name, upper(type), pk > 0, dflt_value NOT NULL FROM pragma_table_info(?1)")?;
         let read = |row: &rusqlite::Row<'_>| {
@@ -48,6 +50,7 @@ impl Columns {
                 kind: row.get(1)?,
                 is_primary: row.get(2)?,
                 has_default: row.get(3)?,
+                has_decimal_comma: *has_decimal_comma,
             })
         };
         let mut others = statement.query_map([table], read)?.collect::<Result<Vec<_>, _>>()?;
@@ -104,8 +107,16 @@ impl Columns {
     pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
         for column in self.others.iter().filter(|column| column.is_number()) {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
+                let has_comma = !column.has_decimal_comma
+                    && text.contains(',')
+                    && number(&text.replace([',', '.'], "")).is_some();
+                let advice = if has_comma {
+                    "; if its comma is the decimal sign, run again with --decimal-comma"
+                } else {
+                    ""
+                };
                 let shown: String = text.chars().take(MAX_SHOWN).collect();
-                return Err(format!("its field {} is {shown:?}, which is not clearly a number", column.name));
+                return Err(format!("its field {} is {shown:?}, which is no number{advice}", column.name));
             }
         }
         Ok(())
@@ -165,6 +176,23 @@ impl Column {
             || self.kind.ends_with("INT")
     }
 
+    /// The number in a text that may have groups of thousands. One such as `1,234` is read only if the comma is known to be the decimal sign.
+    fn number_in(&self, text: &str) -> Option<Value> {
+        let (whole, fraction) = text.split_once(',').unwrap_or((text, ""));
+        let mut groups = whole.trim_start_matches(['-', '+']).split('.');
+        let is_grouped =
+            groups.next().is_some_and(|first| !first.starts_with('0') && (1..=3).contains(&first.len()))
+                && groups.all(|group| group.len() == 3);
+        match self.has_decimal_comma {
+            true if is_grouped || !whole.contains('.') => {
+                number(format!("{}.{fraction}", whole.replace('.', "")).trim_end_matches('.'))
+                    .or_else(|| number(&with_point(text)))
+            }
+            _ if text.rfind(',') > text.rfind('.') => None,
+            _ => number(&with_point(text)),
+        }
+    }
+
     fn value(&self, field: Field<'_>) -> Value {
         match field {
             Field::Null => Value::Null,
@@ -178,7 +206,7 @@ impl Column {
             Field::Text(text) => match text.trim().to_ascii_lowercase().as_str() {
                 "" => Value::Null,
                 word @ ("true" | "false") => Value::Integer((word == "true").into()),
-                _ => number(&with_point(&text)).filter(|_| self.is_number()).unwrap_or(Value::Text(text)),
+                _ => self.number_in(text.trim()).filter(|_| self.is_number()).unwrap_or(Value::Text(text)),
             },
         }
     }

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use netchan::{ChannelPositions, Received};
+use netchan::{ChannelPositions, Offset, Received};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
@@ -42,6 +42,7 @@ pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) key: FieldPath,
     pub(crate) by: By,
+    pub(crate) has_decimal_comma: bool,
     pub(crate) source: Source,
 }
 
@@ -111,6 +112,9 @@ impl Table {
             return Ok(None);
         }
         let (mut loaded, rejects) = (Loaded::default(), Rejects::new(&transaction, &self.rejects()));
+        for (channel, offset) in found.gone_back(records, after) {
+            Versions::new(&transaction, &self.versions(), self.by).await_again(channel, integer(offset))?;
+        }
         for received in records {
             let read = |row| -> Result<_, String> {
                 let id = Row::id(&row, &self.key)?;
@@ -164,7 +168,7 @@ impl Table {
         if !self.is_prepared(&transaction)? {
             self.create(&transaction)?;
         }
-        let columns = Columns::read(&transaction, &self.name, &self.key)?;
+        let columns = Columns::read(&transaction, self)?;
         let saved = self.source.read(&transaction, &self.name)?;
         Ok((transaction, columns, saved))
     }
@@ -222,7 +226,7 @@ impl Table {
                 quoted(&versions)
             ))?;
         }
-        let key = quoted(Columns::read(transaction, &self.name, &self.key)?.key());
+        let key = quoted(Columns::read(transaction, self)?.key());
         Ok(set_mark(&self.name, &key, "WHERE 0")?)
     }
 
@@ -276,8 +280,8 @@ fn mark(table: &str) -> String {
     format!("netchan_{table}_index")
 }
 
-fn offset_of(record: &netchan::Record) -> i64 {
-    i64::try_from(record.offset.0).unwrap_or(i64::MAX)
+fn integer(offset: Offset) -> i64 {
+    i64::try_from(offset.0).unwrap_or(i64::MAX)
 }
 
 /// The file that a record was read from, if its sender has said so.

@@ -5,7 +5,7 @@ use netchan::Received;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
-use super::{file_of, offset_of, quoted};
+use super::{file_of, integer, quoted};
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {
@@ -29,7 +29,7 @@ impl<'a> Rejects<'a> {
             self.table
         );
         let values =
-            params![body(&record.payload), reason, file_of(record), channel.as_str(), offset_of(record)];
+            params![body(&record.payload), reason, file_of(record), channel.as_str(), integer(record.offset)];
         self.connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())
     }

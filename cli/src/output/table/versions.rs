@@ -1,11 +1,11 @@
 //! The versions of each row, by which a correction is told from a record that is sent or read again.
 
 use anyhow::Result;
-use netchan::Received;
+use netchan::{ChannelName, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::Row;
-use super::{file_of, offset_of, quoted};
+use super::{file_of, integer, quoted};
 use crate::args::By;
 
 /// What a record means for the row of its ID.
@@ -37,6 +37,8 @@ pub(super) struct Version {
     offset: i64,
     time: i64,
     event_time: i64,
+    /// Its channel has lost it, and it has not come again.
+    is_awaited: bool,
 }
 
 impl Version {
@@ -45,9 +47,10 @@ impl Version {
             body: row.source().to_owned(),
             file: file_of(record),
             channel: channel.to_string(),
-            offset: offset_of(record),
+            offset: integer(record.offset),
             time: record.timestamp.0,
             event_time: record.event_time().unwrap_or(record.timestamp).0,
+            is_awaited: false,
         }
     }
 
@@ -71,7 +74,7 @@ pub(super) struct Versions<'a> {
 
 impl<'a> Versions<'a> {
     pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, \
-                                              time INTEGER, event_time INTEGER, checksum INTEGER";
+                                              time INTEGER, event_time INTEGER, checksum INTEGER, is_awaited INTEGER DEFAULT 0";
     pub(super) const INDEX: &'static str = "id, is_current, checksum";
 
     pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Versions<'a> {
@@ -80,14 +83,40 @@ impl<'a> Versions<'a> {
 
     pub(super) fn current(&self, id: &str) -> Result<Option<Version>> {
         let query = format!(
-            "SELECT body, file, channel, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
+            "SELECT body, file, channel, \"offset\", time, event_time, is_awaited FROM {} WHERE id = ?1 AND is_current = 1",
             self.table
         );
         let read = |row: &rusqlite::Row<'_>| {
-            let (body, file, channel, offset, time, event_time) = row.try_into()?;
-            Ok(Version { body, file, channel, offset, time, event_time })
+            let (body, file, channel, offset, time, event_time, is_awaited) = row.try_into()?;
+            Ok(Version { body, file, channel, offset, time, event_time, is_awaited })
         };
         Ok(self.connection.prepare_cached(&query)?.query_row([id], read).optional()?)
+    }
+
+    /// The channel no longer has its records from `offset` on, so that their sender may send them again, in any order.
+    pub(super) fn await_again(&self, channel: &ChannelName, offset: i64) -> Result<()> {
+        let update =
+            format!("UPDATE {} SET is_awaited = 1 WHERE channel = ?1 AND \"offset\" >= ?2", self.table);
+        self.connection.execute(&update, params![channel.as_str(), offset])?;
+        Ok(())
+    }
+
+    /// Returns whether `row` is a version that comes again because its channel has lost it. Until the current one is back, any known one does.
+    fn comes_again(&self, id: &str, (version, row): (&Version, &Row<'_>), current: &Version) -> Result<bool> {
+        let Some(found) = self.find(id, row, "is_awaited", None)? else {
+            return Ok(current.is_awaited && self.has(id, row, None)?);
+        };
+        let update = format!(
+            "UPDATE {} SET is_awaited = 0, channel = ?2, \"offset\" = ?3, time = ?4 WHERE rowid = ?1",
+            self.table
+        );
+        self.connection.prepare_cached(&update)?.execute(params![
+            found,
+            version.channel,
+            version.offset,
+            version.time
+        ])?;
+        Ok(true)
     }
 
     /// Decides what a version means for the `current` one.
@@ -98,6 +127,9 @@ impl<'a> Versions<'a> {
         current: Option<(&Version, &Row<'_>)>,
     ) -> Result<Change> {
         let Some((current, before)) = current else { return Ok(Change::New) };
+        if self.comes_again(id, (version, row), current)? {
+            return Ok(Change::Repeat);
+        }
         let differences = row.differences(before);
         let (by, is_older) = match self.by {
             By::EventTime if version.event_time != current.event_time => {
@@ -134,7 +166,7 @@ impl<'a> Versions<'a> {
         } else if self.has(id, row, version.file.as_deref())? {
             return Ok(());
         }
-        let Version { body, file, channel, offset, time, event_time } = version;
+        let Version { body, file, channel, offset, time, event_time, .. } = version;
         let insert = format!(
             "INSERT INTO {table} (id, body, is_current, file, channel, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
         );
@@ -146,18 +178,24 @@ impl<'a> Versions<'a> {
 
     /// Returns whether a version has the values of `row`, and is from `file` if that is given.
     fn has(&self, id: &str, row: &Row<'_>, file: Option<&str>) -> Result<bool> {
+        Ok(self.find(id, row, "1", file)?.is_some())
+    }
+
+    /// The first such version that meets a `condition` in SQL.
+    fn find(&self, id: &str, row: &Row<'_>, condition: &str, file: Option<&str>) -> Result<Option<i64>> {
         let query = format!(
-            "SELECT body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND (?3 IS NULL OR file = ?3)",
+            "SELECT rowid, body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND (?3 IS NULL OR file = ?3) AND {condition}",
             self.table
         );
         let mut statement = self.connection.prepare_cached(&query)?;
-        for body in
-            statement.query_map(params![id, row.checksum(), file], |found| found.get::<_, String>(0))?
+        for found in statement
+            .query_map(params![id, row.checksum(), file], |found| <(i64, String)>::try_from(found))?
         {
-            if Row::parse(body?.as_bytes()).is_ok_and(|earlier| earlier.differences(row).is_empty()) {
-                return Ok(true);
+            let (rowid, body) = found?;
+            if Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.differences(row).is_empty()) {
+                return Ok(Some(rowid));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
