@@ -30,7 +30,7 @@ elsewhere. A copy under another name is a new file, whose rows replace the earli
 
 Rejected records:
   A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
-and loading goes on. Equal ones share a row there, which counts them. Empty records are left out.
+and loading goes on. Equal ones share a row there, which counts them. One with an ID is removed when a later record changes that ID's row. Empty records are left out.
 
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \
@@ -38,17 +38,17 @@ that is restored from a backup or deleted, and a table that is dropped, get what
 While another program has the database locked, the command waits.
 
 Exit codes:
-  0 also if records were rejected, unless a first run rejects all. 3 if some had been deleted before they were loaded (a gap), 4 if the channel's node lost records that \
+  0 also if records were rejected, unless all were. 3 if some had been deleted before they were loaded (a gap), 4 if the channel's node lost records that \
 had been loaded. On SIGTERM it exits with 143.
 
 Examples:
-  netchan load orders shop.db --key-field id
-  netchan load build7:4747/app shop.db --key-field id --table events --wait 30s
-  netchan load 'logs/*' shop.db --key-field user.id --table users --follow
-  netchan load orders shop.db --key-field id --table paid --filter \"json.state == 'paid'\"
-  netchan load orders shop.db --key-field id --by event-time   # the newest event of an ID wins
-  netchan load orders shop.db --key-field id --from-start      # brings back deleted rows
-  netchan load orders shop.db --key-field id --decimal-comma";
+  netchan load sales shop.db --key-field id
+  netchan load build7:4747/sales shop.db --key-field id --table events --wait 30s
+  netchan load 'sales*' shop.db --key-field user.id --table users --follow
+  netchan load sales shop.db --key-field id --table berlin --filter \"json.shop == 'Berlin'\"
+  netchan load sales shop.db --key-field id --by event-time   # the newest event of an ID wins
+  netchan load sales shop.db --key-field id --from-start      # brings back deleted rows
+  netchan load sales shop.db --key-field id --decimal-comma";
 
 /// Load a channel's JSON records into a SQLite table, one row for each ID
 ///
@@ -76,7 +76,7 @@ pub(crate) struct Load {
     pub(crate) follow: bool,
     /// Load only records that match; `netchan help recv` has the syntax
     ///
-    /// A run with a new filter, --key-field, --by or --decimal-comma begins with the first record. It deletes no rows.
+    /// A run with a new filter, --key-field, --by or --decimal-comma begins with the first record. A record that does not match changes no row, so filter by fields that corrections leave as they are.
     #[arg(long = "filter", value_name = "FILTER", value_parser = filter::parse)]
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
@@ -84,7 +84,9 @@ pub(crate) struct Load {
     /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
-    /// Read texts such as 4,50 and 2.500 as 4.5 and 2500 in columns for numbers
+    /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
+    ///
+    /// 4.50 is still accepted, but a record with 2.500 is rejected then, since that may be 2.5 or 2500.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled

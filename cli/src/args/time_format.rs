@@ -116,7 +116,20 @@ impl TimeFormat {
             _ => byte.is_ascii_digit(),
         };
         let is_inner = |at: usize| {
-            at > 0 && is_first(line[at - 1]) && !matches!(self.shape.first(), Some(Part::Byte(_)))
+            // The `m` that ends a colour code is no part of a word.
+            let is_coloured = || {
+                line[..at].strip_suffix(b"m").is_some_and(|code| {
+                    code.iter()
+                        .rev()
+                        .skip_while(|byte| byte.is_ascii_digit() || **byte == b';')
+                        .take(2)
+                        .eq(b"[\x1b")
+                })
+            };
+            at > 0
+                && is_first(line[at - 1])
+                && !is_coloured()
+                && !matches!(self.shape.first(), Some(Part::Byte(_)))
         };
         (from..line.len()).find(|&at| is_first(line[at]) && !is_inner(at))
     }

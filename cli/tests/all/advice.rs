@@ -823,3 +823,15 @@ fn a_slow_sensor_beside_a_fast_one_or_one_without_a_key_is_not_overlooked() {
         dir.run("rm temp --yes").success();
     }
 }
+
+#[test]
+fn a_search_by_event_time_names_earlier_records_that_have_none() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send app", b"Dec 20 10:00:00 old\n").success();
+    dir.run_with_stdin("send app --event-time %b-%d-%Y", b"\x1b[1;31mDec-21-2020 new\n").success();
+    let search = "recv app --until 2021-01-01 --by event-time --format %o";
+    let found = dir.run(search).success();
+    assert_eq!(found.lines(), ["1"]);
+    assert_says(&found.stderr, &["without an event time, the first at offset 0"]);
+    assert_eq!(dir.run(&format!("{search} --filter size>25")).success().stderr.matches("without").count(), 0);
+}

@@ -94,6 +94,8 @@ fn by_event_time_the_latest_version_wins_in_any_order() {
     send(&dir, "orders --event-time t", &versions.each_ref().map(String::as_str));
     assert_says(&dir.run(&format!("{LOAD} --by event-time")).success(), "1 new, 1 changed, 1 outdated");
     assert_eq!(states(&dir), "1c");
+    send(&dir, "orders", &[r#"{"id":2}"#]);
+    assert_says(&dir.run(&format!("{LOAD} --by event-time")).success(), "has no event time");
 }
 
 #[test]
@@ -117,6 +119,9 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
     assert_eq!(rows, ["1 1 3.0 NULL no", "2 2 NULL '1.10' no"]);
+    send(&dir, "orders", &[r#"{"id":4,"sum":1}"#]);
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), ["3"]);
 }
 
 #[test]
@@ -126,6 +131,7 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
     assert_says(&dir.run("load ordrs shop.db --key-field id").code(1), "there is no channel ordrs");
     assert!(!dir.path("shop.db").exists());
     assert_says(&dir.run("load orders shop.db --key-field di").code(1), "it has no field di");
+    dir.run("load orders shop.db --key-field di").code(1);
     assert_says(&dir.run(LOAD).success(), "the options have changed");
     assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
 }
@@ -219,8 +225,8 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     let numbers = || select(&dir, "SELECT quote(n) FROM orders ORDER BY rowid").join(" ");
     assert_says(&dir.run(LOAD).success(), "--decimal-comma");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125");
-    dir.run(&format!("{LOAD} --decimal-comma")).success();
-    assert_eq!(numbers(), "2500.0 1234.5 4.5 0.125 4.5 -1234.5 1.234");
+    assert_says(&dir.run(&format!("{LOAD} --decimal-comma")).success(), "\"2.500\", which has a point");
+    assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
 

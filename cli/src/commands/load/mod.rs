@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use netchan::{
     ChannelPositions, Error, ErrorKind, Event, Filter, Node, Pattern, PatternReceiver, Received, Start,
     Tokio, parse_pattern,
@@ -139,12 +139,12 @@ impl Loading<'_> {
             node.shutdown(SHUTDOWN).await?;
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
-                Ok(Ended::Done) if is_first_run && self.report.has_only_rejects() => {
-                    bail!(
-                        "no row was loaded, since all records were rejected: check --key-field and the columns of the table"
-                    )
-                }
                 Ok(Ended::Done) => {
+                    ensure!(
+                        !self.unlocked(|| table.has_only_rejects()).await?,
+                        "no row is loaded, since all records are in {}: check --key-field, and the columns of the table",
+                        table.rejects()
+                    );
                     if is_first_run && self.filter.is_some() {
                         self.report.filtered();
                     }

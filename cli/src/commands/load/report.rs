@@ -7,7 +7,7 @@ use netchan::{ChannelName, Received};
 use crate::args::By;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of};
 use crate::terminal::hints::at_node;
-use crate::terminal::status::Status;
+use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
 /// The most fields without a column that are named.
@@ -25,6 +25,8 @@ pub(super) struct Report<'a> {
     rejected: u64,
     /// Fields without a column that were named.
     named: BTreeSet<String>,
+    /// No record without an event time was named yet, though versions go by that.
+    expects_times: bool,
 }
 
 impl<'a> Report<'a> {
@@ -39,6 +41,7 @@ impl<'a> Report<'a> {
             outdated: 0,
             rejected: 0,
             named: BTreeSet::new(),
+            expects_times: table.by == By::EventTime,
         }
     }
 
@@ -88,6 +91,13 @@ impl<'a> Report<'a> {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
+            if self.expects_times && matches!(outcome, Outcome::Taken(..)) && record.event_time().is_none() {
+                self.expects_times = false;
+                status.warn(format_args!(
+                    "{}: the record has no event time, so that it counts by its time of sending, as later such records do. Give each sender --event-time",
+                    place()
+                ));
+            }
             match outcome {
                 Outcome::Empty => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
@@ -120,11 +130,12 @@ impl<'a> Report<'a> {
                         format_args!("{}: row {id} stays as it is, since it {clock}", place()),
                     );
                 }
-                Outcome::Rejected(why) => {
+                Outcome::Rejected(id, why) => {
+                    let row = id.map(|id| format!("row {id} is ")).unwrap_or_default();
                     self.rejected += 1;
                     status.warn_often(
                         "rejected",
-                        format_args!("{}: put into {}, since {why}", place(), self.table.rejects()),
+                        format_args!("{}: {row}put into {}, since {why}", place(), self.table.rejects()),
                     );
                 }
             }
@@ -142,11 +153,6 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Returns whether there were records, and all were rejected.
-    pub(super) fn has_only_rejects(&self) -> bool {
-        self.rejected > 0 && self.new + self.replaced + self.repeats + self.outdated == 0
-    }
-
     /// A first run with a filter has ended.
     pub(super) fn filtered(&self) {
         if self.new + self.replaced + self.repeats + self.outdated == 0 {
@@ -159,6 +165,8 @@ impl<'a> Report<'a> {
 
     /// Says how many records were loaded, if there were any or the command `has_succeeded`.
     pub(super) fn finish(&self, has_succeeded: bool) {
+        // Counts of lines that were left out come before it.
+        status::finish();
         let counts = [
             (self.new, "new"),
             (self.replaced, "changed"),

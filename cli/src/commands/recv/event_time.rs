@@ -3,7 +3,7 @@
 //! A channel is ordered by the time at which records were added, so that event times can only be compared record by record: by a
 //! filter, at the channel's node.
 
-use netchan::{Filter, Node, Start, Timestamp};
+use netchan::{Filter, Node, Received, Start, Timestamp};
 
 use super::source::is_future;
 use crate::args::time::{self, When};
@@ -48,6 +48,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
         };
         status.warn(format_args!("--since {} is in the future: {next}", time::in_message(since)));
     }
+    args.without_event_time = Some(format!("not header.event-time exists{}", and(args.filter.as_ref())));
     args.filter = Some(filter(since, until, args.filter.as_ref())?);
     args.by = Some(By::Time);
     Ok(args)
@@ -60,11 +61,23 @@ pub(super) async fn selects_others(node: &Node, args: &args::Recv) -> Option<boo
     let by_event = filter(Some(since), until, None).ok()?;
     let by_time =
         format!("time >= {since}{}", until.map(|at| format!(" and time < {at}")).unwrap_or_default());
-    let other = args.filter.as_ref().map(|other| format!(" and ({})", other.text())).unwrap_or_default();
+    let other = and(args.filter.as_ref());
     let differs = format!("(({0}) and not ({by_time}) or {by_time} and not ({0})){other}", by_event.text());
     let start = if until.is_some() { Start::Earliest } else { Start::Time(since) };
     let receiver = node.receiver_of(&args.target).from(start).filter(differs).follow(false);
     Some(receiver.open().await.ok()?.recv().await.ok()?.is_some())
+}
+
+/// The first record that a search by event time has judged by its time of sending, and that the rest of the filter matches.
+pub(super) async fn first_without(node: &Node, args: &args::Recv) -> Option<Received> {
+    let receiver =
+        node.receiver_of(&args.target).from(Start::Earliest).filter(args.without_event_time.as_ref()?);
+    receiver.follow(false).open().await.ok()?.recv().await.ok()?
+}
+
+/// What adds a filter to a condition.
+fn and(filter: Option<&Filter>) -> String {
+    filter.map(|filter| format!(" and ({})", filter.text())).unwrap_or_default()
 }
 
 fn check(args: &args::Recv) -> Result<(), String> {

@@ -177,6 +177,18 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
 
 /// After `--since`, or a filter by `time` that finds nothing: says so if event times, which may have been meant, select other records.
 pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
+    if args.via.is_none()
+        && !status.is_quiet()
+        && let Ok(Some(Received { channel, record })) = timeout(ANSWER_TIME, event_time::first_without(node, args)).await
+        // If the latest one has none, that was said.
+        && let Ok(Ok(last)) = timeout(ANSWER_TIME, last_records(node, &at_node_of(&args.target, channel.as_str()), 1)).await
+        && last.iter().any(|last| last.event_time().is_some())
+    {
+        status.tell(format_args!(
+            "{channel} has records without an event time, the first at offset {}: they count by their time of sending",
+            record.offset
+        ));
+    }
     let is_lower_bound = |term: &Term| term.field == Field::Time && matches!(term.test, Test::Greater(_));
     let has_range = is_empty
         && !args.current

@@ -26,6 +26,8 @@ const CURSOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// How much the clock of another machine may be ahead of this one.
 const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
+const DAY: Duration = Duration::from_secs(86_400);
+
 /// Checks the arguments for what makes no sense with the target. Returns what a position file belongs to, and whether the
 /// target is on another node.
 ///
@@ -48,7 +50,9 @@ fn check_times(args: &args::Recv) -> Result<()> {
     }
     let since = since.at(now);
     if is_future(since, now) {
-        bail!("--since {} is in the future: there are no such records yet", time::in_message(since));
+        let is_today = since < now.plus_nanos(DAY.as_nanos() as i64);
+        let advice = if is_today { "; for a time of yesterday, write --since 'yesterday HH:MM'" } else { "" };
+        bail!("--since {} is in the future: there are no such records yet{advice}", time::in_message(since));
     }
     Ok(())
 }

@@ -107,16 +107,17 @@ impl Columns {
     pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
         for column in self.others.iter().filter(|column| column.is_number()) {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
-                let has_comma = !column.has_decimal_comma
-                    && text.contains(',')
-                    && number(&text.replace([',', '.'], "")).is_some();
-                let advice = if has_comma {
-                    "; if its comma is the decimal sign, run again with --decimal-comma"
-                } else {
-                    ""
+                let advice = match number(&text.trim().replace([',', '.'], "")) {
+                    Some(_) if column.has_decimal_comma => {
+                        "has a point that may be the decimal sign or not: write it with a comma"
+                    }
+                    Some(_) if text.contains(',') => {
+                        "has a comma: if that is the decimal sign, run again with --decimal-comma"
+                    }
+                    _ => "is no number",
                 };
                 let shown: String = text.chars().take(MAX_SHOWN).collect();
-                return Err(format!("its field {} is {shown:?}, which is no number{advice}", column.name));
+                return Err(format!("its field {} is {shown:?}, which {advice}", column.name));
             }
         }
         Ok(())
@@ -176,19 +177,17 @@ impl Column {
             || self.kind.ends_with("INT")
     }
 
-    /// The number in a text that may have groups of thousands. One such as `1,234` is read only if the comma is known to be the decimal sign.
+    /// The number in a text, which may have groups of thousands. A channel can have files of both kinds, so neither `2,500` nor `2.500`
+    /// is read against the decimal sign that is expected.
     fn number_in(&self, text: &str) -> Option<Value> {
-        let (whole, fraction) = text.split_once(',').unwrap_or((text, ""));
-        let mut groups = whole.trim_start_matches(['-', '+']).split('.');
-        let is_grouped =
-            groups.next().is_some_and(|first| !first.starts_with('0') && (1..=3).contains(&first.len()))
-                && groups.all(|group| group.len() == 3);
-        match self.has_decimal_comma {
-            true if is_grouped || !whole.contains('.') => {
-                number(format!("{}.{fraction}", whole.replace('.', "")).trim_end_matches('.'))
-                    .or_else(|| number(&with_point(text)))
-            }
-            _ if text.rfind(',') > text.rfind('.') => None,
+        let is_thousands = |(whole, rest): (&str, &str)| {
+            let whole = whole.trim_start_matches(['-', '+']);
+            !whole.starts_with('0') && (1..=3).contains(&whole.len()) && rest.len() == 3
+        };
+        match (self.has_decimal_comma, text.contains(','), text.split_once('.')) {
+            (false, true, _) if text.rfind(',') > text.rfind('.') => None,
+            (true, false, Some(parts)) if is_thousands(parts) => None,
+            (true, true, None) => number(&text.replacen(',', ".", 1)),
             _ => number(&with_point(text)),
         }
     }

@@ -50,8 +50,8 @@ pub(crate) struct Table {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Empty,
-    /// The reason.
-    Rejected(String),
+    /// The ID, if it has one, and the reason.
+    Rejected(Option<String>, String),
     /// The ID, and what the record means for its row.
     Taken(String, Change),
 }
@@ -116,22 +116,20 @@ impl Table {
             Versions::new(&transaction, &self.versions(), self.by).await_again(channel, integer(offset))?;
         }
         for received in records {
-            let read = |row| -> Result<_, String> {
-                let id = Row::id(&row, &self.key)?;
-                columns.check(&row).map(|()| (id, row))
-            };
             let payload = row::trimmed(&received.record.payload);
-            let outcome = match Row::parse(payload).and_then(read) {
-                _ if payload.is_empty() => Outcome::Empty,
-                Err(why) => Outcome::Rejected(why),
-                Ok((id, row)) => {
-                    loaded.left_out.extend(columns.left_out(&row).map(str::to_owned));
-                    self.take(&transaction, &columns, columns.stored_id(id), &row, received)?
-                }
-            };
+            let outcome =
+                match Row::parse(payload).and_then(|row| Ok((columns.stored_id(row.id(&self.key)?), row))) {
+                    _ if payload.is_empty() => Outcome::Empty,
+                    Err(why) => Outcome::Rejected(None, why),
+                    Ok((id, row)) => {
+                        loaded.left_out.extend(columns.left_out(&row).map(str::to_owned));
+                        self.take(&transaction, &columns, id, &row, received)?
+                    }
+                };
             match &outcome {
-                Outcome::Rejected(why) => rejects.add(received, why)?,
-                _ => rejects.remove(received)?,
+                Outcome::Empty => {}
+                Outcome::Rejected(id, why) => rejects.add(received, id.as_deref(), why)?,
+                Outcome::Taken(id, change) => rejects.remove(received, change.replaces().then_some(id))?,
             }
             loaded.outcomes.push(outcome);
         }
@@ -140,6 +138,20 @@ impl Table {
         transaction.commit()?;
         *saved = moved;
         Ok(Some(loaded))
+    }
+
+    /// Returns whether there are rejected records, and no other has ever come.
+    ///
+    /// # Errors
+    /// The database cannot be read, or [is locked](is_locked).
+    pub(crate) fn has_only_rejects(&self) -> Result<bool> {
+        if !self.database.exists() {
+            return Ok(false);
+        }
+        let (connection, rejects, versions) =
+            (self.connect(OpenFlags::empty())?, quoted(&self.rejects()), quoted(&self.versions()));
+        let query = format!("SELECT 1 FROM {rejects} WHERE NOT EXISTS (SELECT 1 FROM {versions})");
+        Ok(self.is_prepared(&connection)? && connection.prepare(&query)?.exists([])?)
     }
 
     /// The name of the table of rejected records.
@@ -239,6 +251,9 @@ impl Table {
         row: &Row<'_>,
         received: &Received,
     ) -> Result<Outcome> {
+        if let Err(why) = columns.check(row) {
+            return Ok(Outcome::Rejected(Some(id), why));
+        }
         let (versions, version) =
             (Versions::new(transaction, &self.versions(), self.by), Version::new(received, row));
         let current = versions.current(&id)?;
@@ -260,7 +275,7 @@ impl Table {
                     !transaction.is_autocommit(),
                     "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
                 );
-                return Ok(Outcome::Rejected(format!("the table refuses it: {error}")));
+                return Ok(Outcome::Rejected(Some(id), format!("the table refuses it: {error}")));
             }
             written => written?,
         }

@@ -14,30 +14,53 @@ pub(super) struct Rejects<'a> {
 }
 
 impl<'a> Rejects<'a> {
-    pub(super) const COLUMNS: &'static str = "body, reason TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, UNIQUE (body, channel)";
-    pub(super) const INDEX: &'static str = "channel";
+    pub(super) const COLUMNS: &'static str = "body, reason TEXT, id TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, UNIQUE (body, channel)";
+    pub(super) const INDEX: &'static str = "id";
 
     pub(super) fn new(connection: &'a Connection, name: &str) -> Rejects<'a> {
         Rejects { connection, table: quoted(name) }
     }
 
     /// Keeps a record. One that is read again does not count again.
-    pub(super) fn add(&self, Received { channel, record }: &Received, reason: &str) -> Result<()> {
+    pub(super) fn add(
+        &self,
+        Received { channel, record }: &Received,
+        id: Option<&str>,
+        reason: &str,
+    ) -> Result<()> {
         let insert = format!(
-            "INSERT INTO {} (body, reason, times, file, channel, \"offset\") VALUES (?1, ?2, 1, ?3, ?4, ?5) ON CONFLICT (body, channel)
-            DO UPDATE SET reason = ?2, times = times + (\"offset\" < ?5), file = ?3, \"offset\" = max(\"offset\", ?5)",
+            "INSERT INTO {} (body, reason, times, file, channel, \"offset\", id) VALUES (?1, ?2, 1, ?3, ?4, ?5, ?6) ON CONFLICT (body, channel)
+            DO UPDATE SET reason = ?2, id = ?6, times = times + (\"offset\" < ?5), file = ?3, \"offset\" = max(\"offset\", ?5)",
             self.table
         );
-        let values =
-            params![body(&record.payload), reason, file_of(record), channel.as_str(), integer(record.offset)];
+        let values = params![
+            body(&record.payload),
+            reason,
+            file_of(record),
+            channel.as_str(),
+            integer(record.offset),
+            id
+        ];
         self.connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())
     }
 
-    /// Removes a record that was rejected before, and is not now.
-    pub(super) fn remove(&self, Received { channel, record }: &Received) -> Result<()> {
-        let delete = format!("DELETE FROM {} WHERE body = ?1 AND channel = ?2", self.table);
-        self.connection.prepare_cached(&delete)?.execute(params![body(&record.payload), channel.as_str()])?;
+    /// Removes a record that was rejected before and is not now, and the earlier ones of an ID that it has `corrected`.
+    pub(super) fn remove(
+        &self,
+        Received { channel, record }: &Received,
+        corrected: Option<&str>,
+    ) -> Result<()> {
+        let delete = format!(
+            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4",
+            self.table
+        );
+        self.connection.prepare_cached(&delete)?.execute(params![
+            body(&record.payload),
+            channel.as_str(),
+            corrected,
+            integer(record.offset)
+        ])?;
         Ok(())
     }
 }

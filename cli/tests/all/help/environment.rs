@@ -243,6 +243,8 @@ fn made(seal: &str) -> TestDir {
     }
     dir.run(&format!("send shops orders.csv --key-delimiter , --partitions 4 {seal} --listen none"))
         .success();
+    let sale = br#"{"id":1,"user":{"id":7},"shop":"Berlin"}"#;
+    dir.run_with_stdin(&format!("send sales {seal} --listen none"), sale).success();
     dir.run("cursor set app worker --from 10").success();
     let json = dir.run("recv orders --from earliest --no-follow --json").success();
     fs::write(dir.path("orders.jsonl"), json.stdout).unwrap();
