@@ -403,7 +403,9 @@ fn a_second_table_below_an_empty_row_is_named() {
 #[test]
 fn a_footer_is_invalid_and_a_name_without_values_is_not() {
     TestDir::new().run_with_stdin("send x --csv --key-field id", b"id,a,b\nSubtotal tea,,3\n").code(1);
-    TestDir::new().run_with_stdin("send x --csv --key-field id", b"id,a,b\nJohn Smith,,\n").success();
+    TestDir::new()
+        .run_with_stdin("send x --csv --key-field id", b"id,a,b\nJohn Smith,,\nTotal Recall,1990,\n")
+        .success();
     let rows = b"id,item,n\n1,tea,2\nExported today,,\n";
     let said = TestDir::new().run_with_stdin("send x --csv --key-field id", rows).code(1).stderr;
     assert!(said.contains("it looks like a line of totals or a footer"), "{said}");

@@ -231,19 +231,39 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
 }
 
 #[test]
-fn records_that_a_channel_has_lost_undo_nothing_when_they_come_again_in_any_order() {
+fn the_last_record_wins_in_a_channel_that_is_created_again_and_among_several_channels() {
+    let dir = TestDir::new();
     let (a, b) = (r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#);
-    for again in [&[a, a, b][..], &[b, a]] {
-        let dir = TestDir::new();
-        send(&dir, "orders", &[a, a, b]);
+    for (words, line, expected) in
+        [("", a, "1a"), ("-H file=f", b, "1b"), ("", a, "1a"), ("-H file=f", b, "1b")]
+    {
+        send(&dir, &format!("orders {words}"), &[line]);
         dir.run(LOAD).success();
+        assert_eq!(states(&dir), expected);
         dir.run("rm orders --yes").success();
-        send(&dir, "orders", again);
-        assert_says(&dir.run(LOAD).success(), &format!(": {} repeated", again.len()));
-        assert_eq!(states(&dir), "1b");
-        send(&dir, "orders", &[a]);
+    }
+    for (channel, line) in [("one", a), ("two", b), ("one", a)] {
+        send(&dir, channel, &[line]);
+    }
+    for channel in ["one", "two"] {
+        dir.run(&format!("load {channel} shop.db --key-field id --table orders")).success();
+    }
+    assert_eq!(states(&dir), "1a");
+}
+
+#[test]
+fn ids_that_their_column_takes_for_one_share_their_versions() {
+    for (column, other) in [("NUMERIC", "007"), ("TEXT", "7.0")] {
+        let dir = TestDir::new();
+        database(&dir)
+            .execute_batch(&format!("CREATE TABLE orders (id {column} PRIMARY KEY, body)"))
+            .unwrap();
+        let lines = [("7", "a"), (other, "b"), ("7", "a")]
+            .map(|(id, state)| format!(r#"{{"id":"{id}","state":"{state}"}}"#));
+        send(&dir, "orders", &lines.each_ref().map(String::as_str));
+        send(&dir, "orders", &[r#"{"id":20261226120000000001}"#]);
         dir.run(LOAD).success();
-        assert_eq!(states(&dir), "1a");
+        assert_eq!(states(&dir), if other == "007" { "7a" } else { "20261226120000000001 7a" });
     }
 }
 

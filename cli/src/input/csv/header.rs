@@ -12,6 +12,7 @@ const MIN_HEX: usize = 8;
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 9] =
     ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt", "gesamtsumme", "zwischensumme"];
+const SUBTOTALS: [&str; 2] = ["subtotal", "zwischensumme"];
 /// Words that a footer begins with.
 const FOOTERS: [&str; 8] = ["exported", "export", "generated", "created", "printed", "report", "end", "page"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
@@ -133,6 +134,10 @@ pub(super) fn has_digits_as(name: &str, field: &str) -> bool {
     runs(name).contains(&'0') && runs(name) == runs(field)
 }
 
+fn first_word(text: &str) -> &str {
+    text.trim().split([' ', ':']).next().unwrap_or_default()
+}
+
 /// Returns whether no field is empty, or like a value.
 fn are_names(fields: &[String]) -> bool {
     !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
@@ -243,8 +248,16 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
+    /// Returns whether a row may be a footer, or totals such as `Total EUR,,5`.
+    pub(super) fn may_be_footer(&self, fields: &[String]) -> bool {
+        let is_sum = |key: &String| TOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word));
+        self.has_only_words(fields)
+            || self.key.and_then(|at| fields.get(at)).is_some_and(is_sum)
+                && fields.iter().any(|field| field.trim().is_empty())
+    }
+
     /// Returns whether a row has several words as its key, and no other value.
-    pub(super) fn has_only_words(&self, fields: &[String]) -> bool {
+    fn has_only_words(&self, fields: &[String]) -> bool {
         let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
         fields.len() > 2
             && filled == 1
@@ -256,17 +269,16 @@ impl Columns {
         let is_total =
             |text: &str| TOTALS.iter().any(|word| text.trim_end_matches(':').eq_ignore_ascii_case(word));
         let is_footer = |key: &str| {
-            let first = key.split([' ', ':']).next().unwrap_or_default();
             self.has_only_words(fields)
                 && (key.starts_with(['#', '*', '-', '='])
-                    || FOOTERS.iter().any(|word| first.eq_ignore_ascii_case(word)))
+                    || FOOTERS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word)))
         };
         let is_it = |key: &String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            let is_subtotal = key.trim().split_once(' ').is_some_and(|(first, _)| is_total(first))
+            let is_subtotal = SUBTOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word))
                 && fields.iter().any(|field| field.trim().is_empty());
             is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };

@@ -274,9 +274,8 @@ impl Table {
             self.warning = Some(
                 "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
             );
-        } else if columns.has_only_words(&fields) {
-            self.warning =
-                Some("it has no value but its key, and is sent as a row, though it may be a footer".into());
+        } else if columns.may_be_footer(&fields) {
+            self.warning = Some("it is sent as a row, though it may be a footer or a line of totals".into());
         } else if is_after_gap && !fields.iter().any(has_digit) {
             self.warning = Some(
                 "it follows an empty row and looks like the header of another table, but it and the rows after it are sent with the names above".into(),

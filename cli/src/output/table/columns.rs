@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use rusqlite::types::Value;
-use rusqlite::{Connection, params_from_iter};
+use rusqlite::{Connection, OptionalExtension, params_from_iter};
 
 use super::row::{Field, Row, with_point};
 use super::{Table, quoted};
@@ -19,8 +19,8 @@ pub(super) struct Columns {
     /// In quotes.
     table: String,
     key: String,
-    /// The column of the ID converts texts to integers.
-    is_integer: bool,
+    /// The column of the ID converts texts to numbers.
+    is_number: bool,
     /// The field at the top of a record that the ID is in.
     key_field: String,
     others: Vec<Column>,
@@ -60,7 +60,8 @@ impl Columns {
             format!("the table {table} has no column {field} for the ID: add it, or choose another table with --table")
         })?;
         let parts = others.iter().filter(|column| column.is_primary).count();
-        let Column { name: key, kind, .. } = others.remove(at);
+        let is_number = others[at].is_number();
+        let key = others.remove(at).name;
         // A number that SQLite gives each row is not to be overwritten.
         others.retain(|column| !(column.is_primary && parts == 1 && column.kind == "INTEGER"));
         let (name, column) = (quoted(table), quoted(&key));
@@ -75,7 +76,7 @@ impl Columns {
         Ok(Columns {
             table: name,
             key,
-            is_integer: kind.contains("INT"),
+            is_number,
             key_field: path.first().cloned().unwrap_or_default(),
             others,
         })
@@ -84,11 +85,6 @@ impl Columns {
     /// The name of the column of the ID.
     pub(super) fn key(&self) -> &str {
         &self.key
-    }
-
-    /// An ID as its column has it.
-    pub(super) fn stored_id(&self, id: String) -> String {
-        id.parse::<i64>().ok().filter(|_| self.is_integer).map_or(id, |number| number.to_string())
     }
 
     /// The fields of a row that have no column. With a body that matters only if a column stays empty: they may be meant for it.
@@ -104,7 +100,13 @@ impl Columns {
 
     /// # Errors
     /// Names a field that is no number, though its column is for numbers. SQLite would store it as a text, which is above any number.
-    pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
+    pub(super) fn check(&self, id: &str, row: &Row<'_>) -> Result<(), String> {
+        if self.is_number && id.bytes().all(|byte| byte.is_ascii_digit()) && id.parse::<i64>().is_err() {
+            return Err(format!(
+                "the ID has too many digits for the column {}, unless that is for texts",
+                self.key
+            ));
+        }
         for column in self.others.iter().filter(|column| column.is_number()) {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
                 let advice = match number(&text.trim().replace([',', '.'], "")) {
@@ -123,10 +125,16 @@ impl Columns {
         Ok(())
     }
 
-    /// Returns whether the table has a row with this ID.
-    pub(super) fn has(&self, connection: &Connection, id: &str) -> Result<bool> {
-        let query = format!("SELECT 1 FROM {} WHERE {} = ?1", self.table, quoted(&self.key));
-        Ok(connection.prepare_cached(&query)?.exists([id])?)
+    /// Returns the ID as its column has it, which may ignore case or leading zeros, and whether the table has its row.
+    pub(super) fn find(&self, connection: &Connection, id: String) -> Result<(String, bool)> {
+        let query =
+            format!("SELECT CAST({0} AS TEXT) FROM {1} WHERE {0} = ?1", quoted(&self.key), self.table);
+        let stored = connection.prepare_cached(&query)?.query_row([&id], |row| row.get(0)).optional()?;
+        Ok(match (id.parse::<i64>(), stored) {
+            (Ok(number), stored) if self.is_number => (number.to_string(), stored.is_some()),
+            (_, Some(stored)) => (stored, true),
+            (_, None) => (id, false),
+        })
     }
 
     /// Inserts the row, or updates the version `before` it. Columns for which neither has a field keep their values or defaults.
@@ -139,17 +147,20 @@ impl Columns {
     ) -> rusqlite::Result<()> {
         let key = quoted(&self.key);
         let (mut names, mut values) = (vec![key.clone()], vec![Value::Text(id.to_owned())]);
+        let mut updates = vec![format!("{key} = excluded.{key}")];
         for column in &self.others {
+            let name = quoted(&column.name);
             let value = match row.field(&column.name) {
-                _ if column.is_body() => Value::Text(row.body().to_owned()),
-                Some(field) => column.value(field),
-                None if before.is_some_and(|before| before.field(&column.name).is_some()) => Value::Null,
+                _ if column.is_body() => Some(Value::Text(row.body().to_owned())),
+                Some(field) => Some(column.value(field)),
+                // It gets its default.
+                None if before.is_some_and(|before| before.field(&column.name).is_some()) => None,
                 None => continue,
             };
-            names.push(quoted(&column.name));
-            values.push(value);
+            updates.push(format!("{name} = excluded.{name}"));
+            names.extend(value.is_some().then_some(name));
+            values.extend(value);
         }
-        let updates: Vec<_> = names.iter().map(|name| format!("{name} = excluded.{name}")).collect();
         // ABORT overrides clauses of the table that would drop a row in silence, or end the transaction.
         let upsert = format!(
             "INSERT OR ABORT INTO {} ({}) VALUES ({}) ON CONFLICT ({key}) DO UPDATE SET {}",

@@ -3,13 +3,14 @@
 //! The database is opened for each transaction, and the position in it is checked there. So a database that was restored or deleted,
 //! or that another command has loaded further, is never written on from the wrong place.
 //!
-//! [`row`] reads a record, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it or [`rejects`] keeps it, and [`positions`] saves how far
+//! [`rows`] takes each record through these steps: [`row`] reads it, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it or [`rejects`] keeps it, and [`positions`] saves how far
 //! each channel is.
 
 mod columns;
 mod positions;
 mod rejects;
 mod row;
+mod rows;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -23,9 +24,10 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavio
 use self::columns::Columns;
 pub(crate) use self::positions::{Saved, Source};
 use self::rejects::Rejects;
-use self::row::Row;
+pub(crate) use self::rows::Outcome;
+use self::rows::Rows;
 pub(crate) use self::versions::Change;
-use self::versions::{Version, Versions};
+use self::versions::Versions;
 use crate::args::By;
 use crate::args::field_path::FieldPath;
 
@@ -44,16 +46,6 @@ pub(crate) struct Table {
     pub(crate) by: By,
     pub(crate) has_decimal_comma: bool,
     pub(crate) source: Source,
-}
-
-/// What has become of a record.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Empty,
-    /// The ID, if it has one, and the reason.
-    Rejected(Option<String>, String),
-    /// The ID, and what the record means for its row.
-    Taken(String, Change),
 }
 
 /// The result of a transaction.
@@ -111,26 +103,16 @@ impl Table {
         if !found.is_as(saved) {
             return Ok(None);
         }
-        let (mut loaded, rejects) = (Loaded::default(), Rejects::new(&transaction, &self.rejects()));
-        for (channel, offset) in found.gone_back(records, after) {
-            Versions::new(&transaction, &self.versions(), self.by).await_again(channel, integer(offset))?;
-        }
+        let rows = Rows {
+            connection: &transaction,
+            key: &self.key,
+            columns,
+            versions: Versions::new(&transaction, &self.versions(), self.by),
+            rejects: Rejects::new(&transaction, &self.rejects()),
+        };
+        let mut loaded = Loaded::default();
         for received in records {
-            let payload = row::trimmed(&received.record.payload);
-            let outcome =
-                match Row::parse(payload).and_then(|row| Ok((columns.stored_id(row.id(&self.key)?), row))) {
-                    _ if payload.is_empty() => Outcome::Empty,
-                    Err(why) => Outcome::Rejected(None, why),
-                    Ok((id, row)) => {
-                        loaded.left_out.extend(columns.left_out(&row).map(str::to_owned));
-                        self.take(&transaction, &columns, id, &row, received)?
-                    }
-                };
-            match &outcome {
-                Outcome::Empty => {}
-                Outcome::Rejected(id, why) => rejects.add(received, id.as_deref(), why)?,
-                Outcome::Taken(id, change) => rejects.remove(received, change.replaces().then_some(id))?,
-            }
+            let outcome = rows.take(received, after.get(&received.channel), &mut loaded.left_out)?;
             loaded.outcomes.push(outcome);
         }
         self.source.write(&transaction, &self.name, saved, after)?;
@@ -150,7 +132,10 @@ impl Table {
         }
         let (connection, rejects, versions) =
             (self.connect(OpenFlags::empty())?, quoted(&self.rejects()), quoted(&self.versions()));
-        let query = format!("SELECT 1 FROM {rejects} WHERE NOT EXISTS (SELECT 1 FROM {versions})");
+        let query = format!(
+            "SELECT 1 FROM {rejects} WHERE NOT EXISTS (SELECT 1 FROM {versions}) AND NOT EXISTS (SELECT 1 FROM {})",
+            quoted(&self.name)
+        );
         Ok(self.is_prepared(&connection)? && connection.prepare(&query)?.exists([])?)
     }
 
@@ -241,53 +226,6 @@ impl Table {
         let key = quoted(Columns::read(transaction, self)?.key());
         Ok(set_mark(&self.name, &key, "WHERE 0")?)
     }
-
-    /// Writes the row if it is new or newer, and keeps it as a version.
-    fn take(
-        &self,
-        transaction: &Transaction<'_>,
-        columns: &Columns,
-        id: String,
-        row: &Row<'_>,
-        received: &Received,
-    ) -> Result<Outcome> {
-        if let Err(why) = columns.check(row) {
-            return Ok(Outcome::Rejected(Some(id), why));
-        }
-        let (versions, version) =
-            (Versions::new(transaction, &self.versions(), self.by), Version::new(received, row));
-        let current = versions.current(&id)?;
-        let before = current.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
-        let change = versions.judge(&id, (&version, row), current.as_ref().zip(before.as_ref()))?;
-        let is_there = columns.has(transaction, &id)?;
-        // The table may have other columns than at the first time.
-        let is_read_again = current.as_ref().is_some_and(|current| current.is(&version));
-        let written = match (change.replaces(), &before) {
-            (true, _) => columns.write(transaction, &id, row, before.as_ref()),
-            (false, Some(before)) if !is_there || is_read_again => {
-                columns.write(transaction, &id, before, None)
-            }
-            (false, _) => Ok(()),
-        };
-        match written {
-            Err(error) if is_refusal(&error) => {
-                ensure!(
-                    !transaction.is_autocommit(),
-                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
-                );
-                return Ok(Outcome::Rejected(Some(id), format!("the table refuses it: {error}")));
-            }
-            written => written?,
-        }
-        versions.add(&id, (&version, row), &change)?;
-        let change = match change {
-            _ if !is_there => Change::New,
-            // Another program has written the row.
-            Change::New => Change::Replaced(Vec::new()),
-            change => change,
-        };
-        Ok(Outcome::Taken(id, change))
-    }
 }
 
 /// The name of an index on a table. It is dropped with that, so it tells a new table from one whose rows were deleted.
@@ -310,11 +248,6 @@ pub(crate) fn file_of(record: &netchan::Record) -> Option<String> {
 /// Returns whether another program has the database locked, so that a later attempt may succeed.
 pub(crate) fn is_locked(error: &anyhow::Error) -> bool {
     error.downcast_ref().and_then(rusqlite::Error::sqlite_error_code) == Some(ErrorCode::DatabaseBusy)
-}
-
-/// Returns whether the values of a row are at fault.
-fn is_refusal(error: &rusqlite::Error) -> bool {
-    matches!(error.sqlite_error_code(), Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch))
 }
 
 /// A name as an identifier of SQL.

@@ -1,7 +1,7 @@
 //! The table `netchan_positions`: how far each channel is loaded into each table.
 
 use anyhow::{Context, Result};
-use netchan::{ChannelName, ChannelPositions, Offset, Pattern, Position, Received};
+use netchan::{ChannelName, ChannelPositions, Pattern, Position};
 use rusqlite::Connection;
 
 pub(super) const TABLE: &str = "netchan_positions";
@@ -32,26 +32,6 @@ impl Saved {
     /// Returns whether receiving that began at `earlier` is still at the right place. Once it has saved a position, others may move theirs.
     pub(super) fn is_as(&self, earlier: &Saved) -> bool {
         self.own == earlier.own && (!self.own.is_empty() || self.start == earlier.start)
-    }
-
-    /// The channels that receiving has gone back in, each with the offset: `records` and the positions `after` them are what follows.
-    pub(super) fn gone_back<'a>(
-        &'a self,
-        records: &'a [Received],
-        after: &'a ChannelPositions,
-    ) -> impl Iterator<Item = (&'a ChannelName, Offset)> {
-        after.iter().filter_map(|(channel, now)| {
-            let before = self.own.get(channel)?;
-            let first = records
-                .iter()
-                .find(|received| received.channel == *channel)
-                .map_or(now.offset, |first| first.record.offset);
-            if now.log == before.log {
-                (first < before.offset).then_some((channel, first))
-            } else {
-                Some((channel, Offset::ZERO))
-            }
-        })
     }
 
     /// Returns whether saving `positions` would change nothing.

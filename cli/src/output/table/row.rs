@@ -178,9 +178,7 @@ fn parts(json: &str) -> Option<Fields> {
 
 /// An ID without a fraction of zeros, which some programs add to all numbers.
 fn whole(id: &str) -> &str {
-    Some(shortest(id))
-        .filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
-        .unwrap_or(id)
+    Some(shortest(id)).filter(|short| short.parse::<i128>().is_ok()).unwrap_or(id)
 }
 
 /// A text without spaces around it, and in the form `1234.50` if it is a number such as `1.234,50` or `1,234.50`. `1,234` can be two numbers.

@@ -1,0 +1,105 @@
+//! Makes a row or a reject of each record, within a transaction.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use netchan::{Position, Received};
+use rusqlite::{Connection, ErrorCode};
+
+use super::columns::Columns;
+use super::rejects::Rejects;
+use super::row::{Row, trimmed};
+use super::versions::{Change, Version, Versions};
+use crate::args::field_path::FieldPath;
+
+/// What has become of a record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Empty,
+    /// The ID, if it has one, and the reason.
+    Rejected(Option<String>, String),
+    /// The ID, and what the record means for its row.
+    Taken(String, Change),
+}
+
+/// The tables that records go into.
+pub(super) struct Rows<'a> {
+    pub(super) connection: &'a Connection,
+    pub(super) key: &'a FieldPath,
+    pub(super) columns: Columns,
+    pub(super) versions: Versions<'a>,
+    pub(super) rejects: Rejects<'a>,
+}
+
+impl Rows<'_> {
+    /// `position` is one in the record's channel. The fields that have no column are added to `left_out`.
+    ///
+    /// # Errors
+    /// The transaction has failed.
+    pub(super) fn take(
+        &self,
+        received: &Received,
+        position: Option<Position>,
+        left_out: &mut BTreeSet<String>,
+    ) -> Result<Outcome> {
+        let payload = trimmed(&received.record.payload);
+        let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
+            _ if payload.is_empty() => Outcome::Empty,
+            Err(why) => Outcome::Rejected(None, why),
+            Ok((id, row)) => match self.columns.check(&id, &row) {
+                Err(why) => Outcome::Rejected(Some(id), why),
+                Ok(()) => {
+                    left_out.extend(self.columns.left_out(&row).map(str::to_owned));
+                    self.write(id, &Version::new(received, position, &row), &row, received)?
+                }
+            },
+        };
+        if let Outcome::Rejected(id, why) = &outcome {
+            self.rejects.add(received, id.as_deref(), why)?;
+        }
+        Ok(outcome)
+    }
+
+    /// Writes the row if it is new or newer, and keeps it as a version.
+    fn write(&self, id: String, version: &Version, row: &Row<'_>, received: &Received) -> Result<Outcome> {
+        let Rows { connection, columns, versions, rejects, .. } = self;
+        let (id, is_there) = columns.find(connection, id)?;
+        let kept = versions.current(&id)?;
+        let before = kept.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
+        let current = kept.as_ref().zip(before.as_ref());
+        let change = versions.judge(&id, (version, row), current)?;
+        // The table may have other columns than at the first time.
+        let is_current = change.replaces() || current.is_some_and(|(current, _)| current.is(version));
+        let written = match &before {
+            Some(before) if !change.replaces() && (is_current || !is_there) => {
+                columns.write(connection, &id, before, None)
+            }
+            _ if change.replaces() => columns.write(connection, &id, row, before.as_ref()),
+            _ => Ok(()),
+        };
+        match written {
+            Err(error) if is_refusal(&error) => {
+                ensure!(
+                    !connection.is_autocommit(),
+                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
+                );
+                return Ok(Outcome::Rejected(Some(id), format!("the table refuses it: {error}")));
+            }
+            written => written?,
+        }
+        versions.add(&id, (version, row), current, &change)?;
+        rejects.remove(received, is_current.then_some(&id))?;
+        let change = match change {
+            _ if !is_there => Change::New,
+            // Another program has written the row.
+            Change::New => Change::Replaced(Vec::new()),
+            change => change,
+        };
+        Ok(Outcome::Taken(id, change))
+    }
+}
+
+/// Returns whether the values of a row are at fault.
+fn is_refusal(error: &rusqlite::Error) -> bool {
+    matches!(error.sqlite_error_code(), Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch))
+}
