@@ -25,8 +25,8 @@ IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. TABLE_versions keeps each version that has come.
-  `send` sends an edited file again whole. Send exports with `--file-header file`: a row that a file has had before then undoes no correction from \
-elsewhere. A copy under another name is a new file, whose rows replace the earlier ones.
+  `send --follow` sends an edited .csv or .jsonl file again whole, and says so in the header may-repeat. Its unchanged rows undo no correction. \
+A copy under another name is a new file, whose rows replace the earlier ones.
 
 Rejected records:
   A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
@@ -76,12 +76,12 @@ pub(crate) struct Load {
     pub(crate) follow: bool,
     /// Load only records that match; `netchan help recv` has the syntax
     ///
-    /// A run with a new filter, --key-field, --by or --decimal-comma begins with the first record. A record that does not match changes no row, so filter by fields that corrections leave as they are.
+    /// A run with a new filter, --by or --decimal-comma begins with the first record. A record that does not match changes no row, so filter by fields that corrections leave as they are.
     #[arg(long = "filter", value_name = "FILTER", value_parser = filter::parse)]
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
     ///
-    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change.
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. If one of two versions has no event time, the one that was sent later wins.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers

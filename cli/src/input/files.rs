@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use regex::Regex;
@@ -282,7 +283,14 @@ fn read_one(
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<u64> {
     let has_warned = Cell::new(false);
-    let input = Checked { input: &mut input, name, reading, start: Vec::new(), has_warned: &has_warned };
+    let input = Checked {
+        input: &mut input,
+        name,
+        reading,
+        start: Vec::new(),
+        first_read: None,
+        has_warned: &has_warned,
+    };
     let input: Box<dyn Read> =
         if reading.needs_utf8 { Box::new(Utf8Reader::new(input)) } else { Box::new(input) };
     let mut count = 0;
@@ -315,6 +323,9 @@ fn read_one(
     Ok(count)
 }
 
+/// A first line that still grows after this time may be several records.
+const SLOW_LINE: Duration = Duration::from_secs(2);
+
 /// Warns if the input cannot be meant to be sent as lines.
 struct Checked<'a> {
     input: &'a mut dyn Read,
@@ -322,6 +333,7 @@ struct Checked<'a> {
     reading: &'a Reading,
     /// The first bytes, at most [`CHECKED`].
     start: Vec<u8>,
+    first_read: Option<Instant>,
     /// A warning was given that they have no end of a record.
     has_warned: &'a Cell<bool>,
 }
@@ -351,6 +363,16 @@ impl Read for Checked<'_> {
             if let Some(warning) = self.reading.split.unmatched(&self.start, self.name).filter(|_| is_all) {
                 self.has_warned.set(true);
                 self.reading.status.warn(warning);
+            } else if read > 0
+                && self.reading.split.is_text()
+                && !self.start.contains(&b'\n')
+                && self.first_read.get_or_insert_with(Instant::now).elapsed() >= SLOW_LINE
+            {
+                self.has_warned.set(true);
+                self.reading.status.tell(format_args!(
+                    "{} has had no newline yet, so nothing is sent: its writer must end each record with one, or see --delimiter",
+                    self.name
+                ));
             }
         }
         Ok(read)

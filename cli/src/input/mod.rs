@@ -26,6 +26,9 @@ use self::split::{Chunk, InputError};
 /// The header of a record that ended its input without a delimiter. Its value is empty.
 pub(crate) const UNTERMINATED: &str = "unterminated";
 
+/// The header of a record that a file of CSV or JSON Lines had when it took the place of an earlier version. Its value is the file's path.
+pub(crate) const MAY_REPEAT: &str = "may-repeat";
+
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
 pub(crate) enum Step {
@@ -37,6 +40,8 @@ pub(crate) enum Step {
     End(ReadFile),
     /// Send these records.
     Chunk(Chunk),
+    /// All records were read that the file had.
+    CaughtUp,
     /// Where the next chunk begins, if one of its lines may end the run.
     ChunkStart(follow::ChunkStart),
     /// The next bytes of a record that is too long. `TooLong` follows the last ones.

@@ -24,6 +24,8 @@ const MAX_MULTILINE: usize = 1 << 20;
 
 /// So many lines without a match at the start of an input suggest a wrong pattern.
 const MIN_UNMATCHED: usize = 3;
+/// Lines of which `--multiline` is expected to match one.
+const MIN_LINES: usize = 2;
 
 /// Bytes of a record of several lines that a message quotes.
 const QUOTED: usize = 40;
@@ -118,7 +120,7 @@ impl Split {
             _ => return None,
         };
         let mut lines = start.split(|byte| *byte == b'\n');
-        (lines.clone().nth(MIN_UNMATCHED).is_some() && !lines.any(|line| first.0.is_match(line))).then(|| {
+        (lines.clone().nth(MIN_LINES).is_some() && !lines.any(|line| first.0.is_match(line))).then(|| {
             format!(
                 "none of the first lines of {name} matches --multiline '{}': all lines up to a match, a pause or 1 MiB become one record",
                 first.as_str()

@@ -835,3 +835,20 @@ fn a_search_by_event_time_names_earlier_records_that_have_none() {
     assert_says(&found.stderr, &["without an event time, the first at offset 0"]);
     assert_eq!(dir.run(&format!("{search} --filter size>25")).success().stderr.matches("without").count(), 0);
 }
+
+#[test]
+fn readings_without_newlines_are_named_in_a_pipe_and_in_a_file_that_is_overwritten() {
+    let dir = TestDir::new();
+    let (piped, mut pipe) = dir.spawn_piped("send piped --data-dir other");
+    let followed = dir.spawn("send temp --follow value");
+    let mut value = 20;
+    crate::program::wait_until("both notices", || {
+        value += 1;
+        std::io::Write::write_all(&mut pipe, b"35.5").unwrap();
+        std::fs::write(dir.path("value"), format!("{value}.5")).unwrap();
+        std::thread::sleep(std::time::Duration::from_millis(700));
+        (piped.stderr().contains("no newline yet") && followed.stderr().contains("only line had no newline"))
+            .then_some(())
+    });
+    assert!(!followed.stderr().contains("logrotate"), "{}", followed.stderr());
+}

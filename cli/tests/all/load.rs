@@ -1,6 +1,7 @@
 //! `netchan load`: a row for each ID, whatever is sent again, killed or restored.
 
 use std::fs;
+use std::io::Write;
 use std::time::Duration;
 
 use rusqlite::Connection;
@@ -67,22 +68,28 @@ fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
 }
 
 #[test]
-fn a_version_comes_back_unless_its_file_is_sent_again_after_a_correction_by_another() {
+fn an_edited_file_undoes_no_correction_and_an_edit_an_appended_line_or_a_new_file_changes_a_row_back() {
     let dir = TestDir::new();
-    let (open, held) = (r#"{"id":1,"state":"open"}"#, r#"{"id":1,"state":"held"}"#);
-    for (words, lines, expected, said) in [
-        ("orders -H file=a", &[open, held, open][..], "1open", "row 1 is replaced; changed: state"),
-        ("orders -H file=b", &[held.replace("held", "paid").as_str()], "1paid", "(b): row 1 is replaced"),
-        ("orders -H file=a", &[open, held, open], "1paid", "and b has replaced it"),
-        ("orders -H file=c", &[open], "1open", "1 changed"),
-        ("orders -H file=d", &[open], "1open", "1 repeated"),
-        ("orders", &[held], "1held", "1 changed"),
-        ("orders -H file=d", &[open], "1held", "1 outdated"),
-    ] {
-        send(&dir, words, lines);
-        assert_says(&dir.run(LOAD).success(), said);
-        assert_eq!(states(&dir), expected);
-    }
+    fs::create_dir(dir.path("exports")).unwrap();
+    let _senders =
+        ["exports --csv", "orders.jsonl"].map(|input| dir.spawn(&format!("send orders --follow {input}")));
+    let mut load = dir.spawn(&format!("{LOAD} --follow"));
+    let save = |name: &str, text: &str, expected: &str| {
+        fs::write(dir.path("next"), text).unwrap();
+        fs::rename(dir.path("next"), dir.path(name)).unwrap();
+        wait_for_states(&dir, expected);
+    };
+    let line = |id, state| format!("{{\"id\":{id},\"state\":\"{state}\"}}\n");
+    save("exports/mon.csv", "id,state\n1,a\n2,a\n", "1a 2a");
+    save("orders.jsonl", &(line(1, "b") + &line(3, "a")), "1b 2a 3a");
+    save("exports/mon.csv", "id,state\n1,a\n2,b\n", "1b 2b 3a");
+    load.wait_for_line("row 1 stays as it is");
+    save("exports/mon.csv", "id,state\n1,a\n2,a\n", "1b 2a 3a");
+    save("exports/tue.csv", "id,state\n1,a\n", "1a 2a 3a");
+    save("orders.jsonl", &(line(1, "b") + &line(3, "b")), "1a 2a 3b");
+    let mut file = fs::File::options().append(true).open(dir.path("orders.jsonl")).unwrap();
+    file.write_all(line(1, "b").as_bytes()).unwrap();
+    wait_for_states(&dir, "1b 2a 3b");
 }
 
 #[test]
@@ -134,6 +141,7 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
     dir.run("load orders shop.db --key-field di").code(1);
     assert_says(&dir.run(LOAD).success(), "the options have changed");
     assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
+    assert_says(&dir.run("load orders shop.db --key-field item").code(1), "was loaded with --key-field id");
 }
 
 #[test]
@@ -143,6 +151,7 @@ fn deleted_rows_come_back_only_with_from_start_or_a_new_table() {
     dir.run(LOAD).success();
     for (sql, words, expected) in [
         ("DELETE FROM orders", "", ""),
+        ("", "--decimal-comma", ""),
         ("", "--from-start", "1"),
         ("DROP TABLE orders; CREATE TABLE orders (id UNIQUE, body)", "", "1"),
         (
@@ -187,7 +196,7 @@ fn records_that_are_read_again_or_late_undo_nothing_and_fill_new_columns() {
     send(&dir, "orders", &[r#"{"id":1,"state":"a"}"#]);
     send(&dir, "orders -H file=b", &[r#"{"id":1,"state":"b"}"#]);
     send(&dir, "orders -H file=c", &[r#"{"id":1,"state":"c"}"#]);
-    send(&dir, "orders -H file=b", &[r#"{"State":"b","id":"1"}"#]);
+    send(&dir, "orders -H may-repeat=b", &[r#"{"State":"b","id":"1"}"#]);
     dir.run(LOAD).success();
     database(&dir).execute_batch("ALTER TABLE orders ADD state").unwrap();
     assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "3 repeated, 1 outdated");

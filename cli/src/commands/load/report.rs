@@ -46,7 +46,7 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn begin(&self, saved: &Saved) {
-        if saved.start.is_empty() && saved.has_other_options {
+        if saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
                 "{}: beginning with the first record, since the options have changed; the rows of earlier runs stay",
                 self.target
@@ -94,7 +94,7 @@ impl<'a> Report<'a> {
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && record.event_time().is_none() {
                 self.expects_times = false;
                 status.warn(format_args!(
-                    "{}: the record has no event time, so that it counts by its time of sending, as later such records do. Give each sender --event-time",
+                    "{}: the record has no event time, so that the order of sending decides for it, and for later such records. Give each sender --event-time",
                     place()
                 ));
             }
@@ -111,16 +111,12 @@ impl<'a> Report<'a> {
                     };
                     status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
                 }
-                Outcome::Taken(id, Change::Superseded(file)) => {
+                Outcome::Taken(id, Change::Superseded) => {
                     self.outdated += 1;
-                    let by = file.unwrap_or_else(|| "a later record".into());
-                    status.tell_often(
-                        "outdated",
-                        format_args!(
-                            "{}: row {id} stays as it is, since this file had this version before, and {by} has replaced it. To change it back, send it in a new file",
-                            place()
-                        ),
-                    );
+                    status.tell_often("outdated", format_args!(
+                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, append the row, or put it into a new file",
+                        place()
+                    ));
                 }
                 Outcome::Taken(id, Change::Older(by)) => {
                     let clock = if by == By::EventTime { "has a later event time" } else { "was sent later" };

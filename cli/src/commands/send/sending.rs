@@ -28,7 +28,7 @@ use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
-use crate::input::{PlaceWhen, Step};
+use crate::input::{MAY_REPEAT, PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -82,6 +82,12 @@ pub(super) struct Sending {
 struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
+    /// The value of [`MAY_REPEAT`], if its records can get that.
+    path: Option<String>,
+    /// The usual builder, while `builder` adds that header.
+    unmarked: Option<RecordBuilder>,
+    /// Earlier runs have sent lines of it, perhaps under another name.
+    was_sent: bool,
     /// With `--csv`.
     table: Option<Table>,
     /// The file, for messages.
@@ -173,6 +179,13 @@ impl Sending {
                 (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
                 _ => self.builder.clone(),
             },
+            path: begin
+                .log
+                .as_ref()
+                .filter(|log| self.table.is_some() || has_json_name(log))
+                .map(|log| log.to_string_lossy().into_owned()),
+            unmarked: None,
+            was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
             table: self.table.clone(),
             name: String::new(),
             is_new: true,
@@ -290,6 +303,9 @@ impl Sending {
             match step {
                 Step::File { name, lines, table } => {
                     let source = &mut self.sources[at];
+                    if lines == 0 {
+                        source.mark_repeats();
+                    }
                     source.table = table.or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
                     if lines == 0 && source.table.is_some() {
@@ -300,6 +316,12 @@ impl Sending {
                     }
                 }
                 Step::Place { place, when, rows } => self.save_place(at, place, when, rows).await?,
+                Step::CaughtUp => {
+                    let source = &mut self.sources[at];
+                    if let Some(builder) = source.unmarked.take() {
+                        source.builder = builder;
+                    }
+                }
                 Step::End(file) => self.files.add_once(file),
                 Step::ChunkStart(next) => start = Some(next),
                 Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
@@ -647,6 +669,18 @@ impl Sending {
 }
 
 impl Source {
+    /// A file begins. If one was sent in its place, the records that it has now get the header [`MAY_REPEAT`].
+    fn mark_repeats(&mut self) {
+        if let Some(path) = self
+            .path
+            .as_ref()
+            .filter(|_| self.unmarked.is_none() && (self.was_sent || self.sequence > self.skip))
+        {
+            let marking = self.builder.clone().header(MAY_REPEAT, path);
+            self.unmarked = Some(std::mem::replace(&mut self.builder, marking));
+        }
+    }
+
     /// Ready when the record is durable, which was the last one. It fails if one before was lost; in partitions it cannot tell.
     fn durable(&self, sent: &Sent) -> AckFuture {
         self.sender.durable().unwrap_or_else(|| sent.durable())
@@ -675,6 +709,12 @@ impl Source {
         fields.count(&record, &self.name, self.lines);
         Ok(Some(full::send(&self.sender, record, self.wait).await))
     }
+}
+
+fn has_json_name(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| {
+        ["json", "jsonl", "ndjson"].iter().any(|json| ending.eq_ignore_ascii_case(json))
+    })
 }
 
 /// The limit of `--rate`.

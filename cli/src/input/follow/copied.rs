@@ -10,7 +10,9 @@ use anyhow::Result;
 
 use super::current::Current;
 use super::edits::VALUE_LINES;
-use super::messages::{edited, emptied, gone, how_to_keep, overwritten, replaced};
+use super::messages::{
+    edited, emptied, gone, how_to_keep, overwritten, overwritten_without_newline, replaced,
+};
 use super::past::Mark;
 use super::place::Place;
 use super::series::Series;
@@ -35,6 +37,9 @@ pub(super) enum Truncation {
     /// It begins with all that the copy has, and may have been truncated or not.
     Unclear,
 }
+
+/// Bytes of a file without a newline that is taken for a single value.
+const MAX_VALUE: usize = 256;
 
 impl Tail {
     /// The oldest rotated file with this place that was modified after `time`, and was not sent.
@@ -144,6 +149,20 @@ impl Tail {
             // Nothing was read, so that the copy is a file like any other.
         } else if packed::unless_damaged(current.has_lines_in(&current.content, &self.options))? {
             self.options.status.warn(edited(&self.path));
+        } else if current.line == 0
+            && current.head.len() < MAX_VALUE
+            && !current.head.contains(&b'\n')
+            && self.options.split.is_text()
+            && !self.options.split.is_rows()
+        {
+            current
+                .last_rows
+                .drain(..)
+                .filter(|_| current.placed.is_some())
+                .try_for_each(|rows| out(Step::Chunk(rows)))?;
+            if !std::mem::replace(&mut self.has_mentioned_value, true) {
+                self.options.status.warn(overwritten_without_newline(&self.path, &self.options));
+            }
         } else if !current.last_rows.is_empty() && current.placed.is_some() {
             current.last_rows.drain(..).try_for_each(|rows| out(Step::Chunk(rows)))?;
             self.options.status.tell(replaced(&self.path));

@@ -374,6 +374,9 @@ impl Current {
         if self.is_log && !self.is_intact()? {
             return Ok(());
         }
+        if self.rest.is_none() && self.line > 0 {
+            out(Step::CaughtUp)?;
+        }
         self.see(version);
         self.settle(options, options.pauses.place, out)
     }

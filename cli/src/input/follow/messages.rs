@@ -104,6 +104,15 @@ pub(super) fn overwritten(path: &Path) -> String {
     )
 }
 
+/// The same if the value has no newline.
+pub(super) fn overwritten_without_newline(path: &Path, options: &Options) -> String {
+    format!(
+        "{} was overwritten while its only line had no newline: such values are {}. End each value with a newline, and append it to the file, or pipe it",
+        path.display(),
+        if options.is_complete { "sent when the next one comes, or after 5 seconds" } else { "not sent" }
+    )
+}
+
 pub(super) fn edited(log: &Path) -> String {
     format!(
         "{} was edited or replaced, and is read again from its first line. If some of its lines were sent before, these are in the \

@@ -120,7 +120,7 @@ impl Run {
                     }
                 }
                 Step::Lost(text) => lost.push(text),
-                Step::File { .. } | Step::ChunkStart(_) | Step::Gap => {}
+                Step::File { .. } | Step::ChunkStart(_) | Step::CaughtUp | Step::Gap => {}
                 Step::Excess(_) | Step::TooLong(_) | Step::End(_) => panic!("{step:?}"),
             }
             Ok(())

@@ -30,6 +30,7 @@ pub(crate) use self::versions::Change;
 use self::versions::Versions;
 use crate::args::By;
 use crate::args::field_path::FieldPath;
+use crate::input::MAY_REPEAT;
 
 /// How long one attempt waits for a lock on the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,6 +46,8 @@ pub(crate) struct Table {
     pub(crate) key: FieldPath,
     pub(crate) by: By,
     pub(crate) has_decimal_comma: bool,
+    /// Records that are read again write their rows again.
+    pub(crate) rewrites: bool,
     pub(crate) source: Source,
 }
 
@@ -106,6 +109,7 @@ impl Table {
         let rows = Rows {
             connection: &transaction,
             key: &self.key,
+            rewrites: self.rewrites,
             columns,
             versions: Versions::new(&transaction, &self.versions(), self.by),
             rejects: Rejects::new(&transaction, &self.rejects()),
@@ -216,13 +220,11 @@ impl Table {
         transaction
             .execute(&format!("CREATE TABLE IF NOT EXISTS {table} (id TEXT PRIMARY KEY, body TEXT)"), [])?;
         positions::forget_all(transaction, &self.name)?;
-        if !transaction.prepare(&format!("SELECT 1 FROM {table}"))?.exists([])? {
-            transaction.execute_batch(&format!(
-                "DELETE FROM {}; DELETE FROM {}",
-                quoted(&rejects),
-                quoted(&versions)
-            ))?;
-        }
+        transaction.execute_batch(&format!(
+            "DELETE FROM {}; DELETE FROM {}",
+            quoted(&rejects),
+            quoted(&versions)
+        ))?;
         let key = quoted(Columns::read(transaction, self)?.key());
         Ok(set_mark(&self.name, &key, "WHERE 0")?)
     }
@@ -237,12 +239,17 @@ fn integer(offset: Offset) -> i64 {
     i64::try_from(offset.0).unwrap_or(i64::MAX)
 }
 
-/// The file that a record was read from, if its sender has said so.
-pub(crate) fn file_of(record: &netchan::Record) -> Option<String> {
+/// The value of a header, as a text.
+fn header(record: &netchan::Record, name: &str) -> Option<String> {
     record
         .headers()
-        .find(|(name, _)| *name == FILE)
-        .map(|(_, path)| String::from_utf8_lossy(path).into_owned())
+        .find(|(other, _)| *other == name)
+        .map(|(_, value)| String::from_utf8_lossy(value).into_owned())
+}
+
+/// The file that a record was read from, if its sender has said so.
+pub(crate) fn file_of(record: &netchan::Record) -> Option<String> {
+    header(record, FILE).or_else(|| header(record, MAY_REPEAT))
 }
 
 /// Returns whether another program has the database locked, so that a later attempt may succeed.

@@ -24,8 +24,8 @@ pub(crate) struct Saved {
     /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
     /// and if it is not, the position is of another log, and receiving begins with the first record.
     pub(crate) start: ChannelPositions,
-    /// There are positions with other options.
-    pub(crate) has_other_options: bool,
+    /// The options of positions that are not for this command.
+    pub(crate) other_options: Vec<String>,
 }
 
 impl Saved {
@@ -56,9 +56,9 @@ pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
 impl Source {
     pub(super) fn read(&self, connection: &Connection, table: &str) -> Result<Saved> {
         // The last one of a channel counts: its own, or else the one that was saved last.
-        let query = "SELECT channel, position, node = ?2, options = ?3 FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
+        let query = "SELECT channel, position, node = ?2, options FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
         let mut statement = connection.prepare(query)?;
-        let mut rows = statement.query([table, &self.node, &self.options])?;
+        let mut rows = statement.query([table, &self.node])?;
         let mut saved = Saved::default();
         while let Some(row) = rows.next()? {
             let (channel, position): (String, String) = (row.get(0)?, row.get(1)?);
@@ -71,8 +71,9 @@ impl Source {
             {
                 continue;
             }
-            if !row.get::<_, bool>(3)? {
-                saved.has_other_options = true;
+            let options: String = row.get(3)?;
+            if options != self.options {
+                saved.other_options.push(options);
                 continue;
             }
             if row.get(2)? {

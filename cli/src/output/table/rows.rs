@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
 pub(super) struct Rows<'a> {
     pub(super) connection: &'a Connection,
     pub(super) key: &'a FieldPath,
+    /// Records that are read again write their rows again: these may be deleted, or have new columns.
+    pub(super) rewrites: bool,
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
@@ -68,13 +70,11 @@ impl Rows<'_> {
         let before = kept.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
         let current = kept.as_ref().zip(before.as_ref());
         let change = versions.judge(&id, (version, row), current)?;
-        // The table may have other columns than at the first time.
         let is_current = change.replaces() || current.is_some_and(|(current, _)| current.is(version));
+        let is_rewritten = self.rewrites && (is_current || !is_there);
         let written = match &before {
-            Some(before) if !change.replaces() && (is_current || !is_there) => {
-                columns.write(connection, &id, before, None)
-            }
             _ if change.replaces() => columns.write(connection, &id, row, before.as_ref()),
+            Some(before) if is_rewritten => columns.write(connection, &id, before, None),
             _ => Ok(()),
         };
         match written {
@@ -90,7 +90,7 @@ impl Rows<'_> {
         versions.add(&id, (version, row), current, &change)?;
         rejects.remove(received, is_current.then_some(&id))?;
         let change = match change {
-            _ if !is_there => Change::New,
+            _ if !is_there && (is_rewritten || change.replaces()) => Change::New,
             // Another program has written the row.
             Change::New => Change::Replaced(Vec::new()),
             change => change,

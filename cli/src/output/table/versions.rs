@@ -5,8 +5,9 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::Row;
-use super::{file_of, integer, quoted};
+use super::{header, integer, quoted};
 use crate::args::By;
+use crate::input::MAY_REPEAT;
 
 /// What a record means for the row of its ID.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,8 +17,8 @@ pub(crate) enum Change {
     Repeat,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
-    /// Its file is sent again, and a record of another one has replaced it. That file, if it is known.
-    Superseded(Option<String>),
+    /// It is of a file that is sent again, and a record from elsewhere has replaced it.
+    Superseded,
     /// The row has a later time of this kind.
     Older(By),
 }
@@ -32,12 +33,13 @@ impl Change {
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) body: String,
-    file: Option<String>,
+    /// The file, if that was sent in place of an earlier version, so that the record may be an old one.
+    resent_from: Option<String>,
     /// Channels of different nodes may have one name.
     log: String,
     offset: i64,
     time: i64,
-    event_time: i64,
+    event_time: Option<i64>,
 }
 
 impl Version {
@@ -49,11 +51,11 @@ impl Version {
     ) -> Version {
         Version {
             body: row.source().to_owned(),
-            file: file_of(record),
+            resent_from: header(record, MAY_REPEAT),
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
             time: record.timestamp.0,
-            event_time: record.event_time().unwrap_or(record.timestamp).0,
+            event_time: record.event_time().map(|time| time.0),
         }
     }
 
@@ -79,9 +81,9 @@ pub(super) struct Versions<'a> {
 }
 
 impl<'a> Versions<'a> {
-    pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, file TEXT, log TEXT, \"offset\" INTEGER, \
+    pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, resent_from TEXT, log TEXT, \"offset\" INTEGER, \
                                               time INTEGER, event_time INTEGER, checksum INTEGER";
-    pub(super) const INDEX: &'static str = "id, is_current, checksum, file";
+    pub(super) const INDEX: &'static str = "id, is_current, checksum";
 
     pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Versions<'a> {
         Versions { connection, table: quoted(name), by }
@@ -89,12 +91,12 @@ impl<'a> Versions<'a> {
 
     pub(super) fn current(&self, id: &str) -> Result<Option<Version>> {
         let query = format!(
-            "SELECT body, file, log, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
+            "SELECT body, resent_from, log, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
             self.table
         );
         let read = |row: &rusqlite::Row<'_>| {
-            let (body, file, log, offset, time, event_time) = row.try_into()?;
-            Ok(Version { body, file, log, offset, time, event_time })
+            let (body, resent_from, log, offset, time, event_time) = row.try_into()?;
+            Ok(Version { body, resent_from, log, offset, time, event_time })
         };
         Ok(self.connection.prepare_cached(&query)?.query_row([id], read).optional()?)
     }
@@ -106,28 +108,22 @@ impl<'a> Versions<'a> {
         if differences.is_empty() {
             return Ok(Change::Repeat);
         }
-        let (by, is_older) = match self.by {
-            By::EventTime if version.event_time != current.event_time => {
-                (By::EventTime, version.event_time < current.event_time)
-            }
+        let (by, is_older) = match version.event_time.zip(current.event_time) {
+            Some((new, old)) if self.by == By::EventTime && new != old => (By::EventTime, new < old),
             _ => (By::Time, version.was_sent_before(current)),
         };
         if is_older {
-            return Ok(if self.first(id, new)?.is_some() { Change::Repeat } else { Change::Older(by) });
+            return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
-        // The versions in one file come in their order, however often that is sent. Of two files, both may be sent again.
-        if by == By::Time
-            && version.file.is_some()
-            && version.file != current.file
-            && let Some(first) = self.first(id, new)?
-            && Some(first) < self.first(id, (current, before))?
-        {
-            return Ok(Change::Superseded(current.file.clone()));
+        // If the current version has come by an edit of the same file, so has this one.
+        let may_be_old = version.resent_from.is_some() && version.resent_from != current.resent_from;
+        if by == By::Time && may_be_old && self.has(id, new)? {
+            return Ok(Change::Superseded);
         }
         Ok(Change::Replaced(differences))
     }
 
-    /// Keeps a version that becomes the current one, or that its file has not had before.
+    /// Keeps a version that becomes the current one, or that has not come before.
     pub(super) fn add(
         &self,
         id: &str,
@@ -136,19 +132,19 @@ impl<'a> Versions<'a> {
         change: &Change,
     ) -> Result<()> {
         let (Versions { connection, table, .. }, (version, row)) = (self, new);
-        let Version { body, file, log, offset, time, event_time } = version;
-        let is_known = !change.replaces() && self.first(id, new)?.is_some();
+        let Version { body, resent_from, log, offset, time, event_time } = version;
+        let is_known = !change.replaces() && self.has(id, new)?;
         if change.replaces() {
             let update = format!("UPDATE {table} SET is_current = 0 WHERE id = ?1 AND is_current = 1");
             connection.prepare_cached(&update)?.execute([id])?;
         } else if let Some((current, before)) = current
-            && (file.is_none() || !is_known)
+            && resent_from.is_none()
             && row.differences(before).is_empty()
         {
             // The values still hold, which a file that is only sent again does not say.
             let last = if version.was_sent_before(current) { current } else { version };
             let update = format!(
-                "UPDATE {table} SET (log, \"offset\", time, event_time) = (?2, ?3, ?4, max(event_time, ?5)) WHERE id = ?1 AND is_current = 1"
+                "UPDATE {table} SET (log, \"offset\", time, event_time) = (?2, ?3, ?4, coalesce(max(event_time, ?5), event_time, ?5)) WHERE id = ?1 AND is_current = 1"
             );
             connection.prepare_cached(&update)?.execute(params![
                 id,
@@ -160,33 +156,39 @@ impl<'a> Versions<'a> {
         }
         if !is_known {
             let insert = format!(
-                "INSERT INTO {table} (id, body, is_current, file, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
+                "INSERT INTO {table} (id, body, is_current, resent_from, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
             );
-            let values =
-                params![id, body, change.replaces(), file, log, offset, time, event_time, row.checksum()];
+            let values = params![
+                id,
+                body,
+                change.replaces(),
+                resent_from,
+                log,
+                offset,
+                time,
+                event_time,
+                row.checksum()
+            ];
             connection.prepare_cached(&insert)?.execute(values)?;
         }
         Ok(())
     }
 
-    /// The number of the first version with these values from this file.
-    fn first(&self, id: &str, (version, row): Parsed<'_>) -> Result<Option<i64>> {
-        // The index has them in this order.
+    /// Returns whether a version has these values.
+    fn has(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
         let query = format!(
-            "SELECT rowid, body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND file IS ?3 ORDER BY is_current",
+            "SELECT body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2",
             self.table
         );
         let mut statement = self.connection.prepare_cached(&query)?;
-        for found in statement
-            .query_map(params![id, row.checksum(), version.file], |found| <(i64, String)>::try_from(found))?
-        {
-            let (number, body) = found?;
+        for body in statement.query_map(params![id, row.checksum()], |found| found.get::<_, String>(0))? {
+            let body = body?;
             if body == version.body
                 || Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.differences(row).is_empty())
             {
-                return Ok(Some(number));
+                return Ok(true);
             }
         }
-        Ok(None)
+        Ok(false)
     }
 }
