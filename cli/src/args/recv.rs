@@ -150,7 +150,7 @@ pub(crate) struct Recv {
     pub(crate) current: bool,
     /// With --current: the newest record of each key, for several sensors in one channel
     ///
-    /// All stored records are read for that, and they may have a million keys. Records without a key count as one. Of up to 256 keys, those
+    /// All stored records are read for that, and they may have a million keys. A key is missing once retention has deleted all its records, and a record without a key counts only while it is its channel's newest. Of up to 256 keys, those
     /// are named on stderr whose record lacks the number or time that the filter compares.
     #[arg(long, requires = "current", conflicts_with_all = ["position", "cursor"], hide_short_help = true)]
     pub(crate) each_key: bool,

@@ -852,3 +852,18 @@ fn readings_without_newlines_are_named_in_a_pipe_and_in_a_file_that_is_overwritt
     });
     assert!(!followed.stderr().contains("logrotate"), "{}", followed.stderr());
 }
+
+#[test]
+fn a_corrected_filter_is_told_that_the_saved_position_overrides_since() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send app", b"ERROR\n").success();
+    let search = |word| {
+        dir.run(&format!("recv app --since 1h --no-follow --position at --filter payload=='{word}'"))
+            .success()
+            .stderr
+    };
+    search("EROR");
+    dir.run_with_stdin("send app", b"fine\n").success();
+    assert_says(&search("ERROR"), &["--since has no effect", "another filter"]);
+    assert_eq!(search("ERROR"), "");
+}

@@ -121,7 +121,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     assert_says(&dir.run(LOAD).code(1), "run CREATE UNIQUE INDEX orders_id ON orders (id)");
     database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
     let loaded = dir.run(LOAD).success();
-    assert_says(&loaded, "has no column for more");
+    assert_says(&loaded, "has no column of its own for more");
     assert_says(&loaded, "which is no number");
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");
@@ -234,8 +234,11 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     let numbers = || select(&dir, "SELECT quote(n) FROM orders ORDER BY rowid").join(" ");
     assert_says(&dir.run(LOAD).success(), "--decimal-comma");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125");
+    send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
     assert_says(&dir.run(&format!("{LOAD} --decimal-comma")).success(), "\"2.500\", which has a point");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
+    dir.run(&format!("{LOAD} --by event-time")).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), [""; 0]);
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
 

@@ -114,7 +114,7 @@ fn a_position_in_place_of_its_file_is_refused() {
 #[test]
 fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
     let dir = TestDir::new();
-    dir.run_with_stdin("send s/a -K :", b"t:21\nh:50\nt:35\nplain\nh:51\nt:20\n").success();
+    dir.run_with_stdin("send s/a -K :", b"t:21\nh:50\nt:35\nh:51\nt:20\nplain\n").success();
     dir.run_with_stdin("send s/b -K : --partitions 2", b"t:40\nh:1\nh:2\n").success();
     let current = |words: &str| {
         let mut lines =
@@ -131,5 +131,6 @@ fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
     let following = dir.spawn("recv s/a --current --each-key --count 5");
     following.wait_for_stdout("plain\n51\n20\n".len());
     dir.run_with_stdin("send s/a -K :", b"t:1\nt:2\n").success();
-    assert_eq!(following.wait().success().lines(), ["plain", "51", "20", "1", "2"]);
+    assert_eq!(following.wait().success().lines(), ["51", "20", "plain", "1", "2"]);
+    assert_eq!(current("s/a"), ["h=51", "t=2"]);
 }

@@ -61,7 +61,9 @@ impl<'a> Report<'a> {
         }
         let (path, table) = (self.table.database.display(), &self.table.name);
         let text = match saved.start.is_empty() {
-            true => format!("the table {table} of {path} is new: loading it from the first record"),
+            true => format!(
+                "{path} was restored or deleted, or its table {table} was dropped: loading from the first record"
+            ),
             false => format!(
                 "{path} was restored, or another `netchan load` loads the same records: continuing at its position"
             ),
@@ -141,9 +143,8 @@ impl<'a> Report<'a> {
             left_out.into_iter().filter(|name| !self.named.contains(name)).take(room).collect();
         if !unnamed.is_empty() {
             status.tell(format_args!(
-                "the table {table} has no column for {}; {} has the whole records",
-                unnamed.join(", "),
-                self.table.versions()
+                "the table {table} has no column of its own for {}; after you add one, --from-start fills it",
+                unnamed.join(", ")
             ));
             self.named.extend(unnamed);
         }

@@ -128,6 +128,10 @@ pub(super) async fn find_by_key(
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     for ((channel, key), (position, record)) in newest {
+        // A stray line would be current for ever.
+        if key.is_none() && ends.get(&channel).is_some_and(|end| position.offset.plus(1) < end.offset) {
+            continue;
+        }
         if let Some(hint) =
             record.filter(|_| !terms.is_empty()).and_then(|record| current::missing_value(&record, &terms))
         {

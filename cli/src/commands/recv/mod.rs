@@ -223,12 +223,9 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if args.current && continues {
         let text = format!("{}: continuing at the saved position, which overrides --current", args.target);
         let advice = "leave out --position and --cursor to get all current values";
-        let has_age = |filter: &Filter| {
-            filter.terms().iter().any(|term| matches!(term.test.bound(), Some(Operand::Time(_))))
-        };
         match &args.filter {
             // No new record is old, and a check that cannot fire looks like one that finds all well.
-            Some(filter) if args.no_follow && has_age(filter) => {
+            Some(filter) if args.no_follow && has_time(filter) => {
                 status.warn(format_args!("{text}: {advice}"))
             }
             None if args.exec.is_none() => status.tell(format_args!("{text}: {advice}")),
@@ -237,9 +234,17 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     } else if ignores_start && args.start.last.is_some() {
         status.say(format_args!("{}: continuing at the saved position, which overrides --last", args.target));
     }
-    if let Some(why) = writer.passed_over().filter(|_| args.start.from == Some(From::Earliest)) {
+    let overridden = match args.start {
+        args::Start { from: Some(From::Earliest), .. } => Some("--from earliest"),
+        // A time such as `10m ago` makes another filter of it in each run.
+        _ if args.filter.as_ref().is_some_and(has_time) => None,
+        args::Start { since: Some(_), .. } => Some("--since"),
+        args::Start { last: Some(_), .. } if !args.current => Some("--last"),
+        _ => None,
+    };
+    if let Some((why, option)) = writer.passed_over().zip(overridden) {
         status.tell(format_args!(
-            "{}: --from earliest has no effect, since a position is saved, and {why}; to get the earlier records, {}",
+            "{}: {option} has no effect, since a position is saved, and {why}; to get the earlier records, {}",
             args.target,
             how_to_start_again(args)
         ));
@@ -354,6 +359,11 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     }
     node.shutdown(SHUTDOWN).await?;
     ended.and(finished).map(|()| exit).map_err(|error| with_advice(error, args))
+}
+
+/// Returns whether a filter compares something with a time.
+fn has_time(filter: &Filter) -> bool {
+    filter.terms().iter().any(|term| matches!(term.test.bound(), Some(Operand::Time(_))))
 }
 
 /// Adds what to do to an error about the saved position.

@@ -296,7 +296,10 @@ impl Lag {
             }
         }
         if whole > 0 {
-            status.warn(format_args!("all lines of {whole} of the {} files are in the channel", paths.len()));
+            status.warn(format_args!(
+                "all lines of {whole} {}files are in the channel",
+                if whole < paths.len() { "other " } else { "" }
+            ));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::terminal::units::counted;
 
 const SECOND: i64 = 1_000_000_000;
 
-const FILL_GAP: &str = "If you have rotated files elsewhere, put them back beside the log, with its name and a number, and with their times (mv, or cp -p), and run the command with --resume for them and";
+const FILL_GAP: &str = "To send rotated files from elsewhere, move them beside the log (mv, or cp -p), and run the command with --resume for them and";
 pub(super) const SHARED_SOURCE: &str =
     "This also happens if two machines share a --source or /etc/machine-id";
 
@@ -39,8 +39,8 @@ pub(super) fn cannot_list(path: &Path) -> String {
 
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0}: lines may be lost: the file that the last run read is gone or edited ({1} sent of it{2}). Later files may be \
-         gone too. {FILL_GAP} {0}. To avoid this, {3}. If it was only edited, its lines are sent a second time",
+        "{0}: lines may be lost: the file that the last run read is gone or edited ({1} sent of it{2}). If it was edited, its lines are \
+         sent a second time. If it is gone, later files may be too. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
         format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
         modified

@@ -99,14 +99,20 @@ impl Columns {
     }
 
     /// # Errors
-    /// Names a field that is no number, though its column is for numbers. SQLite would store it as a text, which is above any number.
-    pub(super) fn check(&self, id: &str, row: &Row<'_>) -> Result<(), String> {
-        if self.is_number && id.bytes().all(|byte| byte.is_ascii_digit()) && id.parse::<i64>().is_err() {
-            return Err(format!(
+    /// The column would round the ID.
+    pub(super) fn check_id(&self, id: &str) -> Result<(), String> {
+        match self.is_number && id.bytes().all(|byte| byte.is_ascii_digit()) && id.parse::<i64>().is_err() {
+            true => Err(format!(
                 "the ID has too many digits for the column {}, unless that is for texts",
                 self.key
-            ));
+            )),
+            false => Ok(()),
         }
+    }
+
+    /// # Errors
+    /// Names a field that is no number, though its column is for numbers. SQLite would store it as a text, which is above any number.
+    pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
         for column in self.others.iter().filter(|column| column.is_number()) {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
                 let advice = match number(&text.trim().replace([',', '.'], "")) {

@@ -149,7 +149,7 @@ impl Table {
     }
 
     /// The name of the table of versions.
-    pub(crate) fn versions(&self) -> String {
+    fn versions(&self) -> String {
         format!("{}_versions", self.name)
     }
 

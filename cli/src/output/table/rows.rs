@@ -48,13 +48,10 @@ impl Rows<'_> {
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => Outcome::Rejected(None, why),
-            Ok((id, row)) => match self.columns.check(&id, &row) {
-                Err(why) => Outcome::Rejected(Some(id), why),
-                Ok(()) => {
-                    left_out.extend(self.columns.left_out(&row).map(str::to_owned));
-                    self.write(id, &Version::new(received, position, &row), &row, received)?
-                }
-            },
+            Ok((id, row)) => {
+                left_out.extend(self.columns.left_out(&row).map(str::to_owned));
+                self.write(id, &Version::new(received, position, &row), &row, received)?
+            }
         };
         if let Outcome::Rejected(id, why) = &outcome {
             self.rejects.add(received, id.as_deref(), why)?;
@@ -65,6 +62,9 @@ impl Rows<'_> {
     /// Writes the row if it is new or newer, and keeps it as a version.
     fn write(&self, id: String, version: &Version, row: &Row<'_>, received: &Received) -> Result<Outcome> {
         let Rows { connection, columns, versions, rejects, .. } = self;
+        if let Err(why) = columns.check_id(&id) {
+            return Ok(Outcome::Rejected(Some(id), why));
+        }
         let (id, is_there) = columns.find(connection, id)?;
         let kept = versions.current(&id)?;
         let before = kept.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
@@ -73,19 +73,13 @@ impl Rows<'_> {
         let is_current = change.replaces() || current.is_some_and(|(current, _)| current.is(version));
         let is_rewritten = self.rewrites && (is_current || !is_there);
         let written = match &before {
-            _ if change.replaces() => columns.write(connection, &id, row, before.as_ref()),
-            Some(before) if is_rewritten => columns.write(connection, &id, before, None),
-            _ => Ok(()),
+            _ if change.replaces() => Some((row, before.as_ref())),
+            before => before.as_ref().filter(|_| is_rewritten).map(|before| (before, None)),
         };
-        match written {
-            Err(error) if is_refusal(&error) => {
-                ensure!(
-                    !connection.is_autocommit(),
-                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
-                );
-                return Ok(Outcome::Rejected(Some(id), format!("the table refuses it: {error}")));
-            }
-            written => written?,
+        if let Some((row, before)) = written
+            && let Some(why) = self.store(&id, row, before)?
+        {
+            return Ok(Outcome::Rejected(Some(id), why));
         }
         versions.add(&id, (version, row), current, &change)?;
         rejects.remove(received, is_current.then_some(&id))?;
@@ -96,6 +90,23 @@ impl Rows<'_> {
             change => change,
         };
         Ok(Outcome::Taken(id, change))
+    }
+
+    /// Writes a row in place of the version `before` it. Returns why its values cannot be stored, if so.
+    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Option<String>> {
+        if let Err(why) = self.columns.check(row) {
+            return Ok(Some(why));
+        }
+        match self.columns.write(self.connection, id, row, before) {
+            Err(error) if is_refusal(&error) => {
+                ensure!(
+                    !self.connection.is_autocommit(),
+                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
+                );
+                Ok(Some(format!("the table refuses it: {error}")))
+            }
+            written => Ok(written.map(|()| None)?),
+        }
     }
 }
 
