@@ -58,6 +58,9 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         {
             marked(text, &error, &format!("{error}; for a regular expression, write `matches` or `imatches`"))
         }
+        _ if text.get(error.at..).is_some_and(|rest| rest.starts_with("=~")) => {
+            marked(text, &error, &format!("{error}; for a regular expression, write `matches`"))
+        }
         _ if text.get(error.at..).is_some_and(|rest| rest.starts_with("not ")) => marked(
             text,
             &error,

@@ -78,8 +78,8 @@ Channel names:
 Exit codes:
   0  success; for recv: the channel is sealed, all requested records have arrived,
      or the reader of stdout has left, as `head` does
-  1  an error, described on stderr
-  2  the command line, a NETCHAN_ variable or the configuration file is invalid
+  1  an error, described on stderr; also an invalid channel name or address
+  2  an option, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, load, work: done, but some records had been deleted before they were received (a gap)
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
   4  recv, copy, load: done, but the node no longer has some records that you received earlier,

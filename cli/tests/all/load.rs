@@ -85,6 +85,8 @@ fn an_edited_file_undoes_no_correction_and_an_edit_an_appended_line_or_a_new_fil
     save("exports/mon.csv", "id,state\n1,a\n2,b\n", "1b 2b 3a");
     load.wait_for_line("row 1 stays as it is");
     save("exports/mon.csv", "id,state\n1,a\n2,a\n", "1b 2a 3a");
+    save("exports/mon.csv", "id,state,shop\n1,a,x\n2,c,x\n", "1b 2c 3a");
+    save("exports/mon.csv", "id,state\n1,a\n2,a\n", "1b 2a 3a");
     save("exports/tue.csv", "id,state\n1,a\n", "1a 2a 3a");
     save("orders.jsonl", &(line(1, "b") + &line(3, "b")), "1a 2a 3b");
     let mut file = fs::File::options().append(true).open(dir.path("orders.jsonl")).unwrap();

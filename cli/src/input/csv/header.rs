@@ -42,6 +42,7 @@ impl KeyColumn {
                 Columns { names, .. }
                     if (2..=MAX_LISTED).contains(&names.len())
                         && are_names(&names)
+                        && !names[1..].iter().all(|name| name.starts_with('_'))
                         && !names[0].contains(char::is_numeric) =>
                 {
                     Err(format!(

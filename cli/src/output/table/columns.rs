@@ -70,7 +70,7 @@ impl Columns {
         let is_ambiguous = upsert.as_ref().is_err_and(|error| error.to_string().contains("ON CONFLICT"));
         ensure!(
             !is_ambiguous,
-            "the column {key} of the table {table} is neither its primary key nor unique: run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
+            "the column {key} of the table {table} is neither its primary key nor unique: check --key-field. If that is the ID, run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
         );
         upsert?;
         Ok(Columns {

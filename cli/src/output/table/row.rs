@@ -112,6 +112,13 @@ impl<'a> Row<'a> {
         self.fields.iter().map(|(name, value)| of_field((name, value))).fold(0, i32::wrapping_add)
     }
 
+    /// Returns whether both have the same values in the fields that both have, of which there is more than the ID.
+    pub(super) fn agrees_with(&self, other: &Row<'_>) -> bool {
+        let shared: Vec<_> =
+            self.names().filter_map(|name| self.field(name).zip(other.field(name))).collect();
+        shared.len() > 1 && shared.iter().all(|(one, other)| one.is_like(other, MAX_DEPTH))
+    }
+
     /// The names of the fields whose values differ.
     pub(super) fn differences(&self, other: &Row<'_>) -> Vec<String> {
         let differs = |name: &&str| {

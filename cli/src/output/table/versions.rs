@@ -9,6 +9,9 @@ use super::{header, integer, quoted};
 use crate::args::By;
 use crate::input::MAY_REPEAT;
 
+/// Earlier versions of an ID that are searched for one with other columns.
+const MAX_COMPARED: usize = 64;
+
 /// What a record means for the row of its ID.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
@@ -117,7 +120,10 @@ impl<'a> Versions<'a> {
         }
         // If the current version has come by an edit of the same file, so has this one.
         let may_be_old = version.resent_from.is_some() && version.resent_from != current.resent_from;
-        if by == By::Time && may_be_old && self.has(id, new)? {
+        if by == By::Time
+            && may_be_old
+            && (self.has(id, new)? || !row.agrees_with(before) && self.has_like(id, row)?)
+        {
             return Ok(Change::Superseded);
         }
         Ok(Change::Replaced(differences))
@@ -172,6 +178,17 @@ impl<'a> Versions<'a> {
             connection.prepare_cached(&insert)?.execute(values)?;
         }
         Ok(())
+    }
+
+    /// Returns whether `row` is an earlier version under another header.
+    fn has_like(&self, id: &str, row: &Row<'_>) -> Result<bool> {
+        let query =
+            format!("SELECT body FROM {} WHERE id = ?1 AND is_current = 0 LIMIT {MAX_COMPARED}", self.table);
+        let mut statement = self.connection.prepare_cached(&query)?;
+        let bodies = statement.query_map([id], |found| found.get(0))?.collect::<Result<Vec<String>, _>>()?;
+        Ok(bodies
+            .iter()
+            .any(|body| Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.agrees_with(row))))
     }
 
     /// Returns whether a version has these values.
