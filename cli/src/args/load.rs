@@ -18,7 +18,7 @@ The table:
   For columns of your own, create the table first:
     CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
   Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
-else into id; that must be the primary key or unique. Values of CSV files are texts. A column for numbers converts them, \
+else into id; that must be the primary key or unique. Another INTEGER PRIMARY KEY is left to SQLite. Values of CSV files are texts. A column for numbers converts them, \
 and rejects a record with a text that is none, such as n/a; see --decimal-comma. NaN and Infinity become null.
 
 IDs that come again:
@@ -81,7 +81,7 @@ pub(crate) struct Load {
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
     ///
-    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. If one of two versions has no event time, the one that was sent later wins.
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without an event time replaces those that were sent before it, and takes over their time.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers

@@ -99,7 +99,7 @@ pub(crate) struct Send {
     /// The channel is created at once, also if FILE is not there yet. The first run begins with the first line of FILE, or after what a plain `send` has sent of it. Each later run continues where the last
     /// one ended, even if that was killed; after `netchan rm` of the channel it is a first run again. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds.
     ///
-    /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume` adds them
+    /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume`, with the same other options, adds them
     /// at any time, and repeats no line; run it first to keep their order. It also adds files that this command has reported as lost, once they are back.
     ///
     /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
@@ -246,7 +246,7 @@ pub(crate) struct Send {
     /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
-    /// +0200, CET, Europe/Berlin), or else as local time. A line without one, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
+    /// +0200, CET, Europe/Berlin), or else as local time. A date without a year is the latest one that is not in the future. A line without a time, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,

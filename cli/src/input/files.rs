@@ -252,7 +252,7 @@ pub(crate) fn read(
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<()> {
     for source in sources {
-        out(Step::File { name: source.name.clone(), lines: 0, table: None })?;
+        out(Step::File { name: source.name.clone(), lines: 0, table: None, origin: super::Origin::Same })?;
         match source.input {
             Input::Open(file) if reading.split.is_multiline() => {
                 read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;

@@ -33,7 +33,7 @@ pub(crate) const MAY_REPEAT: &str = "may-repeat";
 #[derive(Debug)]
 pub(crate) enum Step {
     /// The next records are those of another file, after so many lines. Of CSV, the `table` has passed these, unless there are none.
-    File { name: String, lines: u64, table: Option<Table> },
+    File { name: String, lines: u64, table: Option<Table>, origin: Origin },
     /// Save this durably before anything later is sent.
     Place { place: Place, when: PlaceWhen, rows: Rows },
     /// A file that is sent only once was read to its end.
@@ -52,6 +52,17 @@ pub(crate) enum Step {
     Gap,
     /// Tell that some records cannot be sent any more.
     Lost(String),
+}
+
+/// What a file is to the one that was read before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// An earlier run has begun it, or it is sent only once.
+    Same,
+    /// It is the next file of a log, so its lines are new.
+    Rotation,
+    /// It has taken the other's place, and may have its lines again.
+    Replacement,
 }
 
 /// Why a place is to be saved.

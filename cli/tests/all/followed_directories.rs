@@ -283,7 +283,7 @@ fn an_export_with_the_same_header_is_not_called_a_repetition() {
     append(&dir, "new.tmp", "id\n2\n3\n");
     rename(&dir, "new.tmp", "today.csv");
     wait_for(&dir, "x", "1 2 3 id id");
-    assert!(sender.stderr().ends_with("was replaced: going on with the new file, from its first line\n"));
+    assert!(sender.stderr().ends_with("was replaced: sending its new version, from the first line\n"));
     append(&dir, "new.tmp", "id\n2\n4\n");
     rename(&dir, "new.tmp", "today.csv");
     sender.wait_for_line("is read again from its first line");

@@ -490,6 +490,20 @@ fn a_run_without_an_option_of_the_last_one_says_so() {
 }
 
 #[test]
+fn rotated_files_are_refused_once_without_an_option_that_their_log_is_followed_with() {
+    let dir = TestDir::new();
+    append(&dir, "a.log.1", b"1\n");
+    append(&dir, "a.log", b"2\n");
+    let sender = dir.spawn("send x --follow a.log --file-header file --acks");
+    sender.wait_for_stdout(2);
+    let resume = || dir.run("send x --resume a.log a.log.1");
+    assert!(resume().code(1).stderr.contains("a.log was followed with --file-header"));
+    resume().success();
+    stop(sender);
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["2", "1"]);
+}
+
+#[test]
 fn a_long_file_that_an_editor_has_saved_anew_is_mentioned() {
     let dir = TestDir::new();
     let lines: String = (0..3000).map(|id| format!("{{\"id\":{id}}}\n")).collect();

@@ -335,3 +335,110 @@ fn each_record_is_loaded_once_although_the_command_and_the_node_are_killed() {
     assert!(select(&dir, "SELECT body FROM orders_versions ORDER BY rowid").iter().eq(input.lines()));
     assert_eq!(select(&dir, "SELECT body FROM orders").len(), 7);
 }
+
+/// Follows the input until `orders` has these states.
+fn follow(dir: &TestDir, input: &str, expected: &str) {
+    let _sender = dir.spawn(&format!("send orders --follow {input}"));
+    let _load = dir.spawn(&format!("{LOAD} --follow"));
+    wait_for_states(dir, expected);
+}
+
+#[test]
+fn an_export_that_a_spreadsheet_saves_again_undoes_no_correction_and_has_the_last_word_on_its_own_rows() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, sum REAL, body)").unwrap();
+    let export = "a.csv --csv --file-header file";
+    fs::write(dir.path("a.csv"), "id,state,sum\n1,a,4.50\n2,a,n/a\n3,a,1\n3,b,1\n").unwrap();
+    follow(&dir, export, "1a 3b");
+    send(&dir, "orders", &[r#"{"id":1,"state":"b"}"#, r#"{"id":2,"state":"b"}"#]);
+    fs::write(dir.path("a.csv"), "id,state,sum\n1,a,4.5\n2,a,n/a\n3,a,1\n4,a,1\n").unwrap();
+    follow(&dir, export, "1b 2b 3a 4a");
+    assert_eq!(select(&dir, "SELECT body FROM orders_rejects"), [""; 0]);
+}
+
+#[test]
+fn a_file_that_is_sent_again_over_two_runs_undoes_no_correction() {
+    let dir = TestDir::new();
+    let rows = |first: &str| {
+        let others: String = (2..=6000).map(|id| format!("{id},a,{:900}.\n", "")).collect();
+        fs::write(dir.path("a.csv"), format!("id,state,padding\n1,{first},\n{others}")).unwrap();
+    };
+    let has = |channel_length: u64| {
+        let last = dir.run("recv orders --last 1 --no-follow --format %o").stdout;
+        String::from_utf8(last).unwrap().trim().parse().is_ok_and(|last: u64| last + 1 >= channel_length)
+    };
+    let _node = dir.spawn("serve --listen none");
+    let run_until = |options: &str, count| {
+        let _sender = dir.spawn(&format!("send orders --follow a.csv --csv {options}"));
+        wait_until("the rows", || has(count).then_some(()));
+    };
+    rows("a");
+    run_until("", 6000);
+    send(&dir, "orders", &[r#"{"id":6000,"state":"b"}"#]);
+    rows("b");
+    run_until("--rate 500", 7500);
+    run_until("", 12_001);
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders WHERE body ->> 'state' = 'b' ORDER BY id"), ["1", "6000"]);
+}
+
+#[test]
+fn the_first_lines_after_a_rotation_change_a_row_back() {
+    let dir = TestDir::new();
+    let line = |state| format!("{{\"id\":1,\"state\":\"{state}\"}}\n");
+    fs::write(dir.path("a.jsonl"), line("a") + &line("b")).unwrap();
+    follow(&dir, "a.jsonl", "1b");
+    fs::rename(dir.path("a.jsonl"), dir.path("a.jsonl.1")).unwrap();
+    fs::write(dir.path("a.jsonl"), line("a")).unwrap();
+    follow(&dir, "a.jsonl", "1a");
+}
+
+#[test]
+fn a_mistyped_key_field_fails_in_a_shared_table_too_and_can_be_corrected() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    send(&dir, "more", &[r#"{"id":2}"#]);
+    dir.run(LOAD).success();
+    let more = "load more shop.db --table orders --key-field";
+    assert_says(&dir.run(&format!("{more} idd")).code(1), "check --key-field");
+    dir.run(&format!("{more} id")).success();
+    assert_eq!(states(&dir), "1 2");
+}
+
+#[test]
+fn an_id_that_its_column_would_round_is_rejected() {
+    for (kind, id) in [("REAL", "9007199254740993"), ("STRING", "20261226120000000001")] {
+        let dir = TestDir::new();
+        database(&dir).execute_batch(&format!("CREATE TABLE orders (id {kind} PRIMARY KEY, body)")).unwrap();
+        send(&dir, "orders", &[r#"{"id":1}"#, &format!(r#"{{"id":{id}}}"#)]);
+        assert_says(&dir.run(LOAD).success(), "too many digits");
+    }
+}
+
+#[test]
+fn a_version_without_an_event_time_is_not_replaced_by_an_older_one() {
+    let dir = TestDir::new();
+    send(&dir, "orders --event-time t", &[r#"{"id":1,"state":"a","t":1700000005}"#]);
+    send(&dir, "orders", &[r#"{"id":1,"state":"b"}"#]);
+    send(&dir, "orders --event-time t", &[r#"{"id":1,"state":"c","t":1700000001}"#]);
+    for options in ["", "--from-start"] {
+        dir.run(&format!("{LOAD} --by event-time {options}")).success();
+        assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_versions").len()), ("1b".into(), 3));
+    }
+}
+
+#[test]
+fn dropped_versions_and_rejects_are_filled_again() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, größe)").unwrap();
+    send(&dir, "orders", &[r#"{"id":1,"GRÖßE":1}"#, "bad"]);
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT quote(größe) FROM orders"), ["1"]);
+    database(&dir).execute_batch("DROP TABLE orders_versions; DROP TABLE orders_rejects").unwrap();
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.run(LOAD).success();
+    assert_eq!(
+        select(&dir, "SELECT quote(größe) || orders_rejects.body FROM orders, orders_rejects"),
+        ["NULLbad"]
+    );
+}

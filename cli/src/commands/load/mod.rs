@@ -130,7 +130,6 @@ impl Loading<'_> {
     async fn run(&mut self) -> Result<()> {
         let (args, table) = (self.args, self.table);
         let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
-        self.check_key(&saved).await?;
         self.report.begin(&saved);
         let is_first_run = saved.start.is_empty();
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
@@ -142,8 +141,9 @@ impl Loading<'_> {
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
                 Ok(Ended::Done) => {
+                    let is_all_rejected = is_first_run && self.report.has_only_rejects();
                     ensure!(
-                        !self.unlocked(|| table.has_only_rejects()).await?,
+                        !is_all_rejected && !self.unlocked(|| table.has_only_rejects()).await?,
                         "no row is loaded, since all records are in {}: check --key-field, and the columns of the table",
                         table.rejects()
                     );
@@ -165,23 +165,6 @@ impl Loading<'_> {
                 Err(error) => return Err(error),
             }
         }
-    }
-
-    /// Refuses another field than the one that the rows of these channels were loaded by: the table would have them twice.
-    async fn check_key(&mut self, saved: &Saved) -> Result<()> {
-        let table = self.table;
-        let key = |options: &'_ str| options.split(" --").next().unwrap_or_default().to_owned();
-        let keys: Vec<_> = saved.other_options.iter().map(|options| key(options)).collect();
-        let is_new =
-            saved.start.is_empty() && !self.args.from_start && !keys.contains(&key(&table.source.options));
-        if let Some(earlier) = keys.last().filter(|_| is_new) {
-            ensure!(
-                self.unlocked(|| table.has_only_rejects()).await?,
-                "the table {} was loaded with {earlier}: give that again, or choose another table with --table. --from-start would add rows by the new field",
-                table.name
-            );
-        }
-        Ok(())
     }
 
     fn is_local(&self) -> bool {

@@ -46,7 +46,7 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn begin(&self, saved: &Saved) {
-        if saved.start.is_empty() && !saved.other_options.is_empty() {
+        if saved.start.is_empty() && !saved.others.is_empty() {
             self.status.tell(format_args!(
                 "{}: beginning with the first record, since the options have changed; the rows of earlier runs stay",
                 self.target
@@ -116,7 +116,7 @@ impl<'a> Report<'a> {
                 Outcome::Taken(id, Change::Superseded) => {
                     self.outdated += 1;
                     status.tell_often("outdated", format_args!(
-                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, append the row, or put it into a new file",
+                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, append the row, or put it into a file with a new name",
                         place()
                     ));
                 }
@@ -150,9 +150,17 @@ impl<'a> Report<'a> {
         }
     }
 
+    fn taken(&self) -> u64 {
+        self.new + self.replaced + self.repeats + self.outdated
+    }
+
+    pub(super) fn has_only_rejects(&self) -> bool {
+        self.rejected > 0 && self.taken() == 0
+    }
+
     /// A first run with a filter has ended.
     pub(super) fn filtered(&self) {
-        if self.new + self.replaced + self.repeats + self.outdated == 0 {
+        if self.taken() == 0 {
             self.status.tell(format_args!(
                 "{}: no record matched the filter; netchan recv with that filter names mistyped fields",
                 self.target

@@ -1,8 +1,11 @@
 //! Warns when `--follow` or `--resume` is started again without an option that gave the records of the last run a key, a header or a time.
+//! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it.
 
+use anyhow::{Result, bail};
 use netchan::Target;
 
-use super::logs::command_place;
+use super::continuing::Begin;
+use super::logs::{command_place, saved_place};
 use crate::args;
 use crate::input::follow::SavedPlace;
 use crate::terminal::status::Status;
@@ -19,16 +22,8 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
         return None;
     }
     let saved = command_place(args, target)?.beside("options");
-    let all = [
-        ("--event-time", args.event_time.is_some()),
-        ("--file-header", args.file_header.is_some()),
-        ("--key-field", args.key_field.is_some()),
-        ("--key-delimiter", args.key_delimiter.is_some()),
-    ];
-    let given: Vec<_> = all.iter().filter(|(_, is_given)| *is_given).map(|(option, _)| *option).collect();
-    let before =
-        saved.read().map(|(bytes, _)| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
-    let missing: Vec<_> = before.split_whitespace().filter(|option| !given.contains(option)).collect();
+    let (given, before) = (given(args), read(&saved));
+    let missing = missing(&before, &given);
     let now = Dropped { saved, options: given.join(" ") };
     if missing.is_empty() || args.from_start {
         if now.options != before {
@@ -41,6 +36,52 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
         missing.join(" and ")
     ));
     Some(now)
+}
+
+/// Saves the options of `--follow` for each log, or compares those of `--resume` with them. Blocks.
+///
+/// # Errors
+/// `--resume` lacks one. The next run is not refused.
+pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -> Result<()> {
+    let (given, mut refusal) = (given(args), None);
+    for log in begins.iter().filter_map(|begin| begin.rotated_from.as_ref().or(begin.log.as_ref())) {
+        let Some(saved) = saved_place(log, args, target).map(|place| place.follower_options()) else {
+            continue;
+        };
+        let before = read(&saved);
+        let missing = missing(&before, &given);
+        if !args.follow && !missing.is_empty() {
+            refusal.get_or_insert((log, missing.join(" and ")));
+        }
+        if !missing.is_empty() || args.follow && before != given.join(" ") {
+            Dropped { saved, options: given.join(" ") }.save();
+        }
+    }
+    if let Some((log, missing)) = refusal.filter(|_| !args.from_start) {
+        bail!(
+            "{} was followed with {missing}, which this command lacks: add that, or run the same command again to send without. Nothing was sent",
+            log.display()
+        );
+    }
+    Ok(())
+}
+
+fn given(args: &args::Send) -> Vec<&'static str> {
+    let all = [
+        ("--event-time", args.event_time.is_some()),
+        ("--file-header", args.file_header.is_some()),
+        ("--key-field", args.key_field.is_some()),
+        ("--key-delimiter", args.key_delimiter.is_some()),
+    ];
+    all.iter().filter(|(_, is_given)| *is_given).map(|(option, _)| *option).collect()
+}
+
+fn read(saved: &SavedPlace) -> String {
+    saved.read().map(|(bytes, _)| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+}
+
+fn missing<'a>(before: &'a str, given: &[&str]) -> Vec<&'a str> {
+    before.split_whitespace().filter(|option| !given.contains(option)).collect()
 }
 
 impl Dropped {

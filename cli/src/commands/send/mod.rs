@@ -25,8 +25,10 @@ mod message;
 mod named_fields;
 mod namesake;
 mod order;
+mod rate;
 mod regrouping;
 mod rejected;
+mod repeats;
 mod restored;
 mod resumed;
 mod sender;
@@ -134,6 +136,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             return Ok(exit);
         }
     };
+    forgotten::check_logs(&args, &target, &begins)?;
     status.say(beginning);
     let known: u64 = begins.iter().map(|begin| begin.sequence).sum();
     if known > 0 && !args.from_start {

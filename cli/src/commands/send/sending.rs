@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 
 use super::acks::Acks;
 use super::continuing::Begin;
@@ -18,7 +17,9 @@ use super::lag::Lag;
 use super::logs::{split, table};
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
+use super::rate::RateLimit;
 use super::rejected::Rejected;
+use super::repeats::Repeats;
 use super::sender::{Channel, ChannelSender};
 use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
@@ -28,17 +29,13 @@ use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
-use crate::input::{MAY_REPEAT, PlaceWhen, Step};
+use crate::input::{Origin, PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
 /// The records between two updates of the progress bar and, with `--acks`, between two acknowledgements.
 const STRIDE: u64 = 256;
-/// A delay for `--rate` that is not worth a sleep.
-const MIN_SLEEP: Duration = Duration::from_millis(1);
-/// A sender this late is not made to catch up with `--rate`.
-const MAX_LATE: Duration = Duration::from_millis(50);
 
 /// Records being sent.
 pub(super) struct Sending {
@@ -82,10 +79,7 @@ pub(super) struct Sending {
 struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
-    /// The value of [`MAY_REPEAT`], if its records can get that.
-    path: Option<String>,
-    /// The usual builder, while `builder` adds that header.
-    unmarked: Option<RecordBuilder>,
+    repeats: Option<Repeats>,
     /// Earlier runs have sent lines of it, perhaps under another name.
     was_sent: bool,
     /// With `--csv`.
@@ -128,7 +122,7 @@ impl Sending {
         mut progress: Progress,
         status: Status,
     ) -> Result<Sending> {
-        let rate = args.rate.map(|per_second| RateLimit { start: Instant::now(), per_second });
+        let rate = args.rate.map(RateLimit::new);
         let acks = args.acks.then(Acks::start).transpose()?;
         progress.add(begins.iter().map(|begin| begin.passed).sum());
         let Some(first) = senders.first().cloned() else { bail!("there is no file to send") };
@@ -173,18 +167,14 @@ impl Sending {
             let _ = saved.save(&place.note(sequence));
         }
         begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
+        let builder = match (&self.file_header, begin.rotated_from.as_ref().or(begin.log.as_ref())) {
+            (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
+            _ => self.builder.clone(),
+        };
         let source = Source {
             sender,
-            builder: match (&self.file_header, begin.rotated_from.as_ref().or(begin.log.as_ref())) {
-                (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
-                _ => self.builder.clone(),
-            },
-            path: begin
-                .log
-                .as_ref()
-                .filter(|log| self.table.is_some() || has_json_name(log))
-                .map(|log| log.to_string_lossy().into_owned()),
-            unmarked: None,
+            repeats: Repeats::new(begin, &builder, self.table.is_some()),
+            builder,
             was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
             table: self.table.clone(),
             name: String::new(),
@@ -301,10 +291,13 @@ impl Sending {
                 }
             };
             match step {
-                Step::File { name, lines, table } => {
+                Step::File { name, lines, table, origin } => {
                     let source = &mut self.sources[at];
-                    if lines == 0 {
-                        source.mark_repeats();
+                    if let Some(repeats) =
+                        source.repeats.as_mut().filter(|_| lines == 0 && origin != Origin::Same)
+                    {
+                        let has_sent = source.was_sent || source.sequence > source.skip;
+                        repeats.begin_file(origin == Origin::Replacement && has_sent);
                     }
                     source.table = table.or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
@@ -317,10 +310,8 @@ impl Sending {
                 }
                 Step::Place { place, when, rows } => self.save_place(at, place, when, rows).await?,
                 Step::CaughtUp => {
-                    let source = &mut self.sources[at];
-                    if let Some(builder) = source.unmarked.take() {
-                        source.builder = builder;
-                    }
+                    let Source { repeats, lines, .. } = &mut self.sources[at];
+                    repeats.iter_mut().for_each(|repeats| repeats.reach_end(*lines));
                 }
                 Step::End(file) => self.files.add_once(file),
                 Step::ChunkStart(next) => start = Some(next),
@@ -441,8 +432,10 @@ impl Sending {
         let len = chunk.bytes().len();
         let begins = std::mem::take(&mut self.sources[at].is_new);
         self.turn_to(at, begins).await?;
-        let is_plain = self.sources[at].builder.is_plain() && self.table.is_none();
         let source = &mut self.sources[at];
+        let may_repeat =
+            source.repeats.as_ref().is_some_and(|repeats| repeats.builder(source.lines + 1).is_some());
+        let is_plain = source.builder.is_plain() && !may_repeat && self.table.is_none();
         if is_plain && source.skip > 0 {
             let skipped = source.skip.min(chunk.count());
             chunk.skip(skipped);
@@ -669,18 +662,6 @@ impl Sending {
 }
 
 impl Source {
-    /// A file begins. If one was sent in its place, the records that it has now get the header [`MAY_REPEAT`].
-    fn mark_repeats(&mut self) {
-        if let Some(path) = self
-            .path
-            .as_ref()
-            .filter(|_| self.unmarked.is_none() && (self.was_sent || self.sequence > self.skip))
-        {
-            let marking = self.builder.clone().header(MAY_REPEAT, path);
-            self.unmarked = Some(std::mem::replace(&mut self.builder, marking));
-        }
-    }
-
     /// Ready when the record is durable, which was the last one. It fails if one before was lost; in partitions it cannot tell.
     fn durable(&self, sent: &Sent) -> AckFuture {
         self.sender.durable().unwrap_or_else(|| sent.durable())
@@ -700,7 +681,10 @@ impl Source {
             object => object.flatten(),
         };
         let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
-        let Some(record) = self.builder.build_with(piece, self.times.as_mut())? else { return Ok(None) };
+        let builder = self.repeats.as_ref().and_then(|repeats| repeats.builder(self.lines));
+        let Some(record) = builder.unwrap_or(&self.builder).build_with(piece, self.times.as_mut())? else {
+            return Ok(None);
+        };
         if self.skip > 0 {
             // One that was too large is not in the channel.
             self.skip -= u64::from(record.as_record().check().is_ok());
@@ -708,31 +692,5 @@ impl Source {
         }
         fields.count(&record, &self.name, self.lines);
         Ok(Some(full::send(&self.sender, record, self.wait).await))
-    }
-}
-
-fn has_json_name(path: &Path) -> bool {
-    path.extension().is_some_and(|ending| {
-        ["json", "jsonl", "ndjson"].iter().any(|json| ending.eq_ignore_ascii_case(json))
-    })
-}
-
-/// The limit of `--rate`.
-struct RateLimit {
-    start: Instant,
-    per_second: u64,
-}
-
-impl RateLimit {
-    /// Waits until the record after the first `sent` may be sent. Time that was lost for want of input is not made up for.
-    async fn wait(&mut self, sent: u64) {
-        let due = u128::from(sent) * 1_000_000_000 / u128::from(self.per_second);
-        let due = Duration::from_nanos(u64::try_from(due).unwrap_or(u64::MAX));
-        let elapsed = self.start.elapsed();
-        if due > elapsed + MIN_SLEEP {
-            sleep(due - elapsed).await;
-        } else if elapsed > due + MAX_LATE {
-            self.start += elapsed - due;
-        }
     }
 }

@@ -17,7 +17,7 @@ use crate::input::content::{Content, Version};
 use crate::input::csv::Table;
 use crate::input::encoding::Kind;
 use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
-use crate::input::{PlaceWhen, Step};
+use crate::input::{Origin, PlaceWhen, Step};
 
 /// Bytes after which a place is saved again. A run after a kill reads at most as many that were sent.
 const PLACE_BYTES: u64 = 4 << 20;
@@ -42,6 +42,7 @@ pub(super) enum End {
 pub(super) struct Current {
     pub(super) content: Content,
     pub(super) path: PathBuf,
+    pub(super) origin: Origin,
     /// Where the next record begins, and the records before.
     pub(super) offset: u64,
     pub(super) line: u64,
@@ -109,6 +110,7 @@ impl Current {
         Ok(Current {
             content,
             path,
+            origin: Origin::Same,
             offset,
             line,
             head,
@@ -143,7 +145,11 @@ impl Current {
 
     /// The start of the file that follows one which was modified at `time`.
     pub(super) fn after(time: i64, content: Content, path: PathBuf, is_log: bool) -> Result<Current> {
-        let mut next = Current { is_original: is_log, ..Current::new(content, path, 0, 0)? };
+        let mut next = Current {
+            is_original: is_log,
+            origin: Origin::Replacement,
+            ..Current::new(content, path, 0, 0)?
+        };
         if !is_log && next.head.is_empty() {
             // A place in an empty file is found by its time alone, and a new one would hide the files after it.
             next.modified = next.modified.min(time);
@@ -411,6 +417,7 @@ impl Current {
             name: format!("{}{version}", self.path.display()),
             lines: self.line,
             table: self.table.clone(),
+            origin: self.origin,
         })
     }
 

@@ -83,7 +83,11 @@ impl Current {
         options: &Options,
         out: Out<'_>,
     ) -> Result<Current> {
-        let new = Current { is_original: new.is_original, ..Current::new(new.content, new.path, more, 0)? };
+        let new = Current {
+            is_original: new.is_original,
+            origin: new.origin,
+            ..Current::new(new.content, new.path, more, 0)?
+        };
         if self.has_open_line() {
             options.status.tell_often("joined", format_args!(
                 "{} ends within a line, and looks like a copy that a rotation has made: that line is sent together with the first one of {}",

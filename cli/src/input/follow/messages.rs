@@ -83,7 +83,7 @@ pub(super) fn rewritten(path: &Path, lines: u64) -> String {
 }
 
 pub(super) fn replaced(path: &Path) -> String {
-    format!("{} was replaced: going on with the new file, from its first line", path.display())
+    format!("{} was replaced: sending its new version, from the first line", path.display())
 }
 
 pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {

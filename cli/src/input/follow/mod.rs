@@ -87,7 +87,7 @@ pub(crate) use self::versions::Versions;
 use crate::input::content::{Content, FileId};
 use crate::input::csv::Table;
 use crate::input::split::Split;
-use crate::input::{PlaceWhen, Step};
+use crate::input::{Origin, PlaceWhen, Step};
 use crate::terminal::status::Status;
 
 /// How often files are looked at.
@@ -492,6 +492,10 @@ impl Tail {
                 self.upcoming.as_ref().is_some_and(|log| log.id == new.content.id && !log.is_deleted());
             if is_log || was_log {
                 self.warn_unless_kept(&new.content)?;
+            }
+            // An export may have its earlier rows again, also if they were kept.
+            if !rows::is_export(&self.path, &self.options) && (!is_log || self.is_current_rotated()) {
+                new.origin = Origin::Rotation;
             }
             let Some(current) = &mut self.current else { return Ok(Reached::End) };
             // An empty file tells nothing.

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::current::Current;
 use super::identity::Identity;
 use super::past::Mark;
-use super::rotation::name_after_gzip;
+use super::rotation::{name_after_gzip, rotated};
 use super::series::Series;
 use super::{Out, Pauses, Tail, backup, messages, packed, rows};
 use crate::input::Step;
@@ -195,6 +195,13 @@ impl Tail {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether the current file was kept under the name of a rotation.
+    pub(super) fn is_current_rotated(&self) -> bool {
+        let id = self.current.as_ref().map(|current| current.packed.as_ref().unwrap_or(&current.content).id);
+        rotated(&self.path, &self.options.files)
+            .is_ok_and(|files| files.iter().any(|file| Some(file.id) == id))
     }
 
     /// The file after the current one, if the current one was rotated away.

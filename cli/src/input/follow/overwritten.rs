@@ -8,7 +8,7 @@ use super::backup::is_start_of;
 use super::current::{Current, End};
 use super::versions::{ends_at, has};
 use super::{Out, Tail, rotation, rows};
-use crate::input::Step;
+use crate::input::{Origin, Step};
 use crate::terminal::units::counted;
 
 impl Tail {
@@ -69,7 +69,11 @@ impl Tail {
                 .map(|place| (place.offset, place.line))
                 .max();
             let (offset, line) = start.unwrap_or_default();
-            Current::new(copy, name.clone(), offset, line)?.read(&self.options, End::Last, out)?;
+            Current { origin: Origin::Replacement, ..Current::new(copy, name.clone(), offset, line)? }.read(
+                &self.options,
+                End::Last,
+                out,
+            )?;
         }
         match is_gone {
             true => self.report_deleted(self.history.take_unread(), out),

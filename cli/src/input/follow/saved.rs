@@ -207,6 +207,16 @@ impl SavedPlace {
         self.clone().beside("skipped")
     }
 
+    /// The file with the options that the log was last followed with.
+    pub(crate) fn follower_options(&self) -> SavedPlace {
+        self.clone().beside("with")
+    }
+
+    /// The file that says how many lines of the log are sent again.
+    pub(crate) fn repeat_mark(&self) -> SavedPlace {
+        self.clone().beside("repeats")
+    }
+
     pub(crate) fn clear(&self) {
         let _ = fs::remove_file(&self.path);
     }
@@ -215,6 +225,8 @@ impl SavedPlace {
     pub(crate) fn remove(&self) {
         self.clear();
         self.skip_mark().clear();
+        self.repeat_mark().clear();
+        self.follower_options().clear();
         let _ = fs::remove_file(self.path.with_extension(FOLLOWER));
     }
 

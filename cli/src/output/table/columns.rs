@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension, params_from_iter};
 
-use super::row::{Field, Row, with_point};
+use super::row::{Field, Row, is_same_name, with_point};
 use super::{Table, quoted};
 use crate::args::field_path::FieldPath;
 
@@ -19,10 +19,10 @@ pub(super) struct Columns {
     /// In quotes.
     table: String,
     key: String,
-    /// The column of the ID converts texts to numbers.
-    is_number: bool,
-    /// The field at the top of a record that the ID is in.
-    key_field: String,
+    /// If the column of the ID converts texts to numbers, the greatest one that it does not round.
+    max_id: Option<u64>,
+    /// Fields that need no column: the one at the top of a record that the ID is in, and that of the number which SQLite gives each row.
+    passed: Vec<String>,
     others: Vec<Column>,
 }
 
@@ -54,16 +54,18 @@ impl Columns {
             })
         };
         let mut others = statement.query_map([table], read)?.collect::<Result<Vec<_>, _>>()?;
-        let find = |name: &str| others.iter().position(|column| column.name.eq_ignore_ascii_case(name));
+        let find = |name: &str| others.iter().position(|column| is_same_name(&column.name, name));
         let field = path.last().map_or("id", String::as_str);
         let at = find(&path.join("_")).or_else(|| find(field)).or_else(|| find("id")).with_context(|| {
             format!("the table {table} has no column {field} for the ID: add it, or choose another table with --table")
         })?;
         let parts = others.iter().filter(|column| column.is_primary).count();
-        let is_number = others[at].is_number();
+        let max_id = others[at].max_exact();
         let key = others.remove(at).name;
         // A number that SQLite gives each row is not to be overwritten.
-        others.retain(|column| !(column.is_primary && parts == 1 && column.kind == "INTEGER"));
+        let counters =
+            others.extract_if(.., |column| column.is_primary && parts == 1 && column.kind == "INTEGER");
+        let passed = counters.map(|column| column.name).chain(path.first().cloned()).collect();
         let (name, column) = (quoted(table), quoted(&key));
         let upsert = connection
             .prepare(&format!("INSERT INTO {name} ({column}) VALUES (?1) ON CONFLICT ({column}) DO NOTHING"));
@@ -73,13 +75,7 @@ impl Columns {
             "the column {key} of the table {table} is neither its primary key nor unique: check --key-field. If that is the ID, run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
         );
         upsert?;
-        Ok(Columns {
-            table: name,
-            key,
-            is_number,
-            key_field: path.first().cloned().unwrap_or_default(),
-            others,
-        })
+        Ok(Columns { table: name, key, max_id, passed, others })
     }
 
     /// The name of the column of the ID.
@@ -93,17 +89,24 @@ impl Columns {
             |column: &Column| column.is_body() || column.has_default || row.field(&column.name).is_some();
         let matters = !self.others.iter().any(Column::is_body) || !self.others.iter().all(is_filled);
         row.names().filter(move |name| {
-            let takes = |column: &Column| column.name.eq_ignore_ascii_case(name);
-            matters && !name.eq_ignore_ascii_case(&self.key_field) && !self.others.iter().any(takes)
+            let takes = |column: &Column| is_same_name(&column.name, name);
+            matters
+                && !self.passed.iter().any(|passed| is_same_name(passed, name))
+                && !self.others.iter().any(takes)
         })
     }
 
     /// # Errors
     /// The column would round the ID.
     pub(super) fn check_id(&self, id: &str) -> Result<(), String> {
-        match self.is_number && id.bytes().all(|byte| byte.is_ascii_digit()) && id.parse::<i64>().is_err() {
+        let digits = id.strip_prefix('-').unwrap_or(id);
+        let is_rounded = |max: u64| digits.parse().ok().is_none_or(|number: u64| number > max);
+        match !digits.is_empty()
+            && digits.bytes().all(|byte| byte.is_ascii_digit())
+            && self.max_id.is_some_and(is_rounded)
+        {
             true => Err(format!(
-                "the ID has too many digits for the column {}, unless that is for texts",
+                "the ID has too many digits for the column {}, unless its type is TEXT",
                 self.key
             )),
             false => Ok(()),
@@ -137,7 +140,7 @@ impl Columns {
             format!("SELECT CAST({0} AS TEXT) FROM {1} WHERE {0} = ?1", quoted(&self.key), self.table);
         let stored = connection.prepare_cached(&query)?.query_row([&id], |row| row.get(0)).optional()?;
         Ok(match (id.parse::<i64>(), stored) {
-            (Ok(number), stored) if self.is_number => (number.to_string(), stored.is_some()),
+            (Ok(number), stored) if self.max_id.is_some() => (number.to_string(), stored.is_some()),
             (_, Some(stored)) => (stored, true),
             (_, None) => (id, false),
         })
@@ -187,6 +190,18 @@ impl Column {
     /// Returns whether SQLite stores all values of the column as texts.
     fn is_text(&self) -> bool {
         !self.kind.contains("INT") && ["CHAR", "CLOB", "TEXT"].iter().any(|word| self.kind.contains(word))
+    }
+
+    /// The greatest whole number that it stores exactly, if SQLite converts texts to numbers in it: that it does for unknown types too.
+    fn max_exact(&self) -> Option<u64> {
+        let has = |words: &[&str]| words.iter().any(|word| self.kind.contains(word));
+        match self.kind.as_str() {
+            _ if has(&["INT"]) => Some(i64::MAX.unsigned_abs()),
+            "" | "ANY" => None,
+            _ if self.is_text() || has(&["BLOB"]) => None,
+            _ if has(&["REAL", "FLOA", "DOUB"]) => Some(1 << f64::MANTISSA_DIGITS),
+            _ => Some(i64::MAX.unsigned_abs()),
+        }
     }
 
     fn is_number(&self) -> bool {

@@ -65,17 +65,35 @@ impl Table {
     /// position: a mistyped channel is to leave nothing behind.
     ///
     /// # Errors
-    /// The database cannot be written or [is locked](is_locked), or the table has no unique column for the ID.
+    /// The database cannot be written or [is locked](is_locked), the table has no unique column for the ID, or was loaded by another field.
     pub(crate) fn begin(&self, is_sure: bool) -> Result<Saved> {
         if !is_sure && !self.database.exists() {
             return Ok(Saved::default());
         }
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, _, saved) = self.prepare(&mut connection)?;
+        self.check_key(&transaction, &saved)?;
         if is_sure {
             transaction.commit()?;
         }
         Ok(saved)
+    }
+
+    /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
+    fn check_key(&self, connection: &Connection, saved: &Saved) -> Result<()> {
+        let own = positions::key_option(&self.source.options);
+        if self.rewrites || !saved.start.is_empty() || saved.others.iter().any(|(key, _)| key == own) {
+            return Ok(());
+        }
+        let versions = Versions::new(connection, &self.versions(), self.by);
+        for (key, log) in saved.others.iter().rev() {
+            ensure!(
+                !versions.has_any_of(*log)?,
+                "the table {} was loaded with {key}: give that again, or choose another table with --table. --from-start would add rows by the new field",
+                self.name
+            );
+        }
+        Ok(())
     }
 
     /// Returns whether the database still has the tables, and these positions.
@@ -198,12 +216,14 @@ impl Table {
             ))
         };
         let (table, rejects, versions) = (quoted(&self.name), self.rejects(), self.versions());
+        positions::create(transaction)?;
         for (name, columns, index) in
             [(&rejects, Rejects::COLUMNS, Rejects::INDEX), (&versions, Versions::COLUMNS, Versions::INDEX)]
         {
             if !transaction.table_exists(None::<&str>, name.as_str())? {
                 transaction.execute(&format!("CREATE TABLE {} ({columns})", quoted(name)), [])?;
                 set_mark(name, index, "")?;
+                positions::forget_all(transaction, &self.name)?;
             }
             let is_own = Table::is_marked(transaction, name)?
                 && transaction.column_exists(None::<&str>, name.as_str(), "offset")?;
@@ -212,7 +232,6 @@ impl Table {
                 "the table {name} exists, and its name is needed: rename it, or choose another table with --table"
             );
         }
-        positions::create(transaction)?;
         if Table::is_marked(transaction, &self.name)? {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! The table `netchan_positions`: how far each channel is loaded into each table.
 
 use anyhow::{Context, Result};
-use netchan::{ChannelName, ChannelPositions, Pattern, Position};
+use netchan::{ChannelName, ChannelPositions, LogId, Pattern, Position};
 use rusqlite::Connection;
 
 pub(super) const TABLE: &str = "netchan_positions";
@@ -12,7 +12,7 @@ pub(crate) struct Source {
     /// The address of the node. Empty for this machine.
     pub(crate) node: String,
     pub(crate) pattern: Pattern,
-    /// With other options, other records may be loaded, so they have other positions.
+    /// With other options, other records may be loaded, so they have other positions. `--key-field` is the first one.
     pub(crate) options: String,
 }
 
@@ -24,8 +24,8 @@ pub(crate) struct Saved {
     /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
     /// and if it is not, the position is of another log, and receiving begins with the first record.
     pub(crate) start: ChannelPositions,
-    /// The options of positions that are not for this command.
-    pub(crate) other_options: Vec<String>,
+    /// Positions that are not for this command: their `--key-field FIELD`, and their log.
+    pub(crate) others: Vec<(String, LogId)>,
 }
 
 impl Saved {
@@ -38,6 +38,11 @@ impl Saved {
     pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
         positions.iter().all(|(channel, position)| self.own.get(channel) == Some(*position))
     }
+}
+
+/// The `--key-field FIELD` of the options of a source.
+pub(super) fn key_option(options: &str) -> &str {
+    options.split(" --").next().unwrap_or_default()
 }
 
 pub(super) fn create(connection: &Connection) -> Result<()> {
@@ -73,7 +78,7 @@ impl Source {
             }
             let options: String = row.get(3)?;
             if options != self.options {
-                saved.other_options.push(options);
+                saved.others.push((key_option(&options).to_owned(), position.log));
                 continue;
             }
             if row.get(2)? {

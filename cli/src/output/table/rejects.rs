@@ -45,23 +45,22 @@ impl<'a> Rejects<'a> {
         Ok(())
     }
 
-    /// Removes a record that was rejected before and is not now, and the earlier ones of an ID that it has `corrected`.
+    /// Removes a record that was rejected before and is not now, and the earlier ones of an ID that it has `corrected`. Returns the payloads
+    /// of these.
     pub(super) fn remove(
         &self,
         Received { channel, record }: &Received,
         corrected: Option<&str>,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
         let delete = format!(
-            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4",
+            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4
+            RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL)",
             self.table
         );
-        self.connection.prepare_cached(&delete)?.execute(params![
-            body(&record.payload),
-            channel.as_str(),
-            corrected,
-            integer(record.offset)
-        ])?;
-        Ok(())
+        let values = params![body(&record.payload), channel.as_str(), corrected, integer(record.offset)];
+        let mut statement = self.connection.prepare_cached(&delete)?;
+        let removed = statement.query_map(values, |row| row.get(0))?;
+        Ok(removed.filter_map(Result::transpose).collect::<Result<_, _>>()?)
     }
 }
 

@@ -112,11 +112,18 @@ impl<'a> Row<'a> {
         self.fields.iter().map(|(name, value)| of_field((name, value))).fold(0, i32::wrapping_add)
     }
 
-    /// Returns whether both have the same values in the fields that both have, of which there is more than the ID.
+    /// Returns whether both have the same values in the fields that both have, of which there is more than the ID. A spreadsheet
+    /// may have saved `4.50` as `4,5`.
     pub(super) fn agrees_with(&self, other: &Row<'_>) -> bool {
         let shared: Vec<_> =
             self.names().filter_map(|name| self.field(name).zip(other.field(name))).collect();
-        shared.len() > 1 && shared.iter().all(|(one, other)| one.is_like(other, MAX_DEPTH))
+        let agree = |fields: &(Field<'_>, Field<'_>)| match fields {
+            (Field::Text(one), Field::Text(other)) => {
+                shortest(&with_point(one)) == shortest(&with_point(other))
+            }
+            (one, other) => one.is_like(other, MAX_DEPTH),
+        };
+        shared.len() > 1 && shared.iter().all(agree)
     }
 
     /// The names of the fields whose values differ.
@@ -133,8 +140,13 @@ impl<'a> Row<'a> {
     }
 }
 
+/// Returns whether two names differ at most in their case.
+pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    one.eq_ignore_ascii_case(other) || !one.is_ascii() && one.to_lowercase() == other.to_lowercase()
+}
+
 fn find<'a>(fields: &'a Fields, name: &str) -> Option<&'a RawValue> {
-    let in_any_case = || fields.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
+    let in_any_case = || fields.iter().find(|(other, _)| is_same_name(other, name));
     fields.get_key_value(name).or_else(in_any_case).map(|(_, value)| &**value)
 }
 

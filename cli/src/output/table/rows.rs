@@ -82,7 +82,11 @@ impl Rows<'_> {
             return Ok(Outcome::Rejected(Some(id), why));
         }
         versions.add(&id, (version, row), current, &change)?;
-        rejects.remove(received, is_current.then_some(&id))?;
+        for payload in rejects.remove(received, is_current.then_some(&id))? {
+            Row::parse(trimmed(payload.as_bytes()))
+                .iter()
+                .try_for_each(|row| versions.add_rejected(&id, row))?;
+        }
         let change = match change {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,
             // Another program has written the row.

@@ -1,11 +1,11 @@
 //! The versions of each row, by which a correction is told from a record that is sent or read again.
 
 use anyhow::Result;
-use netchan::{Position, Received};
+use netchan::{LogId, Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::Row;
-use super::{header, integer, quoted};
+use super::{file_of, header, integer, quoted};
 use crate::args::By;
 use crate::input::MAY_REPEAT;
 
@@ -36,8 +36,10 @@ impl Change {
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) body: String,
-    /// The file, if that was sent in place of an earlier version, so that the record may be an old one.
-    resent_from: Option<String>,
+    /// The file, if the sender has named it.
+    file: Option<String>,
+    /// That was sent in place of an earlier version, so that the record may be an old one. It is not stored.
+    may_repeat: bool,
     /// Channels of different nodes may have one name.
     log: String,
     offset: i64,
@@ -54,7 +56,8 @@ impl Version {
     ) -> Version {
         Version {
             body: row.source().to_owned(),
-            resent_from: header(record, MAY_REPEAT),
+            file: file_of(record),
+            may_repeat: header(record, MAY_REPEAT).is_some(),
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
             time: record.timestamp.0,
@@ -84,7 +87,7 @@ pub(super) struct Versions<'a> {
 }
 
 impl<'a> Versions<'a> {
-    pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, resent_from TEXT, log TEXT, \"offset\" INTEGER, \
+    pub(super) const COLUMNS: &'static str = "id TEXT, body TEXT, is_current INTEGER, file TEXT, log TEXT, \"offset\" INTEGER, \
                                               time INTEGER, event_time INTEGER, checksum INTEGER";
     pub(super) const INDEX: &'static str = "id, is_current, checksum";
 
@@ -94,12 +97,12 @@ impl<'a> Versions<'a> {
 
     pub(super) fn current(&self, id: &str) -> Result<Option<Version>> {
         let query = format!(
-            "SELECT body, resent_from, log, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
+            "SELECT body, file, log, \"offset\", time, event_time FROM {} WHERE id = ?1 AND is_current = 1",
             self.table
         );
         let read = |row: &rusqlite::Row<'_>| {
-            let (body, resent_from, log, offset, time, event_time) = row.try_into()?;
-            Ok(Version { body, resent_from, log, offset, time, event_time })
+            let (body, file, log, offset, time, event_time) = row.try_into()?;
+            Ok(Version { body, file, may_repeat: false, log, offset, time, event_time })
         };
         Ok(self.connection.prepare_cached(&query)?.query_row([id], read).optional()?)
     }
@@ -118,8 +121,8 @@ impl<'a> Versions<'a> {
         if is_older {
             return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
-        // If the current version has come by an edit of the same file, so has this one.
-        let may_be_old = version.resent_from.is_some() && version.resent_from != current.resent_from;
+        // A file that the current version is from has the last word.
+        let may_be_old = version.may_repeat && version.file != current.file;
         if by == By::Time
             && may_be_old
             && (self.has(id, new)? || !row.agrees_with(before) && self.has_like(id, row)?)
@@ -138,13 +141,15 @@ impl<'a> Versions<'a> {
         change: &Change,
     ) -> Result<()> {
         let (Versions { connection, table, .. }, (version, row)) = (self, new);
-        let Version { body, resent_from, log, offset, time, event_time } = version;
+        let Version { body, file, may_repeat, log, offset, time, event_time } = version;
+        // Without one, an older version could replace it.
+        let event_time = event_time.or(current.and_then(|(current, _)| current.event_time));
         let is_known = !change.replaces() && self.has(id, new)?;
         if change.replaces() {
             let update = format!("UPDATE {table} SET is_current = 0 WHERE id = ?1 AND is_current = 1");
             connection.prepare_cached(&update)?.execute([id])?;
         } else if let Some((current, before)) = current
-            && resent_from.is_none()
+            && !may_repeat
             && row.differences(before).is_empty()
         {
             // The values still hold, which a file that is only sent again does not say.
@@ -162,25 +167,30 @@ impl<'a> Versions<'a> {
         }
         if !is_known {
             let insert = format!(
-                "INSERT INTO {table} (id, body, is_current, resent_from, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
+                "INSERT INTO {table} (id, body, is_current, file, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
             );
-            let values = params![
-                id,
-                body,
-                change.replaces(),
-                resent_from,
-                log,
-                offset,
-                time,
-                event_time,
-                row.checksum()
-            ];
+            let values =
+                params![id, body, change.replaces(), file, log, offset, time, event_time, row.checksum()];
             connection.prepare_cached(&insert)?.execute(values)?;
         }
         Ok(())
     }
 
-    /// Returns whether `row` is an earlier version under another header.
+    /// Keeps a rejected record that was corrected, so that it is known if it is sent again.
+    pub(super) fn add_rejected(&self, id: &str, row: &Row<'_>) -> Result<()> {
+        let insert =
+            format!("INSERT INTO {} (id, body, is_current, checksum) VALUES (?, ?, 0, ?)", self.table);
+        self.connection.prepare_cached(&insert)?.execute(params![id, row.source(), row.checksum()])?;
+        Ok(())
+    }
+
+    /// Returns whether a record of this log has become a version.
+    pub(super) fn has_any_of(&self, log: LogId) -> Result<bool> {
+        let query = format!("SELECT 1 FROM {} WHERE log = ?1", self.table);
+        Ok(self.connection.prepare_cached(&query)?.exists([log.to_string()])?)
+    }
+
+    /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.
     fn has_like(&self, id: &str, row: &Row<'_>) -> Result<bool> {
         let query =
             format!("SELECT body FROM {} WHERE id = ?1 AND is_current = 0 LIMIT {MAX_COMPARED}", self.table);

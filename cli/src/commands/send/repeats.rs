@@ -1,0 +1,65 @@
+//! Gives the records of a CSV or JSON Lines file that is sent again the header [`MAY_REPEAT`], also if that takes several runs.
+
+use std::path::Path;
+
+use super::continuing::Begin;
+use crate::input::MAY_REPEAT;
+use crate::input::follow::SavedPlace;
+use crate::input::records::RecordBuilder;
+
+/// Which records of one source get the header.
+pub(super) struct Repeats {
+    /// The source's builder, with the header.
+    builder: RecordBuilder,
+    /// The last line of the current file that gets it: 0 for none, and the greatest number until the end of the file is reached.
+    until: u64,
+    /// Keeps `until` for the next run.
+    saved: Option<SavedPlace>,
+}
+
+impl Repeats {
+    /// `None` if the records of this source never get the header.
+    pub(super) fn new(begin: &Begin, builder: &RecordBuilder, is_csv: bool) -> Option<Repeats> {
+        let log = begin.log.as_ref().filter(|log| is_csv || has_json_name(log))?;
+        let saved = begin.saved.as_ref().map(SavedPlace::repeat_mark);
+        let until = saved.as_ref().and_then(|saved| String::from_utf8(saved.read()?.0).ok()?.parse().ok());
+        Some(Repeats {
+            builder: builder.clone().header(MAY_REPEAT, &log.to_string_lossy()),
+            until: until.unwrap_or(0),
+            saved,
+        })
+    }
+
+    /// A file is sent from its first line. It `is_again` if it takes the place of one that was sent.
+    pub(super) fn begin_file(&mut self, is_again: bool) {
+        self.set(if is_again { u64::MAX } else { 0 });
+    }
+
+    /// The file has no more than these `lines` now. What is appended later is new.
+    pub(super) fn reach_end(&mut self, lines: u64) {
+        self.set(self.until.min(lines));
+    }
+
+    /// The builder for the record with this line number, if it gets the header.
+    pub(super) fn builder(&self, line: u64) -> Option<&RecordBuilder> {
+        (line <= self.until).then_some(&self.builder)
+    }
+
+    fn set(&mut self, until: u64) {
+        if std::mem::replace(&mut self.until, until) == until {
+            return;
+        }
+        match &self.saved {
+            Some(saved) if until == 0 => saved.clear(),
+            // Without it, only the rest after a restart lacks the header.
+            Some(saved) => drop(saved.write(until.to_string().as_bytes(), false)),
+            None => {}
+        }
+    }
+}
+
+fn has_json_name(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| {
+        ["json", "jsonl", "ndjson"].iter().any(|json| ending.eq_ignore_ascii_case(json))
+    })
+}
