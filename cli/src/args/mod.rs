@@ -99,7 +99,7 @@ pub(crate) struct Cli {
     /// Log to stderr what happens; -vv adds the protocol, -vvv everything
     #[arg(short, long, global = true, help_heading = COMMON, action = ArgAction::Count, env = "NETCHAN_VERBOSE", conflicts_with = "quiet", display_order = 900)]
     pub(crate) verbose: u8,
-    /// Report only errors, lost records and long waits on stderr
+    /// Report only errors, lost records and waits of over a minute on stderr
     #[arg(short, long, global = true, help_heading = COMMON, env = "NETCHAN_QUIET", display_order = 901)]
     pub(crate) quiet: bool,
     /// Log filter: LEVEL or MODULE=LEVEL, separated by commas, such as warn,netchan_store=debug

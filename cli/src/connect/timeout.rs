@@ -239,7 +239,8 @@ impl ConnectTimeout {
             let why_text = reason(why, &self.target);
             match why.kind() {
                 ErrorKind::NoChannel => {
-                    status.tell(format_args!("{}: {why_text}; waiting for one{advice}", self.target));
+                    let text = format!("{}: {why_text}; waiting for one{advice}", self.target);
+                    if status.is_quiet() { status.warn(text) } else { status.tell(text) }
                 }
                 _ => status.warn(format_args!("{}: {why_text}; retrying", self.target)),
             }

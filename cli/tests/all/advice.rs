@@ -867,3 +867,10 @@ fn a_corrected_filter_is_told_that_the_saved_position_overrides_since() {
     assert_says(&search("ERROR"), &["--since has no effect", "another filter"]);
     assert_eq!(search("ERROR"), "");
 }
+
+#[test]
+fn a_receiver_that_waits_for_a_mistyped_channel_names_the_right_one() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send kitchen", b"1\n").success();
+    dir.spawn("recv kitchn").wait_for_line("kitchn does not exist yet: did you mean kitchen?");
+}

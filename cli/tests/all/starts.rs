@@ -134,3 +134,15 @@ fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
     assert_eq!(following.wait().success().lines(), ["51", "20", "plain", "1", "2"]);
     assert_eq!(current("s/a"), ["h=51", "t=2"]);
 }
+
+#[test]
+fn each_key_says_when_it_leaves_out_records_without_a_key() {
+    let dir = TestDir::new();
+    let said = |lines: &[u8]| {
+        dir.run_with_stdin("send s -K :", lines).success();
+        dir.run("recv s --current --each-key --no-follow -q").success().stderr
+    };
+    assert!(said(b"40\n20\n").contains("no record has a key"));
+    assert!(said(b"a:20\n40\nb:20\n").contains("offset 3 has no key"));
+    assert_eq!(said(b"a:21\n"), "");
+}

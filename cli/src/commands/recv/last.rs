@@ -125,6 +125,7 @@ pub(super) async fn find_by_key(
         Err(error) if is_absent(&error) => return Ok(None),
         found => found?,
     };
+    mention_keyless(&newest, &ends, &args.target, status);
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     for ((channel, key), (position, record)) in newest {
@@ -144,6 +145,29 @@ pub(super) async fn find_by_key(
         offsets.entry(channel).or_default().insert(position.offset);
     }
     Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends) })))
+}
+
+/// Warns if no record has a key, or if one without is left out that may be newer than a key's. A pattern may also match channels of one
+/// sensor each, which need none.
+fn mention_keyless(newest: &ByKey, ends: &ChannelPositions, target: &str, status: Status) {
+    if !newest.is_empty() && newest.keys().all(|(_, key)| key.is_none()) {
+        return status.warn(format_args!(
+            "{target}: no record has a key, so that --each-key gives only the newest record of a channel. Send with --key-field"
+        ));
+    }
+    for ((channel, _), (keyless, _)) in newest.iter().filter(|((_, key), _)| key.is_none()) {
+        let mut others =
+            newest.range((channel.clone(), None)..).take_while(|((other, _), _)| other == channel);
+        if ends.get(channel).is_some_and(|end| keyless.offset.plus(1) < end.offset)
+            && others.any(|(_, (keyed, _))| keyed.offset < keyless.offset)
+        {
+            let offset = keyless.offset;
+            status.warn_often(
+                "key",
+                format_args!("{channel}: the record at offset {offset} has no key, and is left out"),
+            );
+        }
+    }
 }
 
 /// Leaves out what was sent after `--last` had counted back (`--no-follow` ends only when it has caught up), or the older records of keys.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use netchan::{Filter, Node, Pattern, Received, Record, Start, Target};
+use netchan::{ErrorKind, Filter, Node, Pattern, Received, Record, Start, Target};
 use netchan_proto::filter::terms::{Field, Term, Test};
 use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
@@ -44,7 +44,13 @@ pub(super) async fn mention(
     let is_check = args.current && args.filter.is_some();
     let is_terse = status.is_quiet() && !is_check;
     let is_alert = !args.no_follow && args.filter.is_some();
-    if names.is_empty() && !args.current || args.via.is_some() || is_terse && !is_alert {
+    if args.via.is_some() || is_terse && !is_alert {
+        return false;
+    }
+    if names.is_empty() && !args.current {
+        if timeout(FIRST_PAUSE, end).await.is_err() {
+            mention_missing(&node, &args, status).await;
+        }
         return false;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
@@ -56,12 +62,8 @@ pub(super) async fn mention(
         if timeout(pause, &mut end).await.is_ok() {
             return false;
         }
-        if pause == FIRST_PAUSE
-            && !args.no_follow
-            && !Pattern::is_meant(&args.target)
-            && let Some(advice) = channels_meant(&node, &args.target).await
-        {
-            status.warn(advice);
+        if pause == FIRST_PAUSE {
+            mention_missing(&node, &args, status).await;
         }
         pause = MAX_PAUSE.min(pause * 2);
     }
@@ -112,6 +114,19 @@ pub(super) async fn mention(
         status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
     }
     has_numbers
+}
+
+/// Names the channel that may be meant, if the command waits for one that does not exist.
+async fn mention_missing(node: &Node, args: &args::Recv, status: Status) {
+    let target = &args.target;
+    if !args.no_follow
+        && !Pattern::is_meant(target)
+        && let Ok(Err(error)) = timeout(ANSWER_TIME, node.info(target)).await
+        && error.kind() == ErrorKind::NoChannel
+        && let Some(advice) = channels_meant(node, target).await
+    {
+        status.warn(format_args!("{target} does not exist yet: {advice}"));
+    }
 }
 
 /// Advice for a name that is no channel, but the first level of others, or one letter away from one.
