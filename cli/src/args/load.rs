@@ -24,7 +24,7 @@ and rejects a record with a text that is none, such as n/a; see --decimal-comma.
 IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
-  A record with other values replaces the whole row, with a notice. TABLE_versions keeps each version that has come.
+  A record with other values replaces the whole row, with a notice. Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
   When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. Its unchanged rows undo no correction. \
 A copy under another name is a new file, whose rows replace the earlier ones.
 

@@ -149,7 +149,7 @@ impl LineTimes {
             {
                 self.warning = Some(format!(
                     "the event time is {}: if that is wrong, the clock was not set, or the field has another unit. It is seconds \
-                     unless {{ms}}, {{us}} or {{ns}} follows '{}'",
+                     unless {{ms}}, {{us}} or {{ns}} follows '{}'. A date needs its dashes",
                     time::rfc3339(time),
                     path.join(".")
                 ));

@@ -874,3 +874,13 @@ fn a_receiver_that_waits_for_a_mistyped_channel_names_the_right_one() {
     dir.run_with_stdin("send kitchen", b"1\n").success();
     dir.spawn("recv kitchn").wait_for_line("kitchn does not exist yet: did you mean kitchen?");
 }
+
+#[test]
+fn a_stray_record_before_a_damaged_one_makes_no_field_look_misspelt() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"{\"celsius\":21}\n{\"Celsius\":22}\n{\"celsius\":2").success();
+    let said =
+        |field| dir.run(&format!("recv x --from earliest --no-follow --filter json.{field}>30")).stderr;
+    assert!(!said("celsius").contains("Did you mean"));
+    assert_says(&said("celcius"), &["the latest JSON record has no field celcius"]);
+}

@@ -237,7 +237,9 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     assert_says(&dir.run(LOAD).success(), "--decimal-comma");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125");
     send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
-    assert_says(&dir.run(&format!("{LOAD} --decimal-comma")).success(), "\"2.500\", which has a point");
+    let again = dir.run(&format!("{LOAD} --decimal-comma")).success();
+    assert_says(&again, "\"2.500\", which has a point");
+    assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
     dir.run(&format!("{LOAD} --by event-time")).success();
     assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), [""; 0]);
@@ -441,4 +443,22 @@ fn dropped_versions_and_rejects_are_filled_again() {
         select(&dir, "SELECT quote(größe) || orders_rejects.body FROM orders, orders_rejects"),
         ["NULLbad"]
     );
+}
+
+#[test]
+fn files_that_are_sent_to_a_channel_that_was_lost_undo_no_correction() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "id,state\n1,a\n").unwrap();
+    let sender = dir.spawn("send orders --follow a.csv --csv");
+    let has_place =
+        |file: fs::DirEntry| fs::read(file.path()).is_ok_and(|text| text.starts_with(b"place1 1 "));
+    wait_until("the place", || {
+        fs::read_dir(dir.path("data/followed")).ok()?.flatten().any(has_place).then_some(())
+    });
+    drop(sender);
+    send(&dir, "orders", &[r#"{"id":1,"state":"b"}"#]);
+    dir.run(LOAD).success();
+    dir.run("rm orders --yes").success();
+    fs::write(dir.path("a.csv"), "id,state\n1,a\n2,a\n").unwrap();
+    follow(&dir, "a.csv --csv", "1b 2a");
 }

@@ -128,12 +128,17 @@ impl<'a> Report<'a> {
                         format_args!("{}: row {id} stays as it is, since it {clock}", place()),
                     );
                 }
-                Outcome::Rejected(id, why) => {
-                    let row = id.map(|id| format!("row {id} is ")).unwrap_or_default();
+                Outcome::Rejected { id, why, has_row } => {
+                    let of = id.map(|id| format!(" with the ID {id}")).unwrap_or_default();
+                    let kept = if has_row { ". Its row stays as it was loaded before" } else { "" };
                     self.rejected += 1;
                     status.warn_often(
                         "rejected",
-                        format_args!("{}: {row}put into {}, since {why}", place(), self.table.rejects()),
+                        format_args!(
+                            "{}: the record{of} is put into {}, since {why}{kept}",
+                            place(),
+                            self.table.rejects()
+                        ),
                     );
                 }
             }

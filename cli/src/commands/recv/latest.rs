@@ -55,7 +55,9 @@ pub(super) async fn mention(
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
     loop {
-        let _ = timeout(ANSWER_TIME, add_latest(&node, &args, names.has_json(), &mut latest)).await;
+        let _ =
+            timeout(ANSWER_TIME, add_latest(&node, &args, names.has_json().then_some(&names), &mut latest))
+                .await;
         if !latest.is_empty() {
             break;
         }
@@ -96,7 +98,10 @@ pub(super) async fn mention(
                 format!("the latest record is no {what}, so that the comparison of {field} is false")
             }));
         }
+        let is_earlier =
+            is_json(record) && latest.iter().any(|(other, last)| other == channel && !is_json(last));
         for hint in hints {
+            let hint = if is_earlier { hint.replace("latest record", "latest JSON record") } else { hint };
             let channels = channels_of.entry(hint).or_default();
             channels.extend((channels.last() != Some(channel)).then(|| channel.clone()));
         }
@@ -216,7 +221,7 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
         return;
     }
     let mut latest = Vec::new();
-    let _ = timeout(ANSWER_TIME, add_latest(node, args, false, &mut latest)).await;
+    let _ = timeout(ANSWER_TIME, add_latest(node, args, None, &mut latest)).await;
     let has_times = latest.iter().any(|(_, record)| record.event_time().is_some());
     if args.start.since.is_none() {
         if has_times {
@@ -238,10 +243,11 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
 }
 
 /// Adds the last record of the channel, or of those that match and got one most recently. `--current` asks about each one.
+/// With `json_names`, one that is no JSON is followed by a recent one that is, and has these names if any has.
 async fn add_latest(
     node: &Node,
     args: &args::Recv,
-    wants_json: bool,
+    json_names: Option<&Names>,
     latest: &mut Vec<(String, Record)>,
 ) -> Option<()> {
     let target = args.target.as_str();
@@ -264,10 +270,9 @@ async fn add_latest(
     }
     for name in names {
         let mut last = last_records(node, &name, 1).await.unwrap_or_default();
-        if !args.current && wants_json && last.iter().any(|last| !is_json(last)) {
-            last.extend(
-                last_records(node, &name, RECENT).await.unwrap_or_default().into_iter().rfind(is_json),
-            );
+        if let Some(names) = json_names.filter(|_| !args.current && last.iter().any(|last| !is_json(last))) {
+            let recent = last_records(node, &name, RECENT).await.unwrap_or_default().into_iter();
+            last.extend(recent.filter(is_json).max_by_key(|record| names.hints(record).is_empty()));
         }
         latest.extend(last.into_iter().map(|record| (name.trim_start_matches("./").to_owned(), record)));
     }

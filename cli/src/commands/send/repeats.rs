@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::continuing::Begin;
-use crate::input::MAY_REPEAT;
-use crate::input::follow::SavedPlace;
+use crate::input::follow::{SavedPlace, SentLog};
 use crate::input::records::RecordBuilder;
+use crate::input::{MAY_REPEAT, Origin};
 
 /// Which records of one source get the header.
 pub(super) struct Repeats {
@@ -15,6 +15,8 @@ pub(super) struct Repeats {
     until: u64,
     /// Keeps `until` for the next run.
     saved: Option<SavedPlace>,
+    /// The channel has lost lines, or was created again: the log's name, and how many of its lines were sent before.
+    lost: Option<(String, u64)>,
 }
 
 impl Repeats {
@@ -23,16 +25,28 @@ impl Repeats {
         let log = begin.log.as_ref().filter(|log| is_csv || has_json_name(log))?;
         let saved = begin.saved.as_ref().map(SavedPlace::repeat_mark);
         let until = saved.as_ref().and_then(|saved| String::from_utf8(saved.read()?.0).ok()?.parse().ok());
+        // After a kill, the place on this machine may be ahead too, by lines that were never sent.
+        let may_have_lost = begin.sequence == 0 || begin.sent.as_ref().is_some_and(SentLog::has_lost);
+        let last = begin.saved.as_ref().filter(|_| may_have_lost).and_then(SavedPlace::load);
+        let lost = last.filter(|last| last.sequence > begin.sequence && last.is_continued_in(log));
         Some(Repeats {
+            lost: lost.map(|last| (log.display().to_string(), last.place.line())),
             builder: builder.clone().header(MAY_REPEAT, &log.to_string_lossy()),
             until: until.unwrap_or(0),
             saved,
         })
     }
 
-    /// A file is sent from its first line. It `is_again` if it takes the place of one that was sent.
-    pub(super) fn begin_file(&mut self, is_again: bool) {
-        self.set(if is_again { u64::MAX } else { 0 });
+    /// The next records are those of the file `name`, after so many `lines`. The source `has_sent` records before.
+    pub(super) fn begin_file(&mut self, name: &str, lines: u64, origin: Origin, has_sent: bool) {
+        if let Some((_, sent)) = self.lost.take_if(|(log, _)| log == name) {
+            self.set(sent);
+        } else if self.lost.is_some() {
+            // It was rotated before the log.
+            self.set(u64::MAX);
+        } else if lines == 0 && origin != Origin::Same {
+            self.set(if origin == Origin::Replacement && has_sent { u64::MAX } else { 0 });
+        }
     }
 
     /// The file has no more than these `lines` now. What is appended later is new.

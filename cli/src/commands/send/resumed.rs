@@ -44,7 +44,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             2 => " (1 more file is followed too)".into(),
             count => format!(" ({} more files are followed too)", count - 1),
         };
-        let text = format!("{log} is left to process {pid}, which follows it and its rotations{more}");
+        let text = format!("{log} is left to process {pid}, which follows it and its later rotations{more}");
         let has_others =
             !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
         ensure!(

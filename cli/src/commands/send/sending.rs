@@ -29,7 +29,7 @@ use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
-use crate::input::{Origin, PlaceWhen, Step};
+use crate::input::{PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -293,12 +293,11 @@ impl Sending {
             match step {
                 Step::File { name, lines, table, origin } => {
                     let source = &mut self.sources[at];
-                    if let Some(repeats) =
-                        source.repeats.as_mut().filter(|_| lines == 0 && origin != Origin::Same)
-                    {
-                        let has_sent = source.was_sent || source.sequence > source.skip;
-                        repeats.begin_file(origin == Origin::Replacement && has_sent);
-                    }
+                    let has_sent = source.was_sent || source.sequence > source.skip;
+                    source
+                        .repeats
+                        .iter_mut()
+                        .for_each(|repeats| repeats.begin_file(&name, lines, origin, has_sent));
                     source.table = table.or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
                     if lines == 0 && source.table.is_some() {
@@ -372,10 +371,14 @@ impl Sending {
             self.status
                 .warn("no line has a time as --event-time describes it: all were sent without an event time");
         } else if before + none > 1 {
-            self.status.tell(format_args!(
-                "{} without a valid time: {before} got that of the line before, {none} got none",
-                counted(before + none, self.split.word())
-            ));
+            let lines = counted(before + none, self.split.word());
+            self.status.tell(match (before, none) {
+                (_, 0) => format!("{lines} without a valid time got that of the line before"),
+                (0, _) => format!("{lines} without a valid time got no event time"),
+                _ => format!(
+                    "{lines} without a valid time: {before} got that of the line before, {none} got none"
+                ),
+            });
         }
     }
 

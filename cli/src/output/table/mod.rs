@@ -128,6 +128,7 @@ impl Table {
             connection: &transaction,
             key: &self.key,
             rewrites: self.rewrites,
+            has_decimal_comma: self.has_decimal_comma,
             columns,
             versions: Versions::new(&transaction, &self.versions(), self.by),
             rejects: Rejects::new(&transaction, &self.rejects()),

@@ -16,8 +16,12 @@ use crate::args::field_path::FieldPath;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Empty,
-    /// The ID, if it has one, and the reason.
-    Rejected(Option<String>, String),
+    Rejected {
+        id: Option<String>,
+        why: String,
+        /// The table has a row with that ID.
+        has_row: bool,
+    },
     /// The ID, and what the record means for its row.
     Taken(String, Change),
 }
@@ -28,6 +32,7 @@ pub(super) struct Rows<'a> {
     pub(super) key: &'a FieldPath,
     /// Records that are read again write their rows again: these may be deleted, or have new columns.
     pub(super) rewrites: bool,
+    pub(super) has_decimal_comma: bool,
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
@@ -47,13 +52,13 @@ impl Rows<'_> {
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             _ if payload.is_empty() => Outcome::Empty,
-            Err(why) => Outcome::Rejected(None, why),
+            Err(why) => Outcome::Rejected { id: None, why, has_row: false },
             Ok((id, row)) => {
                 left_out.extend(self.columns.left_out(&row).map(str::to_owned));
                 self.write(id, &Version::new(received, position, &row), &row, received)?
             }
         };
-        if let Outcome::Rejected(id, why) = &outcome {
+        if let Outcome::Rejected { id, why, .. } = &outcome {
             self.rejects.add(received, id.as_deref(), why)?;
         }
         Ok(outcome)
@@ -63,7 +68,7 @@ impl Rows<'_> {
     fn write(&self, id: String, version: &Version, row: &Row<'_>, received: &Received) -> Result<Outcome> {
         let Rows { connection, columns, versions, rejects, .. } = self;
         if let Err(why) = columns.check_id(&id) {
-            return Ok(Outcome::Rejected(Some(id), why));
+            return Ok(Outcome::Rejected { id: Some(id), why, has_row: false });
         }
         let (id, is_there) = columns.find(connection, id)?;
         let kept = versions.current(&id)?;
@@ -76,10 +81,14 @@ impl Rows<'_> {
             _ if change.replaces() => Some((row, before.as_ref())),
             before => before.as_ref().filter(|_| is_rewritten).map(|before| (before, None)),
         };
-        if let Some((row, before)) = written
-            && let Some(why) = self.store(&id, row, before)?
-        {
-            return Ok(Outcome::Rejected(Some(id), why));
+        let refusal = match written {
+            Some((row, before)) => self.store(&id, row, before)?,
+            // An earlier run may have taken its 2.500 for 2.5.
+            None if is_current && self.has_decimal_comma => columns.check(row).err(),
+            None => None,
+        };
+        if let Some(why) = refusal {
+            return Ok(Outcome::Rejected { id: Some(id), why, has_row: is_there });
         }
         versions.add(&id, (version, row), current, &change)?;
         for payload in rejects.remove(received, is_current.then_some(&id))? {
