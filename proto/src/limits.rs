@@ -59,6 +59,8 @@ pub const MAX_FILTER_NODES: usize = 64;
 pub const MAX_FILTER_DEPTH: usize = 8;
 /// Steps of one JSON path in a filter.
 pub const MAX_FILTER_PATH: usize = 16;
+/// Arrays and objects within each other in a payload for which `payload is json` is true.
+pub const MAX_FILTER_JSON_DEPTH: usize = 128;
 /// Elements of one text pattern in a filter.
 pub const MAX_FILTER_PATTERN: usize = 64;
 /// Bytes of a JSON text with escapes that a filter converts to a number or a time, without white space around it.

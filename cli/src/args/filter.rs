@@ -61,6 +61,9 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         _ if text.get(error.at..).is_some_and(|rest| rest.starts_with("=~")) => {
             marked(text, &error, &format!("{error}; for a regular expression, write `matches`"))
         }
+        _ if text.split_at_checked(error.at).is_some_and(is_decimal_comma) => {
+            marked(text, &error, &format!("{error}; write a number with a point, as in 30.5"))
+        }
         _ if text.get(error.at..).is_some_and(|rest| rest.starts_with("not ")) => marked(
             text,
             &error,
@@ -121,6 +124,10 @@ fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
     let (name, after) = rest.split_at(rest.find(|c: char| !c.is_alphanumeric() && !"_.".contains(c))?);
     (name.starts_with(char::is_alphabetic) && after.trim_start().starts_with(['<', '>', '=', '!']))
         .then_some(name)
+}
+
+fn is_decimal_comma((before, rest): (&str, &str)) -> bool {
+    before.ends_with(|c: char| c.is_ascii_digit()) && matches!(rest.as_bytes(), [b',', b'0'..=b'9', ..])
 }
 
 fn is_word(text: &str) -> bool {

@@ -69,14 +69,14 @@ Filter (--filter):
   Letters:     \\w, \\d and \\b know only ASCII: for a word such as Müller, write \\S+
   Lines:       in a record of several lines, (?m)^ is the start of any line, and (?s) lets . match newlines: matches '(?s)ERROR.*Timeout'
   Any case:    FIELD icontains 'error'; FIELD imatches 'err(or)?'
-  Also:        FIELD exists; FIELD in (A, B)
+  Also:        FIELD exists; FIELD in (A, B); payload is json
   Conditions are joined with `and`, `or`, `not` and parentheses.
   Values:      'text', 5 (also matches the text 5), true, null, a time as for --since (yesterday)
   Write numbers without quotes: '28' is compared as text, and matches no JSON number. A number is also compared with text that is one, as in \
 `payload > 30`.
   `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false. So is a comparison of a number with text such as 33,5 or 46 C. Only the latest record is checked for either. To catch such readings too, write `not json.celsius <= 30`.
-  JSON is searched for the field, not validated: a damaged line can match if it begins with {, though %j prints nothing for it. NaN and Infinity are no numbers. Of a field that is there twice, a filter takes the first and %j the last.
+  JSON is searched for the field, not validated: a damaged line can match if it begins with {, though %j prints nothing for it. `not payload is json` finds such lines. NaN and Infinity are no numbers. Of a field that is there twice, a filter takes the first and %j the last.
 
 Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \

@@ -60,6 +60,8 @@ pub(super) enum Node {
     Or(NodeId, NodeId),
     Not(NodeId),
     Exists(Field),
+    /// The payload is valid JSON.
+    IsJson,
     Compare(Field, Order, Literal),
     Text(Field, TextTest),
     /// The field equals one of the [`Node::Item`]s in this range.

@@ -11,6 +11,7 @@ use super::json::{self, Value};
 use super::number::Decimal;
 use super::record_view::View;
 use super::text::Text;
+use super::valid_json::is_json;
 use crate::batch::record::Headers;
 use crate::limits::{MAX_FILTER_CONVERTED, MAX_FILTER_STEPS};
 use crate::rfc3339;
@@ -46,6 +47,7 @@ impl<'r> Evaluation<'_, 'r> {
             Node::Or(a, b) => self.matches(a)? || self.matches(b)?,
             Node::Not(a) => !self.matches(a)?,
             Node::Exists(field) => self.value_of(field, 1)?.is_some(),
+            Node::IsJson => self.value_of(Field::Payload, 1).map(|_| is_json(self.record.payload))?,
             Node::Compare(field, order, literal) => {
                 self.value_of(field, 1)?.is_some_and(|found| self.compare(found, order, literal))
             }

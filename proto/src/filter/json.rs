@@ -22,7 +22,7 @@ pub(super) enum Value<'a> {
 }
 
 /// U+FEFF in UTF-8, with which some programs begin a text.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+pub(super) const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The value at `path`.
 pub(super) fn find<'a>(filter: &Ast, payload: &'a [u8], path: &[Step]) -> Option<Value<'a>> {

@@ -8,6 +8,7 @@
 //! | `lex`, `parse` | from text to a syntax tree (`ast`) |
 //! | `eval` | evaluation of the tree on a record |
 //! | `json` | lookup of one value in a JSON payload |
+//! | `valid_json` | `payload is json` |
 //! | `text`, `number` | comparison of values |
 //! | `regex` | regular expressions |
 //! | [`terms`] | the tests of which a filter consists |
@@ -27,6 +28,7 @@ mod regex;
 pub mod terms;
 mod text;
 mod unknown_value;
+mod valid_json;
 mod whole_payload;
 
 use std::fmt;

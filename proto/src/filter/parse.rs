@@ -152,6 +152,10 @@ impl AstBuilder<'_> {
         if let Some(rest) = keyword(rest, "exists") {
             return Ok((rest, self.node(at, Node::Exists(field))?));
         }
+        if let (Field::Payload, Some(rest)) = (field, keyword(rest, "is")) {
+            let Some(rest) = keyword(rest, "json") else { return expected(after_space(rest), "'json'") };
+            return Ok((rest, self.node(at, Node::IsJson)?));
+        }
         if let Some(rest) = keyword(rest, "in") {
             return self.list(at, field, rest);
         }
@@ -422,6 +426,7 @@ impl Field {
 fn weight_of(node: &Node) -> u64 {
     match node {
         Node::Exists(field) | Node::Compare(field, ..) => field.has_text().into(),
+        Node::IsJson => 1,
         Node::Text(_, test) => passes_of(*test),
         Node::In(field, from, to) => u64::from(field.has_text()) * u64::from(to - from),
         _ => 0,
@@ -433,6 +438,7 @@ fn reads_payload(node: &Node) -> bool {
         Node::Exists(field) | Node::Compare(field, ..) | Node::Text(field, _) | Node::In(field, ..) => {
             matches!(field, Field::Payload | Field::Json(_))
         }
+        Node::IsJson => true,
         _ => false,
     }
 }

@@ -100,6 +100,7 @@ pub(super) fn add(ast: &Ast, node: NodeId, is_negated: bool, terms: &mut Vec<Ter
             }
         }
         Node::Exists(field) | Node::Text(field, _) => push(field, Test::Other),
+        Node::IsJson => push(ast::Field::Payload, Test::Other),
         Node::Item(_) => {}
     }
 }
