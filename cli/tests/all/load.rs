@@ -141,7 +141,7 @@ fn a_mistyped_channel_leaves_nothing_and_a_corrected_field_loads_what_was_reject
     assert!(!dir.path("shop.db").exists());
     assert_says(&dir.run("load orders shop.db --key-field di").code(1), "it has no field di");
     dir.run("load orders shop.db --key-field di").code(1);
-    assert_says(&dir.run(LOAD).success(), "the options have changed");
+    assert_says(&dir.run(LOAD).success(), "1 new");
     assert_eq!((states(&dir), select(&dir, "SELECT body FROM orders_rejects")), ("1".into(), vec![]));
     assert_says(&dir.run("load orders shop.db --key-field item").code(1), "was loaded with --key-field id");
 }
@@ -430,19 +430,29 @@ fn a_version_without_an_event_time_is_not_replaced_by_an_older_one() {
 }
 
 #[test]
-fn dropped_versions_and_rejects_are_filled_again() {
+fn a_field_finds_its_column_in_any_case_and_a_table_of_an_earlier_release_is_loaded_on() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, größe)").unwrap();
-    send(&dir, "orders", &[r#"{"id":1,"GRÖßE":1}"#, "bad"]);
+    send(&dir, "orders", &[r#"{"id":1,"GRÖßE":1}"#]);
     dir.run(LOAD).success();
-    assert_eq!(select(&dir, "SELECT quote(größe) FROM orders"), ["1"]);
-    database(&dir).execute_batch("DROP TABLE orders_versions; DROP TABLE orders_rejects").unwrap();
-    send(&dir, "orders", &[r#"{"id":1}"#]);
+    database(&dir).execute_batch("ALTER TABLE orders_versions RENAME file TO resent_from").unwrap();
+    send(&dir, "orders", &[r#"{"id":2}"#]);
     dir.run(LOAD).success();
-    assert_eq!(
-        select(&dir, "SELECT quote(größe) || orders_rejects.body FROM orders, orders_rejects"),
-        ["NULLbad"]
-    );
+    assert_eq!(select(&dir, "SELECT quote(größe) FROM orders"), ["1", "NULL"]);
+}
+
+#[test]
+fn a_file_that_is_sent_again_and_has_the_current_version_may_change_it_back() {
+    let dir = TestDir::new();
+    let [a, b] = [r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#];
+    send(&dir, "orders", &[a, b]);
+    send(&dir, "orders -H may-repeat=f", &[a, b, a]);
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "1a");
+    send(&dir, "orders", &[b]);
+    send(&dir, "orders -H may-repeat=f", &[a, b, a]);
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "1b");
 }
 
 #[test]
@@ -461,4 +471,31 @@ fn files_that_are_sent_to_a_channel_that_was_lost_undo_no_correction() {
     dir.run("rm orders --yes").success();
     fs::write(dir.path("a.csv"), "id,state\n1,a\n2,a\n").unwrap();
     follow(&dir, "a.csv --csv", "1b 2a");
+}
+
+#[test]
+fn a_deleted_database_gets_the_columns_and_constraints_of_its_table_again() {
+    let dir = TestDir::new();
+    let create =
+        "CREATE TABLE orders (id TEXT, n CHECK (n > 0), body); CREATE UNIQUE INDEX by_id ON orders (id)";
+    database(&dir).execute_batch(create).unwrap();
+    send(&dir, "orders", &[r#"{"id":1,"n":1}"#, r#"{"id":2,"n":0}"#, r#"{"id":3,"n":3}"#]);
+    let mut load = dir.spawn(&format!("{LOAD} --follow"));
+    wait_for_states(&dir, "1 3");
+    fs::remove_file(dir.path("shop.db")).unwrap();
+    load.wait_for_line("restored or deleted");
+    wait_for_states(&dir, "1 3");
+    assert_eq!(select(&dir, "SELECT quote(n) FROM orders"), ["1", "3"]);
+}
+
+#[test]
+fn a_repeat_does_not_remove_the_reject_of_an_ambiguous_number() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n INT)").unwrap();
+    for words in ["orders", "orders -H may-repeat=f"] {
+        send(&dir, words, &[r#"{"id":1,"n":"1.000"}"#]);
+    }
+    dir.run(LOAD).success();
+    dir.run(&format!("{LOAD} --decimal-comma")).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), ["1"]);
 }

@@ -4,12 +4,13 @@
 
 mod report;
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::os::unix::fs::MetadataExt;
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use netchan::{
     ChannelPositions, Error, ErrorKind, Event, Filter, Node, Pattern, PatternReceiver, Received, Start,
     Tokio, parse_pattern,
@@ -88,6 +89,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
         has_decimal_comma: args.decimal_comma,
         rewrites: args.from_start,
         source,
+        schema: RefCell::default(),
     })
 }
 
@@ -131,7 +133,7 @@ impl Loading<'_> {
         let (args, table) = (self.args, self.table);
         let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
         self.report.begin(&saved);
-        let is_first_run = saved.start.is_empty();
+        let (is_first_run, is_new) = (saved.start.is_empty(), !table.source.is_known(&saved));
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {
             let builder = if self.is_local() { args.home.here(true)? } else { args.home.away()? };
@@ -141,12 +143,13 @@ impl Loading<'_> {
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
                 Ok(Ended::Done) => {
-                    let is_all_rejected = is_first_run && self.report.has_only_rejects();
-                    ensure!(
-                        !is_all_rejected && !self.unlocked(|| table.has_only_rejects()).await?,
-                        "no row is loaded, since all records are in {}: check --key-field, and the columns of the table",
-                        table.rejects()
-                    );
+                    if is_new && self.report.has_only_rejects() {
+                        self.unlocked(|| table.forget(&saved)).await?;
+                        bail!(
+                            "no row is loaded, since all records are in {}: check --key-field and the columns of the table, and send CSV files with --csv",
+                            table.rejects()
+                        );
+                    }
                     if is_first_run && self.filter.is_some() {
                         self.report.filtered();
                     }

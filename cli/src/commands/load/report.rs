@@ -46,7 +46,7 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn begin(&self, saved: &Saved) {
-        if saved.start.is_empty() && !saved.others.is_empty() {
+        if saved.start.is_empty() && !saved.other_keys.is_empty() {
             self.status.tell(format_args!(
                 "{}: beginning with the first record, since the options have changed; the rows of earlier runs stay",
                 self.target

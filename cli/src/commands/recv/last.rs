@@ -151,9 +151,10 @@ pub(super) async fn find_by_key(
 /// sensor each, which need none.
 fn mention_keyless(newest: &ByKey, ends: &ChannelPositions, target: &str, status: Status) {
     if !newest.is_empty() && newest.keys().all(|(_, key)| key.is_none()) {
-        return status.warn(format_args!(
-            "{target}: no record has a key, so that --each-key gives only the newest record of a channel. Send with --key-field"
-        ));
+        let text = format!(
+            "{target}: no record has a key, so that --each-key gives only the newest record of a channel. If several sensors share one, send with --key-field"
+        );
+        return if Pattern::is_meant(target) { status.tell(text) } else { status.warn(text) };
     }
     for ((channel, _), (keyless, _)) in newest.iter().filter(|((_, key), _)| key.is_none()) {
         let mut others =

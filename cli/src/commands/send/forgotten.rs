@@ -41,20 +41,22 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
 /// Saves the options of `--follow` for each log, or compares those of `--resume` with them. Blocks.
 ///
 /// # Errors
-/// `--resume` lacks one. The next run is not refused.
+/// `--resume` lacks one. The same command is not refused again.
 pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -> Result<()> {
     let (given, mut refusal) = (given(args), None);
     for log in begins.iter().filter_map(|begin| begin.rotated_from.as_ref().or(begin.log.as_ref())) {
         let Some(saved) = saved_place(log, args, target).map(|place| place.follower_options()) else {
             continue;
         };
-        let before = read(&saved);
-        let missing = missing(&before, &given);
-        if !args.follow && !missing.is_empty() {
+        // The second line has the options of the last `--resume` that was refused.
+        let (text, own) = (read(&saved), given.join(" "));
+        let (followed, refused) = text.split_once('\n').map_or((&*text, None), |(one, two)| (one, Some(two)));
+        let missing = missing(followed, &given);
+        if args.follow && followed != own {
+            Dropped { saved, options: own }.save();
+        } else if !missing.is_empty() && refused != Some(&own) {
             refusal.get_or_insert((log, missing.join(" and ")));
-        }
-        if !missing.is_empty() || args.follow && before != given.join(" ") {
-            Dropped { saved, options: given.join(" ") }.save();
+            Dropped { saved, options: format!("{followed}\n{own}") }.save();
         }
     }
     if let Some((log, missing)) = refusal.filter(|_| !args.from_start) {

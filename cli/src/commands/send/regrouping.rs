@@ -133,9 +133,11 @@ impl Continuing<'_> {
                 true => sent.has_nothing_of(file) && !is_copy_of(file, &log.path),
                 false => sent.lacks(file),
             };
-            if let Some(file) = log.rotated.iter().find(is_left_out) {
+            let is_sent_alone =
+                |file: &Path| sent.others().iter().any(|list| list.has_all_of(file, &self.options));
+            if let Some(file) = log.rotated.iter().filter(is_left_out).find(|file| !is_sent_alone(file)) {
                 self.options.status.tell(format_args!(
-                    "{} is not sent: it has the name of a rotation of {}, but none of its lines was sent as a part of that. To add it, give it alone with --resume",
+                    "{} is not sent: it has the name of a rotation of {}, but earlier runs have gone past it. To add its lines, give it alone with --resume",
                     file.display(),
                     log.path.display()
                 ));

@@ -15,8 +15,8 @@ pub(super) struct Repeats {
     until: u64,
     /// Keeps `until` for the next run.
     saved: Option<SavedPlace>,
-    /// The channel has lost lines, or was created again: the log's name, and how many of its lines were sent before.
-    lost: Option<(String, u64)>,
+    /// The channel has lost lines, or was created again: the log's name, and how many of its lines were sent before, if that is known.
+    lost: Option<(String, Option<u64>)>,
 }
 
 impl Repeats {
@@ -28,9 +28,11 @@ impl Repeats {
         // After a kill, the place on this machine may be ahead too, by lines that were never sent.
         let may_have_lost = begin.sequence == 0 || begin.sent.as_ref().is_some_and(SentLog::has_lost);
         let last = begin.saved.as_ref().filter(|_| may_have_lost).and_then(SavedPlace::load);
-        let lost = last.filter(|last| last.sequence > begin.sequence && last.is_continued_in(log));
+        let lost = last.filter(|last| last.sequence > begin.sequence);
         Some(Repeats {
-            lost: lost.map(|last| (log.display().to_string(), last.place.line())),
+            lost: lost.map(|last| {
+                (log.display().to_string(), last.is_continued_in(log).then(|| last.place.line()))
+            }),
             builder: builder.clone().header(MAY_REPEAT, &log.to_string_lossy()),
             until: until.unwrap_or(0),
             saved,
@@ -40,7 +42,7 @@ impl Repeats {
     /// The next records are those of the file `name`, after so many `lines`. The source `has_sent` records before.
     pub(super) fn begin_file(&mut self, name: &str, lines: u64, origin: Origin, has_sent: bool) {
         if let Some((_, sent)) = self.lost.take_if(|(log, _)| log == name) {
-            self.set(sent);
+            self.set(sent.unwrap_or(if origin == Origin::Rotation { 0 } else { u64::MAX }));
         } else if self.lost.is_some() {
             // It was rotated before the log.
             self.set(u64::MAX);

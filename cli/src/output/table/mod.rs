@@ -13,6 +13,7 @@ mod row;
 mod rows;
 mod versions;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(crate) struct Table {
     /// Records that are read again write their rows again.
     pub(crate) rewrites: bool,
     pub(crate) source: Source,
+    /// The statements that have created the table and its indexes, as last seen. They create it again if it is dropped.
+    pub(crate) schema: RefCell<Option<String>>,
 }
 
 /// The result of a transaction.
@@ -81,19 +84,23 @@ impl Table {
 
     /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
     fn check_key(&self, connection: &Connection, saved: &Saved) -> Result<()> {
-        let own = positions::key_option(&self.source.options);
-        if self.rewrites || !saved.start.is_empty() || saved.others.iter().any(|(key, _)| key == own) {
-            return Ok(());
-        }
-        let versions = Versions::new(connection, &self.versions(), self.by);
-        for (key, log) in saved.others.iter().rev() {
+        if let Some(key) = saved.other_keys.last().filter(|_| !self.rewrites && !self.source.is_known(saved))
+        {
             ensure!(
-                !versions.has_any_of(*log)?,
+                !connection.prepare(&format!("SELECT 1 FROM {}", quoted(&self.name)))?.exists([])?,
                 "the table {} was loaded with {key}: give that again, or choose another table with --table. --from-start would add rows by the new field",
                 self.name
             );
         }
         Ok(())
+    }
+
+    /// Forgets the `saved` positions, so that the next run is a first one again.
+    ///
+    /// # Errors
+    /// The database cannot be written, or [is locked](is_locked).
+    pub(crate) fn forget(&self, saved: &Saved) -> Result<()> {
+        self.source.forget(&self.connect(OpenFlags::empty())?, &self.name, saved)
     }
 
     /// Returns whether the database still has the tables, and these positions.
@@ -145,23 +152,6 @@ impl Table {
         Ok(Some(loaded))
     }
 
-    /// Returns whether there are rejected records, and no other has ever come.
-    ///
-    /// # Errors
-    /// The database cannot be read, or [is locked](is_locked).
-    pub(crate) fn has_only_rejects(&self) -> Result<bool> {
-        if !self.database.exists() {
-            return Ok(false);
-        }
-        let (connection, rejects, versions) =
-            (self.connect(OpenFlags::empty())?, quoted(&self.rejects()), quoted(&self.versions()));
-        let query = format!(
-            "SELECT 1 FROM {rejects} WHERE NOT EXISTS (SELECT 1 FROM {versions}) AND NOT EXISTS (SELECT 1 FROM {})",
-            quoted(&self.name)
-        );
-        Ok(self.is_prepared(&connection)? && connection.prepare(&query)?.exists([])?)
-    }
-
     /// The name of the table of rejected records.
     pub(crate) fn rejects(&self) -> String {
         format!("{}_rejects", self.name)
@@ -188,6 +178,10 @@ impl Table {
         if !self.is_prepared(&transaction)? {
             self.create(&transaction)?;
         }
+        let query = "SELECT group_concat(sql, char(10) || ';') FROM sqlite_schema
+            WHERE tbl_name = ?1 COLLATE NOCASE AND type IN ('table', 'index') AND name != ?2 COLLATE NOCASE";
+        self.schema.replace(transaction.query_row(query, [&self.name, &mark(&self.name)], |row| row.get(0))?);
+        Versions::upgrade(&transaction, &self.versions())?;
         let columns = Columns::read(&transaction, self)?;
         let saved = self.source.read(&transaction, &self.name)?;
         Ok((transaction, columns, saved))
@@ -224,7 +218,6 @@ impl Table {
             if !transaction.table_exists(None::<&str>, name.as_str())? {
                 transaction.execute(&format!("CREATE TABLE {} ({columns})", quoted(name)), [])?;
                 set_mark(name, index, "")?;
-                positions::forget_all(transaction, &self.name)?;
             }
             let is_own = Table::is_marked(transaction, name)?
                 && transaction.column_exists(None::<&str>, name.as_str(), "offset")?;
@@ -237,8 +230,13 @@ impl Table {
             return Ok(());
         }
         // It is new, and may lack any row.
-        transaction
-            .execute(&format!("CREATE TABLE IF NOT EXISTS {table} (id TEXT PRIMARY KEY, body TEXT)"), [])?;
+        if !transaction.table_exists(None::<&str>, self.name.as_str())? {
+            let plain = format!("CREATE TABLE {table} (id TEXT PRIMARY KEY, body TEXT)");
+            // A table that was renamed has taken the names of its indexes along.
+            let schema =
+                self.schema.borrow().as_ref().map(|sql| sql.replace(" INDEX ", " INDEX IF NOT EXISTS "));
+            transaction.execute_batch(&schema.unwrap_or(plain))?;
+        }
         positions::forget_all(transaction, &self.name)?;
         transaction.execute_batch(&format!(
             "DELETE FROM {}; DELETE FROM {}",

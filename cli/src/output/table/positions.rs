@@ -1,7 +1,7 @@
 //! The table `netchan_positions`: how far each channel is loaded into each table.
 
 use anyhow::{Context, Result};
-use netchan::{ChannelName, ChannelPositions, LogId, Pattern, Position};
+use netchan::{ChannelName, ChannelPositions, Pattern, Position};
 use rusqlite::Connection;
 
 pub(super) const TABLE: &str = "netchan_positions";
@@ -24,8 +24,8 @@ pub(crate) struct Saved {
     /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
     /// and if it is not, the position is of another log, and receiving begins with the first record.
     pub(crate) start: ChannelPositions,
-    /// Positions that are not for this command: their `--key-field FIELD`, and their log.
-    pub(crate) others: Vec<(String, LogId)>,
+    /// Positions that are not for this command: the `--key-field FIELD` of each.
+    pub(crate) other_keys: Vec<String>,
 }
 
 impl Saved {
@@ -41,7 +41,7 @@ impl Saved {
 }
 
 /// The `--key-field FIELD` of the options of a source.
-pub(super) fn key_option(options: &str) -> &str {
+fn key_option(options: &str) -> &str {
     options.split(" --").next().unwrap_or_default()
 }
 
@@ -59,6 +59,22 @@ pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
 }
 
 impl Source {
+    /// Returns whether these channels were read before by the same field, with any other options.
+    pub(crate) fn is_known(&self, saved: &Saved) -> bool {
+        !saved.start.is_empty() || saved.other_keys.iter().any(|key| key == key_option(&self.options))
+    }
+
+    /// Deletes the positions that this source has `saved`.
+    pub(super) fn forget(&self, connection: &Connection, table: &str, saved: &Saved) -> Result<()> {
+        let mut delete = connection.prepare(
+            "DELETE FROM netchan_positions WHERE (name, node, channel, options) = (?1, ?2, ?3, ?4)",
+        )?;
+        for (channel, _) in saved.own.iter() {
+            delete.execute([table, &self.node, channel.as_str(), &self.options])?;
+        }
+        Ok(())
+    }
+
     pub(super) fn read(&self, connection: &Connection, table: &str) -> Result<Saved> {
         // The last one of a channel counts: its own, or else the one that was saved last.
         let query = "SELECT channel, position, node = ?2, options FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
@@ -78,7 +94,7 @@ impl Source {
             }
             let options: String = row.get(3)?;
             if options != self.options {
-                saved.others.push((key_option(&options).to_owned(), position.log));
+                saved.other_keys.push(key_option(&options).to_owned());
                 continue;
             }
             if row.get(2)? {

@@ -84,7 +84,11 @@ impl Rows<'_> {
         let refusal = match written {
             Some((row, before)) => self.store(&id, row, before)?,
             // An earlier run may have taken its 2.500 for 2.5.
-            None if is_current && self.has_decimal_comma => columns.check(row).err(),
+            None if self.has_decimal_comma
+                && before.as_ref().is_some_and(|now| row.differences(now).is_empty()) =>
+            {
+                columns.check(row).err()
+            }
             None => None,
         };
         if let Some(why) = refusal {

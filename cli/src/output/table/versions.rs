@@ -1,7 +1,7 @@
 //! The versions of each row, by which a correction is told from a record that is sent or read again.
 
 use anyhow::Result;
-use netchan::{LogId, Position, Received};
+use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::Row;
@@ -165,6 +165,14 @@ impl<'a> Versions<'a> {
                 event_time
             ])?;
         }
+        if *may_repeat && !change.replaces() {
+            // The file has the current version, so that it is no correction from elsewhere, unless it has changed the row back.
+            let update = format!(
+                "UPDATE {table} SET file = ?2 WHERE id = ?1 AND is_current = 1 AND checksum = ?3 AND file IS NULL
+                AND NOT EXISTS (SELECT 1 FROM {table} WHERE id = ?1 AND is_current = 0 AND checksum = ?3)"
+            );
+            connection.prepare_cached(&update)?.execute(params![id, file, row.checksum()])?;
+        }
         if !is_known {
             let insert = format!(
                 "INSERT INTO {table} (id, body, is_current, file, log, \"offset\", time, event_time, checksum) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"
@@ -184,10 +192,12 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
-    /// Returns whether a record of this log has become a version.
-    pub(super) fn has_any_of(&self, log: LogId) -> Result<bool> {
-        let query = format!("SELECT 1 FROM {} WHERE log = ?1", self.table);
-        Ok(self.connection.prepare_cached(&query)?.exists([log.to_string()])?)
+    /// Gives a table of an earlier release the columns of this one.
+    pub(super) fn upgrade(connection: &Connection, name: &str) -> Result<()> {
+        if connection.column_exists(None::<&str>, name, "resent_from")? {
+            connection.execute(&format!("ALTER TABLE {} RENAME resent_from TO file", quoted(name)), [])?;
+        }
+        Ok(())
     }
 
     /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.
