@@ -623,7 +623,7 @@ fn a_search_that_finds_nothing_names_the_likely_mistake_in_its_expression() {
 fn slips_with_keys_and_seconds_are_named() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x -K :", b"cellar:45\nattic:21\n").success();
-    assert_says(&dir.run("recv x --current --no-follow").success().stderr, &["x: it has several keys"]);
+    assert_says(&dir.run("recv x --current --no-follow").success().stderr, &["x: there are several keys"]);
     assert_says(&dir.run("send x --event-time %Y-%m-%dT%H:%M:%s").code(2).stderr, &["%S the second"]);
 }
 
@@ -631,7 +631,10 @@ fn slips_with_keys_and_seconds_are_named() {
 fn a_pattern_names_channels_with_several_keys_and_a_limit_that_nothing_reaches_needs_no_advice() {
     let dir = TestDir::new();
     dir.run_with_stdin("send s/all --key-field s", b"{\"s\":1,\"v\":5}\n{\"s\":2,\"v\":2}\n").success();
-    assert_says(&dir.run("recv s/* --current --no-follow").success().stderr, &["s/all: it has several keys"]);
+    assert_says(
+        &dir.run("recv s/* --current --no-follow").success().stderr,
+        &["s/all: there are several keys"],
+    );
     assert_eq!(dir.run("recv s/all --from earliest --no-follow --filter json.v>9").success().stderr, "");
 }
 
@@ -883,4 +886,15 @@ fn a_stray_record_before_a_damaged_one_makes_no_field_look_misspelt() {
         |field| dir.run(&format!("recv x --from earliest --no-follow --filter json.{field}>30")).stderr;
     assert!(!said("celsius").contains("Did you mean"));
     assert_says(&said("celcius"), &["the latest JSON record has no field celcius"]);
+}
+
+#[test]
+fn an_alert_on_many_channels_names_the_one_that_lacks_its_field() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/odd", b"{\"celcius\":90}\n").success();
+    for number in 0..9 {
+        dir.run_with_stdin(&format!("send s/t{number}"), b"{\"celsius\":20}\n").success();
+    }
+    dir.spawn("recv s/* --filter json.celsius>30")
+        .wait_for_line("s/odd: the latest record has no field celsius");
 }

@@ -251,7 +251,7 @@ fn the_last_record_wins_in_a_channel_that_is_created_again_and_among_several_cha
     let dir = TestDir::new();
     let (a, b) = (r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#);
     for (words, line, expected) in
-        [("", a, "1a"), ("-H file=f", b, "1b"), ("", a, "1a"), ("-H file=f", b, "1b")]
+        [("", a, "1a"), ("-H file=f", b, "1b"), ("", a, "1a"), ("-H file=g", b, "1b")]
     {
         send(&dir, &format!("orders {words}"), &[line]);
         dir.run(LOAD).success();
@@ -498,4 +498,37 @@ fn a_repeat_does_not_remove_the_reject_of_an_ambiguous_number() {
     dir.run(LOAD).success();
     dir.run(&format!("{LOAD} --decimal-comma")).success();
     assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), ["1"]);
+}
+
+#[test]
+fn a_run_reads_all_records_again_after_one_with_another_clock() {
+    let dir = TestDir::new();
+    send(
+        &dir,
+        "orders --event-time t",
+        &[r#"{"id":1,"state":"new","t":1700000005}"#, r#"{"id":1,"state":"old","t":1700000001}"#],
+    );
+    for (options, expected) in [("--by event-time", "1new"), ("", "1old"), ("--by event-time", "1new")] {
+        dir.run(&format!("{LOAD} {options}")).success();
+        assert_eq!(states(&dir), expected);
+    }
+    assert_eq!(dir.run(&format!("{LOAD} --by event-time")).success().stderr, "");
+}
+
+#[test]
+fn a_named_file_that_comes_again_in_a_new_channel_undoes_no_correction() {
+    let dir = TestDir::new();
+    let export = || send(&dir, "orders -H file=a.csv", &[r#"{"id":1,"state":"a"}"#]);
+    let loaded = |options| {
+        dir.run(&format!("{LOAD} {options}")).success();
+        states(&dir)
+    };
+    export();
+    send(&dir, "orders", &[r#"{"id":1,"state":"b"}"#]);
+    assert_eq!(loaded(""), "1b");
+    dir.run("rm orders --yes").success();
+    export();
+    assert_eq!([loaded(""), loaded("--from-start")], ["1b", "1b"]);
+    export();
+    assert_eq!(loaded(""), "1a");
 }

@@ -314,7 +314,7 @@ fn a_sender_that_was_suspended_says_that_rotated_files_may_be_lost() {
     let mut sender = follow(&dir, "a.log");
     wait_for(&dir, "1");
     sender.signal("STOP");
-    run(&dir, "sleep 1.5; echo 3 >a.log.1; echo 4 >new; mv new a.log");
+    run(&dir, "echo 3 >a.log.1; echo 4 >new; mv new a.log");
     sender.signal("CONT");
     sender.wait_for_line("while this command was suspended");
     wait_for(&dir, "1 3 4");

@@ -24,7 +24,7 @@ use crate::connect::existing;
 use crate::connect::partitions::infos;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL, no_answer};
 use crate::exit::Exit;
-use crate::output::table::{Saved, Source, Table, is_locked};
+use crate::output::table::{BY_EVENT_TIME, Saved, Source, Table, is_locked};
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -77,7 +77,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
     };
     let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
     options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
-    options.extend((args.by == Some(args::By::EventTime)).then_some(" --by event-time"));
+    options.extend((args.by == Some(args::By::EventTime)).then_some(BY_EVENT_TIME));
     options.extend(args.decimal_comma.then_some(" --decimal-comma"));
     let source =
         Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
@@ -120,7 +120,7 @@ struct Loading<'a> {
     /// The target, or the pattern of its partitions.
     channels: String,
     follows: bool,
-    /// `--from-start` was given, and no position is saved yet.
+    /// The saved positions do not count, and no new one is saved yet.
     is_from_start: bool,
     report: Report<'a>,
     stop: Stop,
@@ -133,6 +133,7 @@ impl Loading<'_> {
         let (args, table) = (self.args, self.table);
         let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
         self.report.begin(&saved);
+        self.is_from_start |= saved.is_outdated;
         let (is_first_run, is_new) = (saved.start.is_empty(), !table.source.is_known(&saved));
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {

@@ -46,9 +46,9 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn begin(&self, saved: &Saved) {
-        if saved.start.is_empty() && !saved.other_keys.is_empty() {
+        if saved.is_outdated || saved.start.is_empty() && !saved.other_keys.is_empty() {
             self.status.tell(format_args!(
-                "{}: beginning with the first record, since the options have changed; the rows of earlier runs stay",
+                "{}: the options have changed, so that this run is to begin with the first record; the rows of earlier runs stay",
                 self.target
             ));
         }

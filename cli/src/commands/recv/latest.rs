@@ -1,7 +1,6 @@
 //! Looks at the latest records of the channels, to say why a command may not find what was meant. [`misspelt`](super::misspelt) and
 //! [`current`](super::current) know the reasons.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use crate::terminal::status::Status;
 /// Between looks at a channel without records.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
-/// Channels of a pattern that are looked at without `--current`, and that a message names.
+/// Channels of a pattern whose earlier records are looked at, and that a message names.
 const MAX_CHANNELS: usize = 8;
 /// Shorter names of channels are one letter apart on purpose.
 const MIN_NAME: usize = 4;
@@ -77,6 +76,7 @@ pub(super) async fn mention(
         }
     }
     let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
+    let mut seen = BTreeSet::new();
     for (channel, record) in &latest {
         let mut hints = if is_terse { names.misspelt(record) } else { names.hints(record) };
         if args.current && !is_terse {
@@ -98,8 +98,7 @@ pub(super) async fn mention(
                 format!("the latest record is no {what}, so that the comparison of {field} is false")
             }));
         }
-        let is_earlier =
-            is_json(record) && latest.iter().any(|(other, last)| other == channel && !is_json(last));
+        let is_earlier = !seen.insert(channel);
         for hint in hints {
             let hint = if is_earlier { hint.replace("latest record", "latest JSON record") } else { hint };
             let channels = channels_of.entry(hint).or_default();
@@ -165,7 +164,7 @@ async fn recent_hints(node: &Node, target: &str, latest: &[(String, Record)]) ->
     for (channel, record) in likely.into_iter().chain(others).take(MAX_CHANNELS) {
         let name = if Pattern::is_meant(target) { at_node_of(target, channel) } else { target.to_owned() };
         if has_other_key(node, &name, record.key().map(|key| &**key)).await.is_ok_and(|has| has) {
-            let hint = "it has several keys, and --current gives only its newest record: --each-key gives that of each key";
+            let hint = "there are several keys, and --current gives only the newest record of a channel: --each-key gives that of each key";
             found.push((hint, channel.clone()));
         }
         if may_be_cut(record)
@@ -242,8 +241,8 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
     }
 }
 
-/// Adds the last record of the channel, or of those that match and got one most recently. `--current` asks about each one.
-/// With `json_names`, one that is no JSON is followed by a recent one that is, and has these names if any has.
+/// Adds the last record of each channel. With `json_names`, some that are no JSON are followed by a recent one that is, and has these names
+/// if any has.
 async fn add_latest(
     node: &Node,
     args: &args::Recv,
@@ -251,7 +250,7 @@ async fn add_latest(
     latest: &mut Vec<(String, Record)>,
 ) -> Option<()> {
     let target = args.target.as_str();
-    if args.current && Pattern::is_meant(target) {
+    if Pattern::is_meant(target) {
         let mut all = node.receiver_of(target).from(Start::Last(1)).follow(false).open().await.ok()?;
         let mut seen = BTreeSet::new();
         while let Some(Received { channel, record }) = all.recv().await.ok()? {
@@ -259,22 +258,19 @@ async fn add_latest(
                 latest.push((channel.to_string(), record));
             }
         }
-        return Some(());
+    } else {
+        let name = target.trim_start_matches("./");
+        latest.extend(
+            last_records(node, target, 1).await.ok()?.into_iter().map(|record| (name.to_owned(), record)),
+        );
     }
-    let mut names = vec![target.to_owned()];
-    if Pattern::is_meant(target) {
-        let mut channels = node.channels(target).await.ok()?;
-        channels.sort_by_key(|info| Reverse(info.last_time));
-        names =
-            channels.iter().take(MAX_CHANNELS).map(|info| at_node_of(target, info.name.as_str())).collect();
-    }
-    for name in names {
-        let mut last = last_records(node, &name, 1).await.unwrap_or_default();
-        if let Some(names) = json_names.filter(|_| !args.current && last.iter().any(|last| !is_json(last))) {
-            let recent = last_records(node, &name, RECENT).await.unwrap_or_default().into_iter();
-            last.extend(recent.filter(is_json).max_by_key(|record| names.hints(record).is_empty()));
-        }
-        latest.extend(last.into_iter().map(|record| (name.trim_start_matches("./").to_owned(), record)));
+    let names = json_names.filter(|_| !args.current)?;
+    let others = latest.iter().filter(|(_, record)| !is_json(record)).map(|(channel, _)| channel.clone());
+    for channel in others.take(MAX_CHANNELS).collect::<Vec<_>>() {
+        let name = if Pattern::is_meant(target) { at_node_of(target, &channel) } else { target.to_owned() };
+        let recent = last_records(node, &name, RECENT).await.unwrap_or_default().into_iter();
+        let best = recent.filter(is_json).max_by_key(|record| names.hints(record).is_empty());
+        latest.extend(best.map(|record| (channel, record)));
     }
     Some(())
 }

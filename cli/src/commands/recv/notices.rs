@@ -56,7 +56,8 @@ pub(super) fn mention_read(args: &args::Recv, status: Status) {
     let reads =
         |command| Regex::new(r"(^|;|&&|\bwhile)\s*(IFS=\S*\s+)?read\s").is_ok_and(|it| it.is_match(command));
     if args.format.is_none() && !args.json && args.exec.as_deref().is_some_and(reads) {
-        status.warn("`read` will fail, since a record has no newline: add --format '%s\\n', or use $(cat)");
+        status
+            .warn("`read` exits with 1, since a record has no newline: add --format '%s\\n', or use $(cat)");
     }
 }
 

@@ -260,7 +260,7 @@ impl Tail {
             self.options.status.warn_often(
                 "replaced",
                 format_args!(
-                    "{}. If it is an edited version, its lines are in the channel twice. If it was rotated, keep rotated files beside it (no `olddir`)",
+                    "{}. If it is an edited version, its lines are in the channel twice. If it was rotated, lines may be missing: keep rotated files beside it (no `olddir`)",
                     replaced(&self.path)
                 ),
             );

@@ -173,6 +173,12 @@ impl History {
         files.len() > 1 && files[1..].iter().all(|seen| !seen.is_after_pause)
     }
 
+    /// Returns whether a file was seen only while it was empty, after the last one that was read and before the present log.
+    pub(super) fn has_blank(&self) -> bool {
+        let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!(&files[..], [_, between @ .., _] if between.iter().any(|seen| seen.head.0 == 0))
+    }
+
     /// Returns whether the file was seen while it was the log.
     pub(super) fn has_seen(&self, content: &Content) -> bool {
         let files = self.0.lock().unwrap_or_else(PoisonError::into_inner);

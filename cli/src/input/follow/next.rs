@@ -33,7 +33,11 @@ impl Tail {
         let is_after_deleted =
             self.current.as_ref().is_some_and(|last| last.is_gone() && last.content.id != file.content.id);
         // It may have got its lines just before it was rotated, or be an export that is only named like a rotation.
-        let is_unseen = || !(self.history.has_seen(&file.content) || self.history.is_complete(&self.path));
+        let is_explained = || {
+            self.history.is_complete(&self.path)
+                && (self.history.has_blank() || rows::is_export(&self.path, &self.options))
+        };
+        let is_unseen = || !self.history.has_seen(&file.content) && !is_explained();
         let was_log = self.upcoming.as_ref().is_some_and(|log| log.id == file.content.id);
         if is_after_deleted && !is_log && !was_log && !file.head.is_empty() && is_unseen() {
             out(Step::Lost(format!(

@@ -23,7 +23,7 @@ use netchan::{ChannelPositions, Offset, Received};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
-pub(crate) use self::positions::{Saved, Source};
+pub(crate) use self::positions::{BY_EVENT_TIME, Saved, Source};
 use self::rejects::Rejects;
 pub(crate) use self::rows::Outcome;
 use self::rows::Rows;

@@ -6,6 +6,9 @@ use rusqlite::Connection;
 
 pub(super) const TABLE: &str = "netchan_positions";
 
+/// The part of [`Source::options`] that stands for `--by event-time`.
+pub(crate) const BY_EVENT_TIME: &str = " --by event-time";
+
 /// The channels that a command loads, and how it selects their records.
 #[derive(Debug)]
 pub(crate) struct Source {
@@ -26,6 +29,8 @@ pub(crate) struct Saved {
     pub(crate) start: ChannelPositions,
     /// Positions that are not for this command: the `--key-field FIELD` of each.
     pub(crate) other_keys: Vec<String>,
+    /// A later run has chosen versions by the other clock, so that the records must be read again.
+    pub(crate) is_outdated: bool,
 }
 
 impl Saved {
@@ -94,6 +99,8 @@ impl Source {
             }
             let options: String = row.get(3)?;
             if options != self.options {
+                saved.is_outdated |= saved.own.get(&channel).is_some()
+                    && options.replace(BY_EVENT_TIME, "") == self.options.replace(BY_EVENT_TIME, "");
                 saved.other_keys.push(key_option(&options).to_owned());
                 continue;
             }
@@ -116,7 +123,7 @@ impl Source {
         let mut insert =
             connection.prepare("INSERT OR REPLACE INTO netchan_positions VALUES (?1, ?2, ?3, ?4, ?5)")?;
         for (channel, position) in
-            positions.iter().filter(|(channel, at)| saved.own.get(channel) != Some(**at))
+            positions.iter().filter(|(channel, at)| saved.is_outdated || saved.own.get(channel) != Some(**at))
         {
             insert.execute([table, &self.node, channel.as_str(), &self.options, &position.to_string()])?;
         }

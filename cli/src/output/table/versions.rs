@@ -12,6 +12,10 @@ use crate::input::MAY_REPEAT;
 /// Earlier versions of an ID that are searched for one with other columns.
 const MAX_COMPARED: usize = 64;
 
+/// Selects the earlier versions of an ID with a checksum and a file that have come by another log, or from this very offset.
+const REPLAYED: &str =
+    "id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND (log != ?4 OR \"offset\" = ?5)";
+
 /// What a record means for the row of its ID.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
@@ -122,7 +126,7 @@ impl<'a> Versions<'a> {
             return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
         // A file that the current version is from has the last word.
-        let may_be_old = version.may_repeat && version.file != current.file;
+        let may_be_old = version.file != current.file && (version.may_repeat || self.is_replayed(id, new)?);
         if by == By::Time
             && may_be_old
             && (self.has(id, new)? || !row.agrees_with(before) && self.has_like(id, row)?)
@@ -165,6 +169,11 @@ impl<'a> Versions<'a> {
                 event_time
             ])?;
         }
+        if !may_repeat && *change == Change::Superseded {
+            // If it comes once more, that is meant.
+            let update = format!("UPDATE {table} SET (log, \"offset\") = (?4, ?5) WHERE {REPLAYED}");
+            connection.prepare_cached(&update)?.execute(params![id, row.checksum(), file, log, offset])?;
+        }
         if *may_repeat && !change.replaces() {
             // The file has the current version, so that it is no correction from elsewhere, unless it has changed the row back.
             let update = format!(
@@ -198,6 +207,14 @@ impl<'a> Versions<'a> {
             connection.execute(&format!("ALTER TABLE {} RENAME resent_from TO file", quoted(name)), [])?;
         }
         Ok(())
+    }
+
+    /// Returns whether the version has come from the same file before the channel was created again. A sender that has lost its data
+    /// directory cannot know that it repeats itself.
+    fn is_replayed(&self, id: &str, (Version { file, log, offset, .. }, row): Parsed<'_>) -> Result<bool> {
+        let mut statement =
+            self.connection.prepare_cached(&format!("SELECT 1 FROM {} WHERE {REPLAYED}", self.table))?;
+        Ok(statement.exists(params![id, row.checksum(), file, log, offset])?)
     }
 
     /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.
