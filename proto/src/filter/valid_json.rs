@@ -1,4 +1,6 @@
 //! Checks that a payload is one JSON text (RFC 8259), in one pass and without allocating.
+//!
+//! It is to find damage, so it accepts what working programs write: NaN and Infinity, and strings in other encodings than UTF-8.
 
 use super::json::BYTE_ORDER_MARK;
 use super::number::Decimal;
@@ -7,7 +9,7 @@ use crate::limits::MAX_FILTER_JSON_DEPTH;
 /// Returns whether `payload` is JSON that is nested at most [`MAX_FILTER_JSON_DEPTH`] deep.
 pub(super) fn is_json(payload: &[u8]) -> bool {
     let text = payload.strip_prefix(BYTE_ORDER_MARK).unwrap_or(payload);
-    str::from_utf8(text).is_ok() && after_value(text, 0).is_some_and(|rest| after_space(rest).is_empty())
+    after_value(text, 0).is_some_and(|rest| after_space(rest).is_empty())
 }
 
 /// What follows the value at the start of `text`, which is within `depth` arrays and objects.
@@ -24,9 +26,17 @@ fn after_value(text: &[u8], depth: usize) -> Option<&[u8]> {
             let len =
                 text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
             let (word, rest) = text.split_at(len);
-            (matches!(word, b"true" | b"false" | b"null") || Decimal::parse(word).is_some()).then_some(rest)
+            (matches!(word, b"true" | b"false" | b"null")
+                || Decimal::parse(word).is_some()
+                || is_not_finite(word))
+            .then_some(rest)
         }
     }
+}
+
+fn is_not_finite(word: &[u8]) -> bool {
+    let word = word.strip_prefix(b"-").unwrap_or(word);
+    ["nan", "inf", "infinity"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// What follows the items of an array or the members of an object, and the bracket at their `end`.
@@ -86,8 +96,7 @@ mod tests {
                 texts.extend([after, &after[1..]].map(|after| [before, &[byte], after].concat()));
             }
             for text in texts {
-                let expected =
-                    str::from_utf8(&text).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+                let expected = serde_json::from_str::<IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
                 assert_eq!(is_json(&text), expected, "{}", text.escape_ascii());
             }
         }
