@@ -85,7 +85,7 @@ Examples:
 
 /// Delete a channel and all its records
 ///
-/// A program that sends to it creates it again: `send --follow` and `--resume` then send their files from the first line. To remove the
+/// A running `send` to it ends with an error. The next one creates it again: `send --follow` and `--resume` then send their files from the first line. To remove the
 /// records alone, so that senders go on where they are, use `netchan truncate CHANNEL --before now`.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = RM_HELP)]

@@ -90,6 +90,8 @@ pub(crate) struct Load {
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled
+    ///
+    /// Each row gets the values of its record again, also where you have edited them. Such rows are named, and count as changed.
     #[arg(long)]
     pub(crate) from_start: bool,
     /// Time to wait for a node or channel that is missing: 30s, 5m

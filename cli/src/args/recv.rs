@@ -231,7 +231,7 @@ pub(crate) struct Recv {
     /// Append to this file instead of stdout; DIR/ gets a file for each channel
     ///
     /// With --position as well, a crash repeats no record: the next run first removes from the file what came after the saved position.
-    /// Records that are sent again after the node was restored from a backup are new ones, and are in the file twice.
+    /// Records that are sent again after the node was restored from a backup are new ones, and are in the file twice. --exec gets them twice too.
     ///
     /// To rotate the file, rename it and send SIGHUP to this command, which then begins a new one. A deleted file is created again.
     ///

@@ -133,6 +133,14 @@ pub(crate) fn at_node(text: String, target: &str) -> String {
 /// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl, or asks for current values of the past.
 pub(crate) fn with_kcat_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
+    if error.kind() == clap::error::ErrorKind::InvalidValue
+        && unknown.starts_with("--count ")
+        && has_option(words, "recv")
+    {
+        let tip = "--count N ends after N records. To count the records, add --no-follow --format %o | wc -l";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+        return error;
+    }
     if error.kind() == clap::error::ErrorKind::ArgumentConflict
         && has_option(words, "--current")
         && has_option(words, "--until")

@@ -898,3 +898,12 @@ fn an_alert_on_many_channels_names_the_one_that_lacks_its_field() {
     dir.spawn("recv s/* --filter json.celsius>30")
         .wait_for_line("s/odd: the latest record has no field celsius");
 }
+
+#[test]
+fn an_empty_search_before_a_time_names_event_times_and_a_bare_count_gets_a_tip() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time t", b"{\"t\":1700000000}\n").success();
+    let search = dir.run("recv x --from earliest --no-follow --filter time<2025-01-01").success();
+    assert_says(&search.stderr, &["header.event-time"]);
+    assert_says(&dir.run("recv x --count").code(2).stderr, &["wc -l"]);
+}

@@ -201,7 +201,7 @@ fn records_that_are_read_again_or_late_undo_nothing_and_fill_new_columns() {
     send(&dir, "orders -H may-repeat=b", &[r#"{"State":"b","id":"1"}"#]);
     dir.run(LOAD).success();
     database(&dir).execute_batch("ALTER TABLE orders ADD state").unwrap();
-    assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "3 repeated, 1 outdated");
+    assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "1 changed, 2 repeated, 1 outdated");
     dir.run(&format!("{LOAD} --filter json.state=='a'")).success();
     assert_says(
         &dir.run("load old shop.db --key-field id --table orders").success(),
@@ -531,4 +531,33 @@ fn a_named_file_that_comes_again_in_a_new_channel_undoes_no_correction() {
     assert_eq!([loaded(""), loaded("--from-start")], ["1b", "1b"]);
     export();
     assert_eq!(loaded(""), "1a");
+}
+
+#[test]
+fn from_start_names_a_row_whose_edit_it_overwrites() {
+    let dir = TestDir::new();
+    database(&dir)
+        .execute_batch("CREATE TABLE orders (id INT PRIMARY KEY, n REAL, name TEXT COLLATE NOCASE)")
+        .unwrap();
+    send(&dir, "orders", &[r#"{"id":1,"n":"2","name":"a"}"#, r#"{"id":2,"n":3,"name":7}"#]);
+    dir.run(LOAD).success();
+    database(&dir).execute_batch("UPDATE orders SET name = 'A' WHERE id = 1").unwrap();
+    let again = dir.run(&format!("{LOAD} --from-start")).success();
+    assert_says(&again, "row 1 is replaced");
+    assert_says(&again, "1 changed, 1 repeated");
+}
+
+#[test]
+fn an_export_that_begins_with_only_its_header_is_no_rotation_of_its_namesake() {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("exports")).unwrap();
+    fs::write(dir.path("exports/till.csv"), "id,state\n1,a\n").unwrap();
+    let _sender = dir.spawn("send orders --follow exports --csv");
+    let _load = dir.spawn(&format!("{LOAD} --follow"));
+    wait_for_states(&dir, "1a");
+    fs::write(dir.path("exports/till-2.csv"), "id,state\n").unwrap();
+    fs::write(dir.path("exports/web.csv"), "id,state\n2,a\n").unwrap();
+    wait_for_states(&dir, "1a 2a");
+    fs::write(dir.path("exports/till-2.csv"), "id,state\n3,a\n").unwrap();
+    wait_for_states(&dir, "1a 2a 3a");
 }

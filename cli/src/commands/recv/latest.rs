@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netchan::{ErrorKind, Filter, Node, Pattern, Received, Record, Start, Target};
-use netchan_proto::filter::terms::{Field, Term, Test};
+use netchan_proto::filter::terms::{Field, Term};
 use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -208,10 +208,9 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
             record.offset
         ));
     }
-    let is_lower_bound = |term: &Term| term.field == Field::Time && matches!(term.test, Test::Greater(_));
-    let has_range = is_empty
-        && !args.current
-        && args.filter.iter().flat_map(Filter::terms).any(|term| is_lower_bound(&term));
+    let is_bound = |term: &Term| term.field == Field::Time && term.test.bound().is_some();
+    let has_range =
+        is_empty && !args.current && args.filter.iter().flat_map(Filter::terms).any(|term| is_bound(&term));
     if args.start.since.is_none() && !has_range
         || args.by.is_some()
         || args.via.is_some()

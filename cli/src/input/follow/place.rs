@@ -184,10 +184,7 @@ impl Place {
             .iter()
             .filter(|beside| beside.line > 1)
             .map(|beside| (beside.offset.min(WINDOW as u64), beside.head));
-        let has_rows = |(len, _): &(u64, Hash)| {
-            head_until(content, *len)
-                .is_ok_and(|head| head.len() == WINDOW || head.trim_ascii_end().contains(&b'\n'))
-        };
+        let has_rows = |(len, _): &(u64, Hash)| has_row_within(content, *len);
         before.chain([self.head]).filter(has_rows).any(|head| begins_with(content, head).unwrap_or(false))
     }
 
@@ -291,6 +288,11 @@ impl Place {
 pub(super) fn begins_with(content: &Content, (len, hash): (u64, Hash)) -> io::Result<bool> {
     let head = content.bytes(0, usize::try_from(len).unwrap_or(WINDOW).min(WINDOW))?;
     Ok(head.len() as u64 == len && Hash::of(&head) == hash)
+}
+
+/// Whether the first `len` bytes have more than one line, which may be a header.
+pub(super) fn has_row_within(content: &Content, len: u64) -> bool {
+    head_until(content, len).is_ok_and(|head| head.len() == WINDOW || head.trim_ascii_end().contains(&b'\n'))
 }
 
 /// The first bytes of a file of which so many were read.

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use super::past::Mark;
-use super::place::{Note, Place};
+use super::place::{Note, Place, has_row_within};
 use super::rotation::{self, Name, date, has_counter_at_end, modified};
-use super::{Known, Log, SentLog, backup};
+use super::{Known, Log, SentLog, backup, has_table_name};
 use crate::input::content::Content;
 
 /// A first run takes more files than this beside one log for its rotations: a command has only so many connections.
@@ -171,6 +171,12 @@ pub(crate) fn is_compressed_twin(file: &Path, files: &[PathBuf]) -> bool {
 /// Returns whether `original` begins with all of `file`.
 pub(crate) fn is_copy_of(file: &Path, original: &Path) -> bool {
     open(file).zip(open(original)).is_some_and(|(file, original)| backup::is_start_of(&file, &original))
+}
+
+/// The same, unless `file` is an export without rows: it has the header of all others.
+pub(super) fn has_rows_of(file: &Path, original: &Path) -> bool {
+    (!has_table_name(file) || open(file).is_some_and(|file| has_row_within(&file, u64::MAX)))
+        && is_copy_of(file, original)
 }
 
 /// Returns whether `file` has other lines than `log`, and was created after the last change of that: no rotation has made it.

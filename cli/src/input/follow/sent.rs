@@ -13,10 +13,11 @@ use netchan::LogId;
 use netchan_proto::ProducerId;
 
 use super::measured::ReadFile;
-use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with};
+use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with, has_row_within};
 use super::rows::Rows;
 use super::{Known, Options, SavedPlace, is_copy_of, packed, rotation};
 use crate::input::content::Content;
+use crate::input::csv::RowEnds;
 use crate::input::split::Split;
 
 /// The extension of the lists, and that for a file which was sent without `--resume` and `--follow`.
@@ -384,8 +385,9 @@ impl SentFile {
     pub(super) fn is_start_of(&self, content: &Content) -> bool {
         let SentFile { place, more, .. } = self;
         let is_telling = || {
-            place.line + more > 1
-                || place.head.0 > place.offset
+            let is_table = place.split == Hash::of_split(&Split::Rows(RowEnds::default()));
+            (place.line + more > 1 || place.head.0 > place.offset)
+                && (!is_table || has_row_within(content, place.head.0.max(place.offset)))
                 || place.file.is_surely_of(content)
                 || content.len().is_ok_and(|len| len == place.offset)
         };

@@ -147,16 +147,17 @@ impl Columns {
     }
 
     /// Inserts the row, or updates the version `before` it. Columns for which neither has a field keep their values or defaults.
+    /// Returns whether that has changed the table.
     pub(super) fn write(
         &self,
         connection: &Connection,
         id: &str,
         row: &Row<'_>,
         before: Option<&Row<'_>>,
-    ) -> rusqlite::Result<()> {
+    ) -> rusqlite::Result<bool> {
         let key = quoted(&self.key);
         let (mut names, mut values) = (vec![key.clone()], vec![Value::Text(id.to_owned())]);
-        let mut updates = vec![format!("{key} = excluded.{key}")];
+        let mut updated = vec![key.clone()];
         for column in &self.others {
             let name = quoted(&column.name);
             let value = match row.field(&column.name) {
@@ -166,19 +167,21 @@ impl Columns {
                 None if before.is_some_and(|before| before.field(&column.name).is_some()) => None,
                 None => continue,
             };
-            updates.push(format!("{name} = excluded.{name}"));
+            updated.push(name.clone());
             names.extend(value.is_some().then_some(name));
             values.extend(value);
         }
+        let (columns, new) = (updated.join(", "), updated.join(", excluded."));
         // ABORT overrides clauses of the table that would drop a row in silence, or end the transaction.
         let upsert = format!(
-            "INSERT OR ABORT INTO {} ({}) VALUES ({}) ON CONFLICT ({key}) DO UPDATE SET {}",
+            "INSERT OR ABORT INTO {} ({}) VALUES ({}) ON CONFLICT ({key}) DO UPDATE SET ({columns}) = (excluded.{new})
+            WHERE ({columns}) IS NOT (excluded.{} COLLATE BINARY)",
             self.table,
             names.join(", "),
             vec!["?"; names.len()].join(", "),
-            updates.join(", ")
+            updated.join(" COLLATE BINARY, excluded.")
         );
-        connection.prepare_cached(&upsert)?.execute(params_from_iter(values)).map(drop)
+        Ok(connection.prepare_cached(&upsert)?.execute(params_from_iter(values))? > 0)
     }
 }
 

@@ -81,19 +81,20 @@ impl Rows<'_> {
             _ if change.replaces() => Some((row, before.as_ref())),
             before => before.as_ref().filter(|_| is_rewritten).map(|before| (before, None)),
         };
-        let refusal = match written {
+        let stored = match written {
             Some((row, before)) => self.store(&id, row, before)?,
             // An earlier run may have taken its 2.500 for 2.5.
             None if self.has_decimal_comma
                 && before.as_ref().is_some_and(|now| row.differences(now).is_empty()) =>
             {
-                columns.check(row).err()
+                columns.check(row).map(|()| false)
             }
-            None => None,
+            None => Ok(false),
         };
-        if let Some(why) = refusal {
-            return Ok(Outcome::Rejected { id: Some(id), why, has_row: is_there });
-        }
+        let has_changed = match stored {
+            Ok(has_changed) => has_changed,
+            Err(why) => return Ok(Outcome::Rejected { id: Some(id), why, has_row: is_there }),
+        };
         versions.add(&id, (version, row), current, &change)?;
         for payload in rejects.remove(received, is_current.then_some(&id))? {
             Row::parse(trimmed(payload.as_bytes()))
@@ -102,17 +103,18 @@ impl Rows<'_> {
         }
         let change = match change {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,
-            // Another program has written the row.
+            // Another program has written the row, or added a column.
             Change::New => Change::Replaced(Vec::new()),
+            Change::Repeat if has_changed => Change::Replaced(Vec::new()),
             change => change,
         };
         Ok(Outcome::Taken(id, change))
     }
 
-    /// Writes a row in place of the version `before` it. Returns why its values cannot be stored, if so.
-    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Option<String>> {
+    /// Writes a row in place of the version `before` it. Returns whether that has changed it, or why its values cannot be stored.
+    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Result<bool, String>> {
         if let Err(why) = self.columns.check(row) {
-            return Ok(Some(why));
+            return Ok(Err(why));
         }
         match self.columns.write(self.connection, id, row, before) {
             Err(error) if is_refusal(&error) => {
@@ -120,9 +122,9 @@ impl Rows<'_> {
                     !self.connection.is_autocommit(),
                     "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
                 );
-                Ok(Some(format!("the table refuses it: {error}")))
+                Ok(Err(format!("the table refuses it: {error}")))
             }
-            written => Ok(written.map(|()| None)?),
+            written => Ok(Ok(written?)),
         }
     }
 }

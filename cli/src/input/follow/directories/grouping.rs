@@ -115,7 +115,7 @@ impl Directories {
                 |file: Content| place.as_ref().is_some_and(|place| place.names_start_of(&file));
             known.is_some_and(|known| known.files.contains(&listed.file))
                 || Content::open(path, true).is_ok_and(has_sent_lines)
-                || roles::is_copy_of(path, log)
+                || roles::has_rows_of(path, log)
         };
         // Logs of their own are not compressed under a short number.
         let is_packed =

@@ -8,10 +8,9 @@ use crate::input::content::{Content, Version};
 use crate::input::encoding::Kind;
 use crate::input::files;
 use crate::input::follow::identity::Identity;
-use crate::input::follow::place::WINDOW;
 use crate::input::follow::registry::{self, Entry};
 use crate::input::follow::rotation;
-use crate::input::follow::{Log, SavedPlace, packed, roles, rows};
+use crate::input::follow::{Log, SavedPlace, packed, roles};
 
 /// A log that is not followed yet, as it was in the last scan.
 #[derive(Debug)]
@@ -159,14 +158,7 @@ impl Directories {
         };
         let mut others = self.logs.keys().chain(self.left_out.keys()).filter(may_be_it);
         let new = &new.path;
-        // An export without rows has the header of all others.
-        let has_rows = || {
-            let start = Content::open(new, true).and_then(|file| file.bytes(0, WINDOW)).unwrap_or_default();
-            !rows::has_table_name(new) || start.trim_ascii_end().contains(&b'\n')
-        };
-        if let Some(log) =
-            others.find(|other| *other != new && roles::is_copy_of(new, other)).filter(|_| has_rows())
-        {
+        if let Some(log) = others.find(|other| *other != new && roles::has_rows_of(new, other)) {
             self.status.warn(format_args!(
                 "{} has only lines that {} has too, and they may be sent from both: keep copies in another directory",
                 new.display(),
