@@ -34,7 +34,7 @@ and loading goes on. Equal ones share a row there, which counts them. One with a
 
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \
-that is restored from a backup or deleted, and a table that is dropped, get what they lack from the channel, also while the command runs. A running command creates the table again with its columns and indexes, but not its triggers. \
+that is restored from a backup or deleted, and a dropped TABLE, get what they lack from the channel, also while the command runs. A running command creates the table again with its columns and indexes, but not its triggers. \
 While another program has the database locked, the command waits.
 
 Exit codes:
@@ -91,7 +91,7 @@ pub(crate) struct Load {
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled
     ///
-    /// Each row gets the values of its record again, also where you have edited them. Such rows are named, and count as changed.
+    /// Each field of a record is written again, also where you have edited its column. Such rows are named, and count as changed.
     #[arg(long)]
     pub(crate) from_start: bool,
     /// Time to wait for a node or channel that is missing: 30s, 5m

@@ -147,6 +147,10 @@ impl ConnectTimeout {
         self.missing.as_ref().is_some_and(|(_, why)| why.kind() == ErrorKind::NoChannel)
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        self.missing.is_none()
+    }
+
     pub(crate) fn is_local(&self) -> bool {
         self.is_local
     }

@@ -402,6 +402,10 @@ fn a_mistyped_key_field_fails_in_a_shared_table_too_and_can_be_corrected() {
     send(&dir, "more", &[r#"{"id":2}"#]);
     dir.run(LOAD).success();
     let more = "load more shop.db --table orders --key-field";
+    let mut follower = dir.spawn(&format!("{more} idd --follow"));
+    follower.wait_for_line("no field idd");
+    follower.signal("TERM");
+    follower.wait().code(143);
     assert_says(&dir.run(&format!("{more} idd")).code(1), "check --key-field");
     dir.run(&format!("{more} id")).success();
     assert_eq!(states(&dir), "1 2");
@@ -486,6 +490,8 @@ fn a_deleted_database_gets_the_columns_and_constraints_of_its_table_again() {
     load.wait_for_line("restored or deleted");
     wait_for_states(&dir, "1 3");
     assert_eq!(select(&dir, "SELECT quote(n) FROM orders"), ["1", "3"]);
+    database(&dir).execute_batch("ALTER TABLE orders RENAME TO old").unwrap();
+    wait_for_states(&dir, "1 3");
 }
 
 #[test]
@@ -530,7 +536,10 @@ fn a_named_file_that_comes_again_in_a_new_channel_undoes_no_correction() {
     export();
     assert_eq!([loaded(""), loaded("--from-start")], ["1b", "1b"]);
     export();
-    assert_eq!(loaded(""), "1a");
+    assert_eq!(loaded(""), "1b");
+    send(&dir, "other -H file=a.csv", &[r#"{"id":1,"state":"a"}"#]);
+    dir.run("load other shop.db --key-field id --table orders").success();
+    assert_eq!(states(&dir), "1a");
 }
 
 #[test]
@@ -560,4 +569,23 @@ fn an_export_that_begins_with_only_its_header_is_no_rotation_of_its_namesake() {
     wait_for_states(&dir, "1a 2a");
     fs::write(dir.path("exports/till-2.csv"), "id,state\n3,a\n").unwrap();
     wait_for_states(&dir, "1a 2a 3a");
+}
+
+#[test]
+fn a_file_that_is_sent_again_changes_no_row_back_and_forth() {
+    let dir = TestDir::new();
+    let create = "CREATE TABLE orders (id PRIMARY KEY, body); CREATE TABLE changes (id);
+        CREATE TRIGGER noted AFTER UPDATE ON orders BEGIN INSERT INTO changes VALUES (new.id); END";
+    database(&dir).execute_batch(create).unwrap();
+    let others = vec![r#"{"id":2}"#; 5000].join("\n");
+    let lines = [r#"{"id":1,"state":"a"}"#, &others, r#"{"id":1,"state":"b"}"#];
+    send(&dir, "orders -H file=f", &lines);
+    send(&dir, "orders -H may-repeat=f", &lines);
+    dir.run(LOAD).success();
+    assert_eq!((states(&dir), select(&dir, "SELECT id FROM changes").len()), ("1b 2".into(), 1));
+    send(&dir, "orders -H may-repeat=f", &lines[..2]);
+    assert_says(&dir.run(LOAD).success(), "1 changed, 5000 repeated");
+    assert_eq!(dir.run(LOAD).success().stderr, "");
+    database(&dir).execute_batch("DELETE FROM orders").unwrap();
+    assert_says(&dir.run(LOAD).success(), "--from-start loads them again");
 }

@@ -24,7 +24,7 @@ use crate::connect::existing;
 use crate::connect::partitions::infos;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL, no_answer};
 use crate::exit::Exit;
-use crate::output::table::{BY_EVENT_TIME, Saved, Source, Table, is_locked};
+use crate::output::table::{BY_EVENT_TIME, Held, Saved, Source, Table, is_locked, may_repeat};
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -135,31 +135,38 @@ impl Loading<'_> {
         self.report.begin(&saved);
         self.is_from_start |= saved.is_outdated;
         let (is_first_run, is_new) = (saved.start.is_empty(), !table.source.is_known(&saved));
+        let loaded = self.load(&mut saved).await;
+        if is_new && self.report.has_only_rejects() {
+            // The next run may have another --key-field, or is to fail in the same way.
+            let forgotten = table.forget(&saved);
+            loaded.and(forgotten)?;
+            bail!(
+                "no row is loaded, since all records are in {}: check --key-field and the columns of the table, and send CSV files with --csv",
+                table.rejects()
+            );
+        }
+        if is_first_run && loaded.is_ok() && self.filter.is_some() {
+            self.report.filtered();
+        }
+        loaded
+    }
+
+    /// Receives until the end, and again whenever the database or the node changes.
+    async fn load(&mut self, saved: &mut Saved) -> Result<()> {
+        let (args, table) = (self.args, self.table);
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {
             let builder = if self.is_local() { args.home.here(true)? } else { args.home.away()? };
             let node = builder.start().await?;
-            let ended = self.receive(&node, &mut saved).await;
+            let ended = self.receive(&node, saved).await;
             node.shutdown(SHUTDOWN).await?;
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
-                Ok(Ended::Done) => {
-                    if is_new && self.report.has_only_rejects() {
-                        self.unlocked(|| table.forget(&saved)).await?;
-                        bail!(
-                            "no row is loaded, since all records are in {}: check --key-field and the columns of the table, and send CSV files with --csv",
-                            table.rejects()
-                        );
-                    }
-                    if is_first_run && self.filter.is_some() {
-                        self.report.filtered();
-                    }
-                    return Ok(());
-                }
+                Ok(Ended::Done) => return Ok(()),
                 Ok(Ended::ToReopen) => {}
                 Ok(Ended::Moved) => {
-                    saved = self.unlocked(|| table.begin(true)).await?;
-                    self.report.moved(&saved);
+                    *saved = self.unlocked(|| table.begin(true)).await?;
+                    self.report.moved(saved);
                 }
                 Err(error)
                     if may_wait && error.downcast_ref().map(Error::kind) == Some(ErrorKind::NoChannel) =>
@@ -197,7 +204,7 @@ impl Loading<'_> {
             .map(|dir| Standby::of(Some(&dir)));
         let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut checked = None;
+        let (mut checked, mut held, mut is_quiet) = (None, Held::new(), false);
         loop {
             let next = tokio::select! {
                 biased;
@@ -206,6 +213,9 @@ impl Loading<'_> {
                 next = next(&mut receiver) => next,
                 error = limit.expired(self.status) => return Err(error),
             };
+            // The files of held records are sent whole once nothing of such a file has come between two ticks.
+            let is_whole =
+                matches!(next, Next::Tick) && std::mem::replace(&mut is_quiet, true) && limit.is_connected();
             let (records, ended) = match next {
                 Next::Event(event) => {
                     limit.see(&event, Instant::now());
@@ -230,6 +240,7 @@ impl Loading<'_> {
                 Next::Records(Ok(records)) if records.is_empty() => (records, Some(Ended::Done)),
                 Next::Records(Ok(records)) => {
                     limit.see_record(self.status);
+                    is_quiet &= !records.iter().any(|received| may_repeat(&received.record));
                     (records, None)
                 }
                 Next::Records(Err(error))
@@ -242,7 +253,15 @@ impl Loading<'_> {
                     continue;
                 }
             };
-            if !self.commit(&records, saved, &receiver.positions()).await? {
+            let after = receiver.positions();
+            let is_at = if !held.is_empty() && (is_whole || matches!(ended, Some(Ended::Done))) {
+                let records: Vec<_> = std::mem::take(&mut held).into_values().collect();
+                self.report.release(records.len());
+                self.commit(&records, saved, &after, None).await?
+            } else {
+                self.commit(&records, saved, &after, Some(&mut held)).await?
+            };
+            if !is_at {
                 return Ok(Ended::Moved);
             }
             if let Some(ended) = ended {
@@ -257,13 +276,14 @@ impl Loading<'_> {
         records: &[Received],
         saved: &mut Saved,
         after: &ChannelPositions,
+        mut held: Option<&mut Held>,
     ) -> Result<bool> {
         if records.is_empty() && saved.has(after) {
             return Ok(true);
         }
         let table = self.table;
-        let loaded = self.unlocked(|| table.load(records, saved, after)).await?;
-        self.is_from_start &= loaded.is_none();
+        let loaded = self.unlocked(|| table.load(records, saved, after, held.as_deref_mut())).await?;
+        self.is_from_start &= loaded.is_none() || held.is_some_and(|held| !held.is_empty());
         Ok(loaded.map(|loaded| self.report.loaded(records, loaded)).is_some())
     }
 

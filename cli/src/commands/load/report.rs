@@ -46,6 +46,12 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn begin(&self, saved: &Saved) {
+        if saved.is_emptied {
+            let table = &self.table.name;
+            self.status.tell(format_args!(
+                "all rows of the table {table} were deleted: --from-start loads them again"
+            ));
+        }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_keys.is_empty() {
             self.status.tell(format_args!(
                 "{}: the options have changed, so that this run is to begin with the first record; the rows of earlier runs stay",
@@ -103,7 +109,7 @@ impl<'a> Report<'a> {
             match outcome {
                 Outcome::Empty => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
-                Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
+                Outcome::Held(_) | Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
                 Outcome::Taken(id, Change::Replaced(fields)) => {
                     self.replaced += 1;
                     let changed = if fields.is_empty() {
@@ -145,14 +151,18 @@ impl<'a> Report<'a> {
         }
         let room = MAX_NAMED.saturating_sub(self.named.len());
         let unnamed: Vec<_> =
-            left_out.into_iter().filter(|name| !self.named.contains(name)).take(room).collect();
+            left_out.into_iter().take(room).filter(|name| self.named.insert(name.to_lowercase())).collect();
         if !unnamed.is_empty() {
             status.tell(format_args!(
                 "the table {table} has no column of its own for {}; after you add one, --from-start fills it",
                 unnamed.join(", ")
             ));
-            self.named.extend(unnamed);
         }
+    }
+
+    /// So many held records are loaded, and counted again.
+    pub(super) fn release(&mut self, count: usize) {
+        self.repeats = self.repeats.saturating_sub(count as u64);
     }
 
     fn taken(&self) -> u64 {

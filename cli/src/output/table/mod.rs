@@ -11,10 +11,11 @@ mod positions;
 mod rejects;
 mod row;
 mod rows;
+mod schema;
 mod versions;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ pub(crate) use self::positions::{BY_EVENT_TIME, Saved, Source};
 use self::rejects::Rejects;
 pub(crate) use self::rows::Outcome;
 use self::rows::Rows;
+use self::schema::Schema;
 pub(crate) use self::versions::Change;
 use self::versions::Versions;
 use crate::args::By;
@@ -50,9 +52,12 @@ pub(crate) struct Table {
     /// Records that are read again write their rows again.
     pub(crate) rewrites: bool,
     pub(crate) source: Source,
-    /// The statements that have created the table and its indexes, as last seen. They create it again if it is dropped.
-    pub(crate) schema: RefCell<Option<String>>,
+    /// As it was seen last.
+    pub(crate) schema: RefCell<Schema>,
 }
+
+/// The last [held](Outcome::Held) record of each ID. While there are any, the saved position stays before them.
+pub(crate) type Held = BTreeMap<String, Received>;
 
 /// The result of a transaction.
 #[derive(Debug, Default)]
@@ -74,7 +79,10 @@ impl Table {
             return Ok(Saved::default());
         }
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
-        let (transaction, _, saved) = self.prepare(&mut connection)?;
+        let (transaction, _, mut saved) = self.prepare(&mut connection)?;
+        let has_rows =
+            |table: &str| transaction.prepare(&format!("SELECT 1 FROM {}", quoted(table)))?.exists([]);
+        saved.is_emptied = !self.rewrites && has_rows(&self.versions())? && !has_rows(&self.name)?;
         self.check_key(&transaction, &saved)?;
         if is_sure {
             transaction.commit()?;
@@ -116,7 +124,7 @@ impl Table {
     }
 
     /// Writes the records, and moves `saved` to the positions `after` them. Returns `None`, and writes nothing, unless the database
-    /// [is at](Self::is_at) `saved`.
+    /// [is at](Self::is_at) `saved`. Without `held`, no record is held.
     ///
     /// # Errors
     /// It cannot be written, or [is locked](is_locked). Nothing was written then.
@@ -125,6 +133,7 @@ impl Table {
         records: &[Received],
         saved: &mut Saved,
         after: &ChannelPositions,
+        mut held: Option<&mut Held>,
     ) -> Result<Option<Loaded>> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, columns, found) = self.prepare(&mut connection)?;
@@ -136,6 +145,7 @@ impl Table {
             key: &self.key,
             rewrites: self.rewrites,
             has_decimal_comma: self.has_decimal_comma,
+            holds: held.is_some(),
             columns,
             versions: Versions::new(&transaction, &self.versions(), self.by),
             rejects: Rejects::new(&transaction, &self.rejects()),
@@ -143,9 +153,18 @@ impl Table {
         let mut loaded = Loaded::default();
         for received in records {
             let outcome = rows.take(received, after.get(&received.channel), &mut loaded.left_out)?;
+            match (&mut held, &outcome) {
+                (Some(held), Outcome::Held(id)) => drop(held.insert(id.clone(), received.clone())),
+                (Some(held), Outcome::Taken(id, Change::Repeat | Change::Replaced(_))) => {
+                    drop(held.remove(id))
+                }
+                _ => {}
+            }
             loaded.outcomes.push(outcome);
         }
-        self.source.write(&transaction, &self.name, saved, after)?;
+        if held.is_none_or(|held| held.is_empty()) {
+            self.source.write(&transaction, &self.name, saved, after)?;
+        }
         let moved = self.source.read(&transaction, &self.name)?;
         transaction.commit()?;
         *saved = moved;
@@ -178,9 +197,7 @@ impl Table {
         if !self.is_prepared(&transaction)? {
             self.create(&transaction)?;
         }
-        let query = "SELECT group_concat(sql, char(10) || ';') FROM sqlite_schema
-            WHERE tbl_name = ?1 COLLATE NOCASE AND type IN ('table', 'index') AND name != ?2 COLLATE NOCASE";
-        self.schema.replace(transaction.query_row(query, [&self.name, &mark(&self.name)], |row| row.get(0))?);
+        self.schema.replace(Schema::read(&transaction, &self.name)?);
         Versions::upgrade(&transaction, &self.versions())?;
         let columns = Columns::read(&transaction, self)?;
         let saved = self.source.read(&transaction, &self.name)?;
@@ -210,7 +227,7 @@ impl Table {
                 "DROP INDEX IF EXISTS {mark}; CREATE INDEX {mark} ON {table} ({columns}) {condition}"
             ))
         };
-        let (table, rejects, versions) = (quoted(&self.name), self.rejects(), self.versions());
+        let (rejects, versions) = (self.rejects(), self.versions());
         positions::create(transaction)?;
         for (name, columns, index) in
             [(&rejects, Rejects::COLUMNS, Rejects::INDEX), (&versions, Versions::COLUMNS, Versions::INDEX)]
@@ -231,11 +248,7 @@ impl Table {
         }
         // It is new, and may lack any row.
         if !transaction.table_exists(None::<&str>, self.name.as_str())? {
-            let plain = format!("CREATE TABLE {table} (id TEXT PRIMARY KEY, body TEXT)");
-            // A table that was renamed has taken the names of its indexes along.
-            let schema =
-                self.schema.borrow().as_ref().map(|sql| sql.replace(" INDEX ", " INDEX IF NOT EXISTS "));
-            transaction.execute_batch(&schema.unwrap_or(plain))?;
+            self.schema.borrow().create(transaction, &self.name)?;
         }
         positions::forget_all(transaction, &self.name)?;
         transaction.execute_batch(&format!(
@@ -263,6 +276,11 @@ fn header(record: &netchan::Record, name: &str) -> Option<String> {
         .headers()
         .find(|(other, _)| *other == name)
         .map(|(_, value)| String::from_utf8_lossy(value).into_owned())
+}
+
+/// Returns whether a record is of a file that is sent again.
+pub(crate) fn may_repeat(record: &netchan::Record) -> bool {
+    record.headers().any(|(name, _)| name == MAY_REPEAT)
 }
 
 /// The file that a record was read from, if its sender has said so.

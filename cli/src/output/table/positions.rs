@@ -31,6 +31,8 @@ pub(crate) struct Saved {
     pub(crate) other_keys: Vec<String>,
     /// A later run has chosen versions by the other clock, so that the records must be read again.
     pub(crate) is_outdated: bool,
+    /// Somebody has deleted all rows that were loaded.
+    pub(crate) is_emptied: bool,
 }
 
 impl Saved {
@@ -120,6 +122,9 @@ impl Source {
         saved: &Saved,
         positions: &ChannelPositions,
     ) -> Result<()> {
+        if saved.is_outdated {
+            self.forget(connection, table, saved)?;
+        }
         let mut insert =
             connection.prepare("INSERT OR REPLACE INTO netchan_positions VALUES (?1, ?2, ?3, ?4, ?5)")?;
         for (channel, position) in

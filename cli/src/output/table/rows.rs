@@ -22,6 +22,8 @@ pub(crate) enum Outcome {
         /// The table has a row with that ID.
         has_row: bool,
     },
+    /// It would change the row of this ID back, unless the rest of its file has the later version too. Nothing was written.
+    Held(String),
     /// The ID, and what the record means for its row.
     Taken(String, Change),
 }
@@ -33,6 +35,8 @@ pub(super) struct Rows<'a> {
     /// Records that are read again write their rows again: these may be deleted, or have new columns.
     pub(super) rewrites: bool,
     pub(super) has_decimal_comma: bool,
+    /// Records may be [held](Outcome::Held).
+    pub(super) holds: bool,
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
@@ -75,6 +79,11 @@ impl Rows<'_> {
         let before = kept.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
         let current = kept.as_ref().zip(before.as_ref());
         let change = versions.judge(&id, (version, row), current)?;
+        if let Some((current, _)) = current.filter(|_| self.holds && change.replaces())
+            && versions.may_be_passing(&id, (version, row), current)?
+        {
+            return Ok(Outcome::Held(id));
+        }
         let is_current = change.replaces() || current.is_some_and(|(current, _)| current.is(version));
         let is_rewritten = self.rewrites && (is_current || !is_there);
         let written = match &before {

@@ -5,16 +5,14 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::Row;
-use super::{file_of, header, integer, quoted};
+use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
-use crate::input::MAY_REPEAT;
 
 /// Earlier versions of an ID that are searched for one with other columns.
 const MAX_COMPARED: usize = 64;
 
-/// Selects the earlier versions of an ID with a checksum and a file that have come by another log, or from this very offset.
-const REPLAYED: &str =
-    "id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND (log != ?4 OR \"offset\" = ?5)";
+/// Nanoseconds in which a file is sent again to a new channel. If one of its earlier versions comes later, that is meant.
+const REPLAY_TIME: i64 = 60_000_000_000;
 
 /// What a record means for the row of its ID.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,6 +42,8 @@ pub(super) struct Version {
     file: Option<String>,
     /// That was sent in place of an earlier version, so that the record may be an old one. It is not stored.
     may_repeat: bool,
+    /// It is not stored.
+    channel: String,
     /// Channels of different nodes may have one name.
     log: String,
     offset: i64,
@@ -54,14 +54,15 @@ pub(super) struct Version {
 impl Version {
     /// `position` is one in the record's channel.
     pub(super) fn new(
-        Received { record, .. }: &Received,
+        Received { channel, record }: &Received,
         position: Option<Position>,
         row: &Row<'_>,
     ) -> Version {
         Version {
             body: row.source().to_owned(),
             file: file_of(record),
-            may_repeat: header(record, MAY_REPEAT).is_some(),
+            may_repeat: may_repeat(record),
+            channel: channel.to_string(),
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
             time: record.timestamp.0,
@@ -106,7 +107,16 @@ impl<'a> Versions<'a> {
         );
         let read = |row: &rusqlite::Row<'_>| {
             let (body, file, log, offset, time, event_time) = row.try_into()?;
-            Ok(Version { body, file, may_repeat: false, log, offset, time, event_time })
+            Ok(Version {
+                body,
+                file,
+                may_repeat: false,
+                channel: String::new(),
+                log,
+                offset,
+                time,
+                event_time,
+            })
         };
         Ok(self.connection.prepare_cached(&query)?.query_row([id], read).optional()?)
     }
@@ -136,6 +146,11 @@ impl<'a> Versions<'a> {
         Ok(Change::Replaced(differences))
     }
 
+    /// Returns whether a version is an earlier one of the file that the current one is from, and that file is being sent again.
+    pub(super) fn may_be_passing(&self, id: &str, new: Parsed<'_>, current: &Version) -> Result<bool> {
+        Ok(new.0.may_repeat && new.0.file == current.file && self.has(id, new)?)
+    }
+
     /// Keeps a version that becomes the current one, or that has not come before.
     pub(super) fn add(
         &self,
@@ -145,7 +160,7 @@ impl<'a> Versions<'a> {
         change: &Change,
     ) -> Result<()> {
         let (Versions { connection, table, .. }, (version, row)) = (self, new);
-        let Version { body, file, may_repeat, log, offset, time, event_time } = version;
+        let Version { body, file, may_repeat, log, offset, time, event_time, .. } = version;
         // Without one, an older version could replace it.
         let event_time = event_time.or(current.and_then(|(current, _)| current.event_time));
         let is_known = !change.replaces() && self.has(id, new)?;
@@ -170,9 +185,11 @@ impl<'a> Versions<'a> {
             ])?;
         }
         if !may_repeat && *change == Change::Superseded {
-            // If it comes once more, that is meant.
-            let update = format!("UPDATE {table} SET (log, \"offset\") = (?4, ?5) WHERE {REPLAYED}");
-            connection.prepare_cached(&update)?.execute(params![id, row.checksum(), file, log, offset])?;
+            // Without an offset, it says when the replay came.
+            let update = format!(
+                "UPDATE {table} SET (log, \"offset\", time) = (?4, NULL, ?5) WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND log != ?4"
+            );
+            connection.prepare_cached(&update)?.execute(params![id, row.checksum(), file, log, time])?;
         }
         if *may_repeat && !change.replaces() {
             // The file has the current version, so that it is no correction from elsewhere, unless it has changed the row back.
@@ -211,10 +228,22 @@ impl<'a> Versions<'a> {
 
     /// Returns whether the version has come from the same file before the channel was created again. A sender that has lost its data
     /// directory cannot know that it repeats itself.
-    fn is_replayed(&self, id: &str, (Version { file, log, offset, .. }, row): Parsed<'_>) -> Result<bool> {
-        let mut statement =
-            self.connection.prepare_cached(&format!("SELECT 1 FROM {} WHERE {REPLAYED}", self.table))?;
-        Ok(statement.exists(params![id, row.checksum(), file, log, offset])?)
+    fn is_replayed(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
+        // A log that another channel has a position in is not lost.
+        let query = format!(
+            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND iif(log = ?4, \"offset\" IS NULL AND ?5 - time < {REPLAY_TIME},
+            NOT EXISTS (SELECT 1 FROM netchan_positions WHERE channel != ?6 AND instr(position, log)))",
+            self.table
+        );
+        let Version { file, log, time, channel, .. } = version;
+        Ok(self.connection.prepare_cached(&query)?.exists(params![
+            id,
+            row.checksum(),
+            file,
+            log,
+            time,
+            channel
+        ])?)
     }
 
     /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.

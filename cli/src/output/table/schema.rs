@@ -1,0 +1,42 @@
+//! How a table was defined, so that a running command can create it again when it is dropped.
+
+use anyhow::{Context, Result};
+use rusqlite::Connection;
+
+use super::{mark, quoted};
+
+/// The name and the statement of a table, then those of its indexes. Empty before the table was seen.
+#[derive(Debug, Default)]
+pub(crate) struct Schema(Vec<(String, String)>);
+
+impl Schema {
+    pub(super) fn read(connection: &Connection, table: &str) -> Result<Schema> {
+        let mut statement = connection.prepare(
+            "SELECT name, sql FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE AND type IN ('table', 'index') AND sql NOT NULL
+            AND name != ?2 COLLATE NOCASE ORDER BY type DESC",
+        )?;
+        let parts = statement.query_map([table, &mark(table)], |row| row.try_into())?;
+        Ok(Schema(parts.collect::<Result<_, _>>()?))
+    }
+
+    /// Creates the table as it was, or else with the columns `id` and `body`.
+    pub(super) fn create(&self, connection: &Connection, table: &str) -> Result<()> {
+        let plain = format!("CREATE TABLE {} (id TEXT PRIMARY KEY, body TEXT)", quoted(table));
+        connection.execute_batch(self.0.first().map_or(&plain, |(_, sql)| sql))?;
+        for (name, sql) in self.0.iter().skip(1) {
+            // A table that was renamed has taken the name along.
+            let mut name = name.clone();
+            while connection
+                .prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE")?
+                .exists([&name])?
+            {
+                name.push('_');
+            }
+            let spaced = sql.to_ascii_uppercase().replace(['\n', '\r', '\t'], " ");
+            let on = spaced.find(" ON ").with_context(|| format!("cannot create this index again: {sql}"))?;
+            let unique = if spaced.starts_with("CREATE UNIQUE") { "UNIQUE" } else { "" };
+            connection.execute_batch(&format!("CREATE {unique} INDEX {}{}", quoted(&name), &sql[on..]))?;
+        }
+        Ok(())
+    }
+}
