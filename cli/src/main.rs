@@ -112,7 +112,8 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime =
         runtime.worker_threads(2).max_blocking_threads(MAX_BLOCKING_THREADS).enable_all().build()?;
-    let exit = runtime.block_on(async {
+    let dir = command.lasting_home().and_then(|home| home.data_dir().ok());
+    let command = async {
         address::check(&command, &settled.config).await?;
         limits::survive_large_files();
         match command {
@@ -144,6 +145,13 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Examples(args) => commands::manual::examples(&args),
             Command::Completions(args) => commands::manual::completions(&args),
             Command::Man(args) => commands::manual::man(&args),
+        }
+    };
+    let exit = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            exit = command => exit,
+            error = connect::replaced::watch(dir, status) => Err(error),
         }
     });
     // A thread may still block in a read of stdin.

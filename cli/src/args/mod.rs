@@ -159,6 +159,19 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// The data directory of a command that may have it open for long.
+    pub(crate) fn lasting_home(&self) -> Option<&Home> {
+        match self {
+            Command::Send(args) => Some(&args.home),
+            Command::Recv(args) => Some(&args.home),
+            Command::Copy(args) => Some(&args.home),
+            Command::Load(args) => Some(&args.home),
+            Command::Work(args) => Some(&args.home),
+            Command::Serve(args) => Some(&args.home),
+            _ => None,
+        }
+    }
+
     /// The limits that the command gives to channels.
     pub(crate) fn limits(&self) -> Option<&Limits> {
         match self {

@@ -4,6 +4,7 @@ pub(crate) mod existing;
 pub(crate) mod holder;
 pub(crate) mod members;
 pub(crate) mod partitions;
+pub(crate) mod replaced;
 pub(crate) mod selection;
 pub(crate) mod timeout;
 pub(crate) mod via;

@@ -907,3 +907,26 @@ fn an_empty_search_before_a_time_names_event_times_and_a_bare_count_gets_a_tip()
     assert_says(&search.stderr, &["header.event-time"]);
     assert_says(&dir.run("recv x --count").code(2).stderr, &["wc -l"]);
 }
+
+#[test]
+fn an_empty_range_of_time_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let done =
+        dir.run("recv x --since 2025-01-01T05:44:00Z --until 2025-01-01T05:44:00Z --no-follow").success();
+    assert_says(&done.stderr, &["no record can match"]);
+}
+
+#[test]
+fn a_sender_whose_data_directory_is_replaced_says_so_and_ends() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("a.log"), "1\n").unwrap();
+    let mut sender = dir.spawn("send x --follow a.log --acks --listen none");
+    sender.wait_for_stdout(2);
+    // It must have looked once.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    std::fs::rename(dir.path("data"), dir.path("old")).unwrap();
+    sender.wait_for_line("was moved or deleted");
+    dir.run_with_stdin("send y --listen none", b"1\n").success();
+    assert_says(&sender.wait().code(1).stderr, &["was replaced while this command had it open"]);
+}

@@ -15,6 +15,13 @@ use crate::terminal::status::Status;
 /// # Errors
 /// Says which arguments contradict each other.
 pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv, String> {
+    if let Some(time) = args.until.filter(|until| args.start.since == Some(*until))
+        && time::check_range(time, time, time::now()).is_ok()
+    {
+        status.warn(
+            "--since and --until are the same time, and --until ends before its time: no record can match",
+        );
+    }
     if args.by != Some(By::EventTime) {
         if args.start.last.is_some() {
             // The search and the receiver must end at the same time.

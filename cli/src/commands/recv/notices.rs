@@ -112,6 +112,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && text.contains(r"\|") {
         return Some(r"regular expressions are those of grep -E: write a|b for a or b, not a\|b".to_owned());
     }
+    if text.contains("matches") && Regex::new(r"\\\{\d").is_ok_and(|it| it.is_match(&text)) {
+        return Some(r"regular expressions are those of grep -E: write a{2}, not a\{2\}".to_owned());
+    }
     if text.contains("matches") && text.contains(r"\\") {
         return Some(r"backslashes in a regular expression are not doubled: write \d, not \\d".to_owned());
     }

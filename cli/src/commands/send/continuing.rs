@@ -249,7 +249,7 @@ impl Continuing<'_> {
         }
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. To add such files, each line once but after the newer ones (so that recv --last takes them for the newest), run `netchan send {target} {} \
+                "{files} older than this first run, and left out. Such files can be added, each line once. They then come after the newer lines, also for recv --last. For that, run `netchan send {target} {} \
                  --resume{}`",
                 log.pattern(),
                 repeated_options(std::env::args_os())
