@@ -148,11 +148,16 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
         }
     };
     let exit = runtime.block_on(async {
-        tokio::select! {
+        let mut command = std::pin::pin!(command);
+        let error = tokio::select! {
             biased;
-            exit = command => exit,
-            error = connect::replaced::watch(dir, status) => Err(error),
-        }
+            exit = &mut command => return exit,
+            error = connect::replaced::watch(dir, status) => error,
+        };
+        // It ends as it does for a user, and so do the programs that it runs.
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)?;
+        let _ = command.await;
+        Err(error)
     });
     // A thread may still block in a read of stdin.
     runtime.shutdown_background();

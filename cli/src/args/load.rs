@@ -26,7 +26,7 @@ IDs that come again:
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
   When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. Its unchanged rows undo no correction. \
-A copy under another name is a new file, whose rows replace the earlier ones.
+A copy under another name is a new file, and so is one that is renamed and edited at once. Its rows replace the earlier ones; with --file-header file, a warning names those that undo a correction.
 
 Rejected records:
   A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
@@ -86,7 +86,7 @@ pub(crate) struct Load {
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
     ///
-    /// 4.50 is still accepted, but a record with 2.500 is rejected then, since that may be 2.5 or 2500.
+    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs need the option too.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled

@@ -241,8 +241,7 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     assert_says(&again, "\"2.500\", which has a point");
     assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
-    dir.run(&format!("{LOAD} --by event-time")).success();
-    assert_eq!(select(&dir, "SELECT id FROM orders_rejects"), [""; 0]);
+    assert_says(&dir.run(LOAD).code(1), "the last run had --decimal-comma");
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
 
@@ -588,4 +587,25 @@ fn a_file_that_is_sent_again_changes_no_row_back_and_forth() {
     assert_eq!(dir.run(LOAD).success().stderr, "");
     database(&dir).execute_batch("DELETE FROM orders").unwrap();
     assert_says(&dir.run(LOAD).success(), "--from-start loads them again");
+}
+
+#[test]
+fn a_held_record_frees_its_unique_value_first_and_outlasts_a_repeat_of_another_file() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, state UNIQUE, body)").unwrap();
+    let [a, b] = [r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#];
+    send(&dir, "orders -H file=f", &[a, b]);
+    send(&dir, "orders -H may-repeat=f", &[a, r#"{"id":2,"state":"b"}"#]);
+    send(&dir, "orders -H may-repeat=g", &[b]);
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "1a 2b");
+}
+
+#[test]
+fn a_new_file_that_undoes_a_correction_gets_a_warning() {
+    let dir = TestDir::new();
+    for (words, state) in [("-H file=a.csv", "a"), ("", "b"), ("-H file=copy.csv", "a")] {
+        send(&dir, &format!("orders {words}"), &[&format!(r#"{{"id":1,"state":"{state}"}}"#)]);
+    }
+    assert_says(&dir.run(&format!("{LOAD} -q")).success(), "(copy.csv): row 1 is changed back");
 }

@@ -24,7 +24,7 @@ use crate::connect::existing;
 use crate::connect::partitions::infos;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL, no_answer};
 use crate::exit::Exit;
-use crate::output::table::{BY_EVENT_TIME, Held, Saved, Source, Table, is_locked, may_repeat};
+use crate::output::table::{BY_EVENT_TIME, DECIMAL_COMMA, Held, Saved, Source, Table, is_locked, may_repeat};
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -78,7 +78,7 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
     let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
     options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
     options.extend((args.by == Some(args::By::EventTime)).then_some(BY_EVENT_TIME));
-    options.extend(args.decimal_comma.then_some(" --decimal-comma"));
+    options.extend(args.decimal_comma.then_some(DECIMAL_COMMA));
     let source =
         Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
     Ok(Table {
@@ -138,8 +138,12 @@ impl Loading<'_> {
         let loaded = self.load(&mut saved).await;
         if is_new && self.report.has_only_rejects() {
             // The next run may have another --key-field, or is to fail in the same way.
-            let forgotten = table.forget(&saved);
-            loaded.and(forgotten)?;
+            if loaded.is_err() {
+                // It has to end now, and for its own reason.
+                let _ = table.forget(&saved);
+                return loaded;
+            }
+            self.unlocked(|| table.forget(&saved)).await?;
             bail!(
                 "no row is loaded, since all records are in {}: check --key-field and the columns of the table, and send CSV files with --csv",
                 table.rejects()
@@ -204,7 +208,7 @@ impl Loading<'_> {
             .map(|dir| Standby::of(Some(&dir)));
         let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut checked, mut held, mut is_quiet) = (None, Held::new(), false);
+        let (mut checked, mut held, mut is_quiet) = (None, Held::default(), false);
         loop {
             let next = tokio::select! {
                 biased;
@@ -255,7 +259,7 @@ impl Loading<'_> {
             };
             let after = receiver.positions();
             let is_at = if !held.is_empty() && (is_whole || matches!(ended, Some(Ended::Done))) {
-                let records: Vec<_> = std::mem::take(&mut held).into_values().collect();
+                let records = held.take();
                 self.report.release(records.len());
                 self.commit(&records, saved, &after, None).await?
             } else {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use netchan::{ChannelName, Received};
 
 use crate::args::By;
-use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of};
+use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -113,17 +113,26 @@ impl<'a> Report<'a> {
                 Outcome::Taken(id, Change::Replaced(fields)) => {
                     self.replaced += 1;
                     let changed = if fields.is_empty() {
-                        String::new()
+                        " by the values of this record".to_owned()
                     } else {
                         format!("; changed: {}", fields.join(", "))
                     };
                     status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
                 }
+                Outcome::Taken(id, Change::Reverted) => {
+                    self.replaced += 1;
+                    status.warn_often("reverted", format_args!(
+                        "{}: row {id} is changed back to a version that another file had, and that was corrected since. If this file is a copy of that, \
+                         send the correction again: {table}_versions has it",
+                        place()
+                    ));
+                }
                 Outcome::Taken(id, Change::Superseded) => {
                     self.outdated += 1;
                     status.tell_often("outdated", format_args!(
-                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, append the row, or put it into a file with a new name",
-                        place()
+                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, {}put it into a file with a new name",
+                        place(),
+                        if may_repeat(record) { "append the row, or " } else { "" }
                     ));
                 }
                 Outcome::Taken(id, Change::Older(by)) => {
@@ -151,7 +160,7 @@ impl<'a> Report<'a> {
         }
         let room = MAX_NAMED.saturating_sub(self.named.len());
         let unnamed: Vec<_> =
-            left_out.into_iter().take(room).filter(|name| self.named.insert(name.to_lowercase())).collect();
+            left_out.into_iter().filter(|name| self.named.insert(name.to_lowercase())).take(room).collect();
         if !unnamed.is_empty() {
             status.tell(format_args!(
                 "the table {table} has no column of its own for {}; after you add one, --from-start fills it",

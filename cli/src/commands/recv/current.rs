@@ -17,14 +17,14 @@ const LATE: Duration = Duration::from_secs(600);
 pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<String> {
     let mut hints = Vec::new();
     let Some(event_time) = record.event_time() else { return hints };
-    let has_event_time =
-        terms.iter().any(|term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME));
+    let bounds =
+        terms.iter().filter(|term| matches!(&term.field, Field::Header(name) if name == EVENT_TIME)).count();
     let limit = terms.iter().find_map(|term| match (&term.field, term.test.bound()) {
         (Field::Time, Some(Operand::Time(limit))) => Some(*limit),
         _ => None,
     });
     let advice = match limit {
-        _ if has_event_time => None,
+        _ if bounds > 0 => None,
         Some(limit) => (event_time < limit && limit <= record.timestamp)
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None if is_quiet => None,
@@ -34,7 +34,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<Stri
     hints.extend(advice.map(|advice| {
         format!("the current value was sent late, has a wrong time, or had none and got that of the line before{advice}")
     }));
-    if has_event_time && is_future(event_time, time::now()) {
+    if bounds == 1 && is_future(event_time, time::now()) {
         hints.push(
             "the event time of the current value is in the future, so that the filter takes it as fresh until then; `or header.event-time > now` finds such values"
                 .into(),

@@ -209,10 +209,11 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             } else {
                 ""
             };
-            status.tell(format_args!(
-                "stopped after {}, all safely in the channel{next}{lost}",
-                sending.sent()
-            ));
+            let sent = match sending.is_empty() {
+                true => "stopped, and this run has sent nothing".to_owned(),
+                false => format!("stopped after {}, all safely in the channel", sending.sent()),
+            };
+            status.tell(format_args!("{sent}{next}{lost}"));
             Ok(exit)
         }
         Ok(End::Unconfirmed(exit)) => {

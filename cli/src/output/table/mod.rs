@@ -4,9 +4,10 @@
 //! or that another command has loaded further, is never written on from the wrong place.
 //!
 //! [`rows`] takes each record through these steps: [`row`] reads it, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it or [`rejects`] keeps it, and [`positions`] saves how far
-//! each channel is.
+//! each channel is. Some records are [`held`] for a moment, and [`schema`] keeps the definition of the table.
 
 mod columns;
+mod held;
 mod positions;
 mod rejects;
 mod row;
@@ -15,7 +16,7 @@ mod schema;
 mod versions;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ use netchan::{ChannelPositions, Offset, Received};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
-pub(crate) use self::positions::{BY_EVENT_TIME, Saved, Source};
+pub(crate) use self::held::Held;
+pub(crate) use self::positions::{BY_EVENT_TIME, DECIMAL_COMMA, Saved, Source};
 use self::rejects::Rejects;
 pub(crate) use self::rows::Outcome;
 use self::rows::Rows;
@@ -56,9 +58,6 @@ pub(crate) struct Table {
     pub(crate) schema: RefCell<Schema>,
 }
 
-/// The last [held](Outcome::Held) record of each ID. While there are any, the saved position stays before them.
-pub(crate) type Held = BTreeMap<String, Received>;
-
 /// The result of a transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
@@ -84,6 +83,10 @@ impl Table {
             |table: &str| transaction.prepare(&format!("SELECT 1 FROM {}", quoted(table)))?.exists([]);
         saved.is_emptied = !self.rewrites && has_rows(&self.versions())? && !has_rows(&self.name)?;
         self.check_key(&transaction, &saved)?;
+        ensure!(
+            self.has_decimal_comma || self.rewrites || !saved.had_comma,
+            "the last run had --decimal-comma: give that again. To read all records without it, so that 2.500 is 2.5, add --from-start"
+        );
         if is_sure {
             transaction.commit()?;
         }
@@ -145,21 +148,15 @@ impl Table {
             key: &self.key,
             rewrites: self.rewrites,
             has_decimal_comma: self.has_decimal_comma,
-            holds: held.is_some(),
             columns,
             versions: Versions::new(&transaction, &self.versions(), self.by),
             rejects: Rejects::new(&transaction, &self.rejects()),
         };
         let mut loaded = Loaded::default();
         for received in records {
-            let outcome = rows.take(received, after.get(&received.channel), &mut loaded.left_out)?;
-            match (&mut held, &outcome) {
-                (Some(held), Outcome::Held(id)) => drop(held.insert(id.clone(), received.clone())),
-                (Some(held), Outcome::Taken(id, Change::Repeat | Change::Replaced(_))) => {
-                    drop(held.remove(id))
-                }
-                _ => {}
-            }
+            let outcome =
+                rows.take(received, after.get(&received.channel), held.as_deref(), &mut loaded.left_out)?;
+            held.iter_mut().for_each(|held| held.see(received, &outcome));
             loaded.outcomes.push(outcome);
         }
         if held.is_none_or(|held| held.is_empty()) {

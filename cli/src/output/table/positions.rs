@@ -8,6 +8,8 @@ pub(super) const TABLE: &str = "netchan_positions";
 
 /// The part of [`Source::options`] that stands for `--by event-time`.
 pub(crate) const BY_EVENT_TIME: &str = " --by event-time";
+/// The same for `--decimal-comma`.
+pub(crate) const DECIMAL_COMMA: &str = " --decimal-comma";
 
 /// The channels that a command loads, and how it selects their records.
 #[derive(Debug)]
@@ -29,8 +31,10 @@ pub(crate) struct Saved {
     pub(crate) start: ChannelPositions,
     /// Positions that are not for this command: the `--key-field FIELD` of each.
     pub(crate) other_keys: Vec<String>,
-    /// A later run has chosen versions by the other clock, so that the records must be read again.
+    /// A later run has had another clock or decimal sign, so that the records must be read again.
     pub(crate) is_outdated: bool,
+    /// The last run had `--decimal-comma`.
+    pub(super) had_comma: bool,
     /// Somebody has deleted all rows that were loaded.
     pub(crate) is_emptied: bool,
 }
@@ -45,6 +49,11 @@ impl Saved {
     pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
         positions.iter().all(|(channel, position)| self.own.get(channel) == Some(*position))
     }
+}
+
+/// The options of a source that select its records and their IDs.
+fn selection(options: &str) -> &str {
+    options.trim_end_matches(DECIMAL_COMMA).trim_end_matches(BY_EVENT_TIME)
 }
 
 /// The `--key-field FIELD` of the options of a source.
@@ -100,9 +109,12 @@ impl Source {
                 continue;
             }
             let options: String = row.get(3)?;
+            if selection(&options) == selection(&self.options) {
+                saved.had_comma = options.ends_with(DECIMAL_COMMA);
+            }
             if options != self.options {
-                saved.is_outdated |= saved.own.get(&channel).is_some()
-                    && options.replace(BY_EVENT_TIME, "") == self.options.replace(BY_EVENT_TIME, "");
+                saved.is_outdated |=
+                    saved.own.get(&channel).is_some() && selection(&options) == selection(&self.options);
                 saved.other_keys.push(key_option(&options).to_owned());
                 continue;
             }

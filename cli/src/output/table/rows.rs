@@ -7,6 +7,7 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, ErrorCode};
 
 use super::columns::Columns;
+use super::held::Held;
 use super::rejects::Rejects;
 use super::row::{Row, trimmed};
 use super::versions::{Change, Version, Versions};
@@ -22,7 +23,7 @@ pub(crate) enum Outcome {
         /// The table has a row with that ID.
         has_row: bool,
     },
-    /// It would change the row of this ID back, unless the rest of its file has the later version too. Nothing was written.
+    /// The record of this ID waits for the rest of a file. Nothing was written.
     Held(String),
     /// The ID, and what the record means for its row.
     Taken(String, Change),
@@ -35,8 +36,6 @@ pub(super) struct Rows<'a> {
     /// Records that are read again write their rows again: these may be deleted, or have new columns.
     pub(super) rewrites: bool,
     pub(super) has_decimal_comma: bool,
-    /// Records may be [held](Outcome::Held).
-    pub(super) holds: bool,
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
@@ -51,6 +50,7 @@ impl Rows<'_> {
         &self,
         received: &Received,
         position: Option<Position>,
+        held: Option<&Held>,
         left_out: &mut BTreeSet<String>,
     ) -> Result<Outcome> {
         let payload = trimmed(&received.record.payload);
@@ -59,7 +59,7 @@ impl Rows<'_> {
             Err(why) => Outcome::Rejected { id: None, why, has_row: false },
             Ok((id, row)) => {
                 left_out.extend(self.columns.left_out(&row).map(str::to_owned));
-                self.write(id, &Version::new(received, position, &row), &row, received)?
+                self.write(id, &Version::new(received, position, &row), &row, received, held)?
             }
         };
         if let Outcome::Rejected { id, why, .. } = &outcome {
@@ -69,7 +69,14 @@ impl Rows<'_> {
     }
 
     /// Writes the row if it is new or newer, and keeps it as a version.
-    fn write(&self, id: String, version: &Version, row: &Row<'_>, received: &Received) -> Result<Outcome> {
+    fn write(
+        &self,
+        id: String,
+        version: &Version,
+        row: &Row<'_>,
+        received: &Received,
+        held: Option<&Held>,
+    ) -> Result<Outcome> {
         let Rows { connection, columns, versions, rejects, .. } = self;
         if let Err(why) = columns.check_id(&id) {
             return Ok(Outcome::Rejected { id: Some(id), why, has_row: false });
@@ -79,7 +86,8 @@ impl Rows<'_> {
         let before = kept.as_ref().and_then(|current| Row::parse(current.body.as_bytes()).ok());
         let current = kept.as_ref().zip(before.as_ref());
         let change = versions.judge(&id, (version, row), current)?;
-        if let Some((current, _)) = current.filter(|_| self.holds && change.replaces())
+        if let Some((current, _)) =
+            current.filter(|_| change.replaces() && held.is_some_and(|held| !held.has(&id, received)))
             && versions.may_be_passing(&id, (version, row), current)?
         {
             return Ok(Outcome::Held(id));
@@ -102,6 +110,10 @@ impl Rows<'_> {
         };
         let has_changed = match stored {
             Ok(has_changed) => has_changed,
+            // It may need a value that a held record frees.
+            Err(_) if change.replaces() && held.is_some_and(|held| !held.is_empty()) => {
+                return Ok(Outcome::Held(id));
+            }
             Err(why) => return Ok(Outcome::Rejected { id: Some(id), why, has_row: is_there }),
         };
         versions.add(&id, (version, row), current, &change)?;

@@ -1,6 +1,6 @@
 //! How a table was defined, so that a running command can create it again when it is dropped.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use rusqlite::Connection;
 
 use super::{mark, quoted};
@@ -24,18 +24,17 @@ impl Schema {
         let plain = format!("CREATE TABLE {} (id TEXT PRIMARY KEY, body TEXT)", quoted(table));
         connection.execute_batch(self.0.first().map_or(&plain, |(_, sql)| sql))?;
         for (name, sql) in self.0.iter().skip(1) {
+            let (mut free, mut sql) = (name.clone(), sql.clone());
+            let mut taken =
+                connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE")?;
             // A table that was renamed has taken the name along.
-            let mut name = name.clone();
-            while connection
-                .prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE")?
-                .exists([&name])?
-            {
-                name.push('_');
+            while taken.exists([&free])? {
+                free.push('_');
             }
-            let spaced = sql.to_ascii_uppercase().replace(['\n', '\r', '\t'], " ");
-            let on = spaced.find(" ON ").with_context(|| format!("cannot create this index again: {sql}"))?;
-            let unique = if spaced.starts_with("CREATE UNIQUE") { "UNIQUE" } else { "" };
-            connection.execute_batch(&format!("CREATE {unique} INDEX {}{}", quoted(&name), &sql[on..]))?;
+            if let Some((create, rest)) = sql.split_once("INDEX ") {
+                sql = format!("{create}INDEX {}", rest.replacen(name, &free, 1));
+            }
+            connection.execute_batch(&sql)?;
         }
         Ok(())
     }

@@ -22,6 +22,8 @@ pub(crate) enum Change {
     Repeat,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
+    /// It replaces the row by an earlier version, from a file that is not known to be sent again. That may be a copy.
+    Reverted,
     /// It is of a file that is sent again, and a record from elsewhere has replaced it.
     Superseded,
     /// The row has a later time of this kind.
@@ -30,7 +32,7 @@ pub(crate) enum Change {
 
 impl Change {
     pub(super) fn replaces(&self) -> bool {
-        matches!(self, Change::New | Change::Replaced(_))
+        matches!(self, Change::New | Change::Replaced(_) | Change::Reverted)
     }
 }
 
@@ -143,6 +145,13 @@ impl<'a> Versions<'a> {
         {
             return Ok(Change::Superseded);
         }
+        if by == By::Time
+            && version.file.is_some()
+            && version.file != current.file
+            && self.has_from_other_file(id, new)?
+        {
+            return Ok(Change::Reverted);
+        }
         Ok(Change::Replaced(differences))
     }
 
@@ -244,6 +253,14 @@ impl<'a> Versions<'a> {
             time,
             channel
         ])?)
+    }
+
+    fn has_from_other_file(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
+        let query = format!(
+            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file != ?3",
+            self.table
+        );
+        Ok(self.connection.prepare_cached(&query)?.exists(params![id, row.checksum(), version.file])?)
     }
 
     /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.
