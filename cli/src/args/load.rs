@@ -25,7 +25,7 @@ IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
-  When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. Its unchanged rows undo no correction. \
+  When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. Rows that it has had before, in any earlier version, then undo no correction: to change such a row back, append it. \
 A copy under another name is a new file, and so is one that is renamed and edited at once. Its rows replace the earlier ones; with --file-header file, a warning names those that undo a correction.
 
 Rejected records:

@@ -513,3 +513,25 @@ fn a_long_file_that_an_editor_has_saved_anew_is_mentioned() {
     std::fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
     dir.spawn("send x --follow o.jsonl --listen none").wait_for_line("saved anew since the last run");
 }
+
+#[test]
+fn a_stack_trace_is_sent_without_the_line_that_its_writer_never_finishes() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", b"E crash\n at x\nMemo");
+    let sender = dir.spawn("send x --follow a.log --multiline ^E --acks");
+    sender.wait_for_stdout(2);
+    sender.kill();
+    append(&dir, "a.log", b"ry\nE next\n");
+    dir.run("send x a.log --resume --multiline ^E").success();
+    let records = dir.run("recv x --from earliest --no-follow --format [%s]").success().stdout;
+    assert_eq!(String::from_utf8_lossy(&records), "[E crash\n at x]\n[Memory]\n[E next]\n");
+}
+
+#[test]
+fn a_file_in_the_place_of_the_channel_gets_a_warning_beside_an_absolute_path() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", b"1\n");
+    append(&dir, "b.log", b"2\n");
+    let done = dir.run(&format!("send a.log {}", dir.path("b.log").display())).success();
+    assert!(done.stderr.contains("a.log is taken as the channel"), "{}", done.stderr);
+}

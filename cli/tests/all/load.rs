@@ -462,7 +462,8 @@ fn a_file_that_is_sent_again_and_has_the_current_version_may_change_it_back() {
 fn files_that_are_sent_to_a_channel_that_was_lost_undo_no_correction() {
     let dir = TestDir::new();
     fs::write(dir.path("a.csv"), "id,state\n1,a\n").unwrap();
-    let sender = dir.spawn("send orders --follow a.csv --csv");
+    let sender = dir.spawn("send orders --follow a.csv --csv --acks");
+    sender.wait_for_stdout(2);
     let has_place =
         |file: fs::DirEntry| fs::read(file.path()).is_ok_and(|text| text.starts_with(b"place1 1 "));
     wait_until("the place", || {
@@ -608,4 +609,16 @@ fn a_new_file_that_undoes_a_correction_gets_a_warning() {
         send(&dir, &format!("orders {words}"), &[&format!(r#"{{"id":1,"state":"{state}"}}"#)]);
     }
     assert_says(&dir.run(&format!("{LOAD} -q")).success(), "(copy.csv): row 1 is changed back");
+}
+
+#[test]
+fn an_export_that_was_brought_up_to_date_can_take_the_correction_back() {
+    let dir = TestDir::new();
+    for (words, state) in
+        [("file=a.csv", "a"), ("file=b.jsonl", "b"), ("may-repeat=a.csv", "b"), ("may-repeat=a.csv", "a")]
+    {
+        send(&dir, &format!("orders -H {words}"), &[&format!(r#"{{"id":1,"state":"{state}"}}"#)]);
+    }
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "1a");
 }

@@ -93,7 +93,7 @@ enum End {
 }
 
 pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
-    order::check(&args)?;
+    order::check(&args, status)?;
     let target: Target = args.target.parse()?;
     if args.via.is_some() && target.remote.is_some() {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");
@@ -205,7 +205,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 (false, false) => "",
             };
             let lost = if sending.has_lost() || lag.has_gone() {
-                ". An earlier warning names lines that may be missing"
+                ". An earlier warning names lines that may be missing or repeated"
             } else {
                 ""
             };

@@ -15,6 +15,7 @@ use netchan::Target;
 
 use super::command_line::quoted;
 use crate::args;
+use crate::terminal::status::Status;
 
 /// The most files in a message.
 const MAX_SHOWN: usize = 3;
@@ -23,7 +24,7 @@ const MAX_SHOWN: usize = 3;
 ///
 /// # Errors
 /// Says how the command is to be typed.
-pub(super) fn check(args: &args::Send) -> Result<()> {
+pub(super) fn check(args: &args::Send, status: Status) -> Result<()> {
     let (shown, channel, files) = (&args.target, Path::new(&args.target), &args.files);
     if let Some(address) = files.iter().find(|file| is_address(file)) {
         bail!(
@@ -49,7 +50,15 @@ pub(super) fn check(args: &args::Send) -> Result<()> {
     if has_same_name || !is_file && !is_directory {
         return Ok(());
     }
-    let Some(file) = files.iter().find(|file| !is_surely_a_file(file, channel)) else { return Ok(()) };
+    let Some(file) = files.iter().find(|file| !is_surely_a_file(file, channel)) else {
+        if is_file
+            && channel.extension().is_some()
+            && files.iter().any(|file| file.is_absolute() || file.starts_with(".."))
+        {
+            status.warn(format_args!("{shown} is taken as the channel, and the file of that name is not sent: the channel comes first"));
+        }
+        return Ok(());
+    };
     let misplaced = files.iter().find(|file| file.extension().is_none() && !file.exists());
     if is_directory {
         bail!(

@@ -252,6 +252,13 @@ impl Current {
             // It was overwritten this moment, and only these are left of it.
             return Ok(());
         }
+        if end == End::Waiting
+            && let Some(len) = self.end_of_stalled_record(version, options)?
+        {
+            self.read_until(len, options, End::Lines, out)?;
+            self.seen = None;
+            return self.read(options, End::Open, out);
+        }
         if end == End::Waiting {
             let is_due = is_seen && self.rest_due.is_some_and(|due| due <= Instant::now());
             end = if is_due { End::Lines } else { End::Open };
@@ -263,6 +270,26 @@ impl Current {
         if is_unchanged && (end == End::Open || self.rest.is_none()) {
             return self.settle(options, options.pauses.place, out);
         }
+        self.read_until(u64::MAX, options, end, out)
+    }
+
+    /// Where the complete lines of a record of several lines end, if its writer has stopped within a line: it may have crashed.
+    fn end_of_stalled_record(&self, version: Version, options: &Options) -> io::Result<Option<u64>> {
+        let may_be_stalled = options.split.is_multiline() && !options.is_complete && !self.content.is_gzip;
+        if !may_be_stalled
+            || version.len <= self.offset
+            || version.age() < options.pauses.line
+            || !self.is_intact()?
+        {
+            return Ok(None);
+        }
+        let last = window_before(&self.content, version.len)?;
+        let unfinished = last.iter().rev().position(|byte| *byte == b'\n').filter(|len| *len > 0);
+        Ok(unfinished.map(|len| version.len.saturating_sub(len as u64)).filter(|end| *end > self.offset))
+    }
+
+    /// Hands over the records in the first `len` bytes.
+    fn read_until(&mut self, len: u64, options: &Options, end: End, out: Out<'_>) -> Result<()> {
         if options.split == Split::Whole && self.offset > 0 {
             ensure!(
                 self.content.bytes(self.offset, 1)?.is_empty(),
@@ -285,7 +312,8 @@ impl Current {
             self.hand_over_name(options, out)?;
         }
         (self.rest, self.rest_due, self.last_rows) = (None, None, Vec::new());
-        let most = if self.content.is_gzip { u64::MAX } else { version.len.saturating_sub(self.offset) };
+        let most =
+            if self.content.is_gzip { u64::MAX } else { version.len.min(len).saturating_sub(self.offset) };
         let input = self.content.from(self.offset)?.take(most);
         let splitter = Splitter::new(input, options.split.clone(), options.limit).skipping(options.skips);
         for found in splitter.in_table(rows.clone()).growing(end != End::Last).after(self.line) {

@@ -394,6 +394,7 @@ impl Tail {
             if self.current.is_none() && !self.begin(out)? {
                 return Ok(Reached::End);
             }
+            self.is_awaited = false;
             // Looked for before reading: what was written before the writer went on is read then.
             let next = self.next(out)?;
             if let Some(current) = &mut self.current {

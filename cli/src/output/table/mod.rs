@@ -127,7 +127,7 @@ impl Table {
     }
 
     /// Writes the records, and moves `saved` to the positions `after` them. Returns `None`, and writes nothing, unless the database
-    /// [is at](Self::is_at) `saved`. Without `held`, no record is held.
+    /// [is at](Self::is_at) `saved`. Without `held`, the records are those that were held.
     ///
     /// # Errors
     /// It cannot be written, or [is locked](is_locked). Nothing was written then.

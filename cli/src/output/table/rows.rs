@@ -59,7 +59,14 @@ impl Rows<'_> {
             Err(why) => Outcome::Rejected { id: None, why, has_row: false },
             Ok((id, row)) => {
                 left_out.extend(self.columns.left_out(&row).map(str::to_owned));
-                self.write(id, &Version::new(received, position, &row), &row, received, held)?
+                let version = Version::new(received, position, &row);
+                self.write(
+                    id,
+                    &if held.is_some() { version } else { version.released() },
+                    &row,
+                    received,
+                    held,
+                )?
             }
         };
         if let Outcome::Rejected { id, why, .. } = &outcome {

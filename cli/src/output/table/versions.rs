@@ -72,6 +72,11 @@ impl Version {
         }
     }
 
+    /// The same, known to be meant.
+    pub(super) fn released(self) -> Version {
+        Version { may_repeat: false, ..self }
+    }
+
     /// Returns whether both are of one record.
     pub(super) fn is(&self, other: &Version) -> bool {
         (&self.log, self.offset, self.time) == (&other.log, other.offset, other.time)
@@ -203,7 +208,7 @@ impl<'a> Versions<'a> {
         if *may_repeat && !change.replaces() {
             // The file has the current version, so that it is no correction from elsewhere, unless it has changed the row back.
             let update = format!(
-                "UPDATE {table} SET file = ?2 WHERE id = ?1 AND is_current = 1 AND checksum = ?3 AND file IS NULL
+                "UPDATE {table} SET file = ?2 WHERE id = ?1 AND is_current = 1 AND checksum = ?3
                 AND NOT EXISTS (SELECT 1 FROM {table} WHERE id = ?1 AND is_current = 0 AND checksum = ?3)"
             );
             connection.prepare_cached(&update)?.execute(params![id, file, row.checksum()])?;
