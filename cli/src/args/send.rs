@@ -187,8 +187,8 @@ pub(crate) struct Send {
     /// Keep lines together: a record begins with each line that REGEX matches
     ///
     /// The lines after it, such as a stack trace, belong to its record, up to 1 MiB. The last record is sent when no line has followed for a
-    /// second; lines that come later are a record of their own. So is a last line that has had no newline for 5 seconds, and the part in each file of a record over which
-    /// the log was rotated twice.
+    /// second; lines that come later are a record of their own. So is the part in each file of a record over which
+    /// the log was rotated twice. If the last line has had no newline for 5 seconds, the lines before it are sent without it.
     #[arg(long, help_heading = INPUT, value_name = "REGEX", value_parser = regex, conflicts_with_all = ["null", "delimiter", "whole", "json"])]
     pub(crate) multiline: Option<Box<Regex>>,
     /// Read a JSON object for each record, in the form that `recv --json` prints

@@ -47,6 +47,11 @@ pub(crate) struct Known {
 }
 
 impl Known {
+    /// Returns whether a zone followed it.
+    pub(crate) fn has_zone(&self) -> bool {
+        self.zone != Zone::default()
+    }
+
     /// The name of its zone, if that does not tell the offset.
     pub(crate) fn unclear_zone(&self) -> Option<&str> {
         if let Zone::Unclear(name) = &self.zone { Some(name) } else { None }

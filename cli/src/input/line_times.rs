@@ -40,6 +40,8 @@ pub(crate) struct LineTimes {
     run: u64,
     /// A warning was given that a time may be wrong.
     has_doubted: bool,
+    /// A time in the text had no zone after it.
+    has_lacked_zone: bool,
     /// No earlier time is in the future, or one was reported.
     latest: Timestamp,
     warning: Option<String>,
@@ -105,6 +107,7 @@ impl LineTimes {
             counts: Counts::default(),
             run: 0,
             has_doubted: false,
+            has_lacked_zone: false,
             latest: Timestamp::MIN,
             warning: None,
         }
@@ -163,6 +166,16 @@ impl LineTimes {
                         time::rfc3339(time)
                     ));
                 }
+            }
+            if let Place::InText { known, .. } = &self.place {
+                if known.has_zone() && self.has_lacked_zone && !std::mem::replace(&mut self.has_doubted, true)
+                {
+                    self.warning = Some(format!(
+                        "the word after the time is read as its zone, though earlier lines had none: the event time is {}",
+                        time::rfc3339(time)
+                    ));
+                }
+                self.has_lacked_zone |= !known.has_zone();
             }
             if let Place::InText { known, .. } = &self.place
                 && let Some(zone) = known.unclear_zone()

@@ -930,3 +930,12 @@ fn a_sender_whose_data_directory_is_replaced_says_so_and_ends() {
     dir.run_with_stdin("send y --listen none", b"1\n").success();
     assert_says(&sender.wait().code(1).stderr, &["was replaced while this command had it open"]);
 }
+
+#[test]
+fn a_live_check_of_event_times_and_a_stray_zone_get_warnings() {
+    let dir = TestDir::new();
+    let lines = b"2025-01-01T05:00:01 a\n2025-01-01T05:00:02 +0100 points\n";
+    let sent = dir.run_with_stdin("send x --event-time %FT%T", lines).success();
+    assert_says(&sent.stderr, &["line 2: the word after the time is read as its zone"]);
+    dir.spawn_with("recv x --filter", "not header.event-time >= 10m ago").wait_for_line("stay as they were");
+}

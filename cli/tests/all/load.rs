@@ -622,3 +622,17 @@ fn an_export_that_was_brought_up_to_date_can_take_the_correction_back() {
     dir.run(LOAD).success();
     assert_eq!(states(&dir), "1a");
 }
+
+#[test]
+fn a_reject_stays_corrected_when_its_channel_is_created_again() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n INT)").unwrap();
+    let (bad, good) = (r#"{"id":1,"n":"two"}"#, r#"{"id":1,"n":2}"#);
+    send(&dir, "orders -H file=a.csv", &[r#"{"id":2}"#, bad]);
+    dir.run(LOAD).success();
+    dir.run("rm orders --yes").success();
+    send(&dir, "orders", &[good]);
+    send(&dir, "orders -H file=a.csv", &[bad]);
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT body FROM orders_rejects"), [""; 0]);
+}

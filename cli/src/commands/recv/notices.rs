@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use netchan::{ChannelPositions, Filter, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use regex::Regex;
 use rustix::fs::{Access, access};
@@ -47,6 +48,20 @@ pub(super) fn mention_silence(args: &args::Recv, status: Status) {
         status.warn(
             "`time <` in the filter matches no new record, so a channel that falls silent is not noticed: for that, run recv with \
              --current --no-follow at intervals",
+        );
+    }
+    // Only a start in the past means the same all the time.
+    let is_age = |term: &Term| {
+        let is_start = !term.is_negated
+            && matches!(term.test, Test::Greater(Operand::Time(start)) if start < time::now());
+        matches!((&term.field, term.test.bound()), (Field::Header(name), Some(Operand::Time(_))) if name == EVENT_TIME)
+            && !is_start
+    };
+    if !args.no_follow && !reads_back && args.filter.iter().flat_map(Filter::terms).any(|term| is_age(&term))
+    {
+        status.warn(
+            "times in the filter, such as now and 10m ago, stay as they were when this command began: to check the age of values, run recv \
+             with --current --no-follow at intervals",
         );
     }
 }

@@ -21,7 +21,7 @@ use crate::input::{Origin, PlaceWhen, Step};
 
 /// Bytes after which a place is saved again. A run after a kill reads at most as many that were sent.
 const PLACE_BYTES: u64 = 4 << 20;
-/// Bytes of a record that is too long, in one step.
+/// Bytes of a record that is too long, in one step, and of an unfinished line whose beginning is looked for.
 const EXCESS: usize = 1 << 20;
 
 /// What is sent of the end of a file.
@@ -252,7 +252,7 @@ impl Current {
             // It was overwritten this moment, and only these are left of it.
             return Ok(());
         }
-        if end == End::Waiting
+        if matches!(end, End::Waiting | End::Lines)
             && let Some(len) = self.end_of_stalled_record(version, options)?
         {
             self.read_until(len, options, End::Lines, out)?;
@@ -283,8 +283,9 @@ impl Current {
         {
             return Ok(None);
         }
-        let last = window_before(&self.content, version.len)?;
-        let unfinished = last.iter().rev().position(|byte| *byte == b'\n').filter(|len| *len > 0);
+        let count = (version.len - self.offset).min(EXCESS as u64);
+        let last = self.content.bytes(version.len - count, usize::try_from(count).unwrap_or(EXCESS))?;
+        let unfinished = memchr::memrchr(b'\n', &last).map(|at| last.len() - at - 1).filter(|len| *len > 0);
         Ok(unfinished.map(|len| version.len.saturating_sub(len as u64)).filter(|end| *end > self.offset))
     }
 

@@ -39,8 +39,8 @@ pub(super) fn cannot_list(path: &Path) -> String {
 
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
     format!(
-        "{0} is not as the last run left it ({1} sent of it{2}). If it was edited, its lines are sent a second time, and none is lost. If it was \
-         deleted or moved away, lines may be lost, also of later files. {FILL_GAP} {0}. To avoid this, {3}",
+        "{0}: lines may be lost or repeated, since it is not as the last run left it ({1} sent of it{2}). If it was only edited, none is lost, and \
+         all are sent a second time. If it was deleted or moved away, later files may be gone too. {FILL_GAP} {0}. To avoid this, {3}",
         path.display(),
         format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
         modified

@@ -1,7 +1,7 @@
 //! The table of the records that cannot be rows.
 
 use anyhow::Result;
-use netchan::Received;
+use netchan::{Offset, Received};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
@@ -45,22 +45,25 @@ impl<'a> Rejects<'a> {
         Ok(())
     }
 
-    /// Removes a record that was rejected before and is not now, and the earlier ones of an ID that it has `corrected`. Returns the payloads
-    /// of these.
+    /// Removes a record that was rejected before and is not now, and those of an ID that are `corrected` up to an offset. Returns the
+    /// payloads and the files of these.
     pub(super) fn remove(
         &self,
         Received { channel, record }: &Received,
-        corrected: Option<&str>,
-    ) -> Result<Vec<String>> {
+        corrected: Option<(&str, Offset)>,
+    ) -> Result<Vec<(String, Option<String>)>> {
         let delete = format!(
             "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4
-            RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL)",
+            RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL), file",
             self.table
         );
-        let values = params![body(&record.payload), channel.as_str(), corrected, integer(record.offset)];
+        let (id, until) = corrected.unzip();
         let mut statement = self.connection.prepare_cached(&delete)?;
-        let removed = statement.query_map(values, |row| row.get(0))?;
-        Ok(removed.filter_map(Result::transpose).collect::<Result<_, _>>()?)
+        let values = params![body(&record.payload), channel.as_str(), id, until.map(integer)];
+        let removed =
+            statement.query_map(values, |row| Ok((row.get::<_, Option<String>>(0)?, row.get(1)?)))?;
+        let removed = removed.collect::<Result<Vec<_>, _>>()?;
+        Ok(removed.into_iter().filter_map(|(payload, file)| Some((payload?, file))).collect())
     }
 }
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
@@ -156,8 +156,9 @@ impl<'a> Field<'a> {
         match text.as_bytes().first() {
             Some(b'n') | None => Field::Null,
             Some(b't' | b'f') => Field::Bool(text == "true"),
-            // Half of a surrogate pair is no text.
-            Some(b'"') => serde_json::from_str(text).map_or(Field::Json(text), Field::Text),
+            Some(b'"') => serde_json::from_str(text)
+                .or_else(|_| serde_json::from_str(&without_half_pairs(text)))
+                .map_or(Field::Json(text), Field::Text),
             Some(b'[' | b'{') => Field::Json(text),
             Some(_) => Field::Number(text),
         }
@@ -186,6 +187,14 @@ impl<'a> Field<'a> {
             _ => self == other,
         }
     }
+}
+
+/// A JSON string with U+FFFD in place of each half of a surrogate pair, as JavaScript leaves one when it cuts a text.
+fn without_half_pairs(json: &str) -> Cow<'_, str> {
+    static ESCAPE: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"(?i)(\\\\|\\ud[89ab]..\\ud[c-f]..)|\\ud[89a-f]..").ok());
+    let whole = |found: &Captures<'_>| found.get(1).map_or("\u{fffd}", |kept| kept.as_str()).to_owned();
+    ESCAPE.as_ref().map_or(json.into(), |escape| escape.replace_all(json, whole))
 }
 
 /// The fields of an object, or the elements of an array by their numbers.
@@ -238,6 +247,7 @@ mod tests {
         for (line, path, expected) in [
             (r#"{"id":" a'b "}"#, "id", "a'b"),
             (r#"{"id":"60.0"}"#, "id", "60"),
+            (r#"{"id":"\\ud83d\ud83d\ude00\ud83d"}"#, "id", "\\ud83d😀\u{fffd}"),
             (r#"{"ID":0,"id":1.10}"#, "id", "1.10"),
             (r#"{"Id":20261226120000000001}"#, "id", "20261226120000000001"),
             (r#"{"User":{"ID":7},"price":NaN}"#, "user.id", "7"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use netchan::{Position, Received};
+use netchan::{Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode};
 
 use super::columns::Columns;
@@ -118,16 +118,22 @@ impl Rows<'_> {
         let has_changed = match stored {
             Ok(has_changed) => has_changed,
             // It may need a value that a held record frees.
-            Err(_) if change.replaces() && held.is_some_and(|held| !held.is_empty()) => {
+            Err(why)
+                if why.contains("UNIQUE constraint failed")
+                    && change.replaces()
+                    && held.is_some_and(|held| !held.is_empty()) =>
+            {
                 return Ok(Outcome::Held(id));
             }
             Err(why) => return Ok(Outcome::Rejected { id: Some(id), why, has_row: is_there }),
         };
         versions.add(&id, (version, row), current, &change)?;
-        for payload in rejects.remove(received, is_current.then_some(&id))? {
+        // Offsets begin anew in a channel that was created again.
+        let until = if change.replaces() { Offset(u64::MAX) } else { received.record.offset };
+        for (payload, file) in rejects.remove(received, is_current.then_some((&id, until)))? {
             Row::parse(trimmed(payload.as_bytes()))
                 .iter()
-                .try_for_each(|row| versions.add_rejected(&id, row))?;
+                .try_for_each(|row| versions.add_rejected(&id, row, file.as_deref()))?;
         }
         let change = match change {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,

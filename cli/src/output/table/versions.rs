@@ -225,10 +225,12 @@ impl<'a> Versions<'a> {
     }
 
     /// Keeps a rejected record that was corrected, so that it is known if it is sent again.
-    pub(super) fn add_rejected(&self, id: &str, row: &Row<'_>) -> Result<()> {
-        let insert =
-            format!("INSERT INTO {} (id, body, is_current, checksum) VALUES (?, ?, 0, ?)", self.table);
-        self.connection.prepare_cached(&insert)?.execute(params![id, row.source(), row.checksum()])?;
+    pub(super) fn add_rejected(&self, id: &str, row: &Row<'_>, file: Option<&str>) -> Result<()> {
+        let insert = format!(
+            "INSERT INTO {} (id, body, is_current, checksum, file) VALUES (?, ?, 0, ?, ?)",
+            self.table
+        );
+        self.connection.prepare_cached(&insert)?.execute(params![id, row.source(), row.checksum(), file])?;
         Ok(())
     }
 
