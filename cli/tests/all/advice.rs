@@ -939,3 +939,11 @@ fn a_live_check_of_event_times_and_a_stray_zone_get_warnings() {
     assert_says(&sent.stderr, &["line 2: the word after the time is read as its zone"]);
     dir.spawn_with("recv x --filter", "not header.event-time >= 10m ago").wait_for_line("stay as they were");
 }
+
+#[test]
+fn a_filter_for_json_fields_says_that_a_log_is_plain_text() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"ERROR one\n").success();
+    let search = dir.run("recv x --from earliest --no-follow --filter json.level=='ERROR'").success();
+    assert_says(&search.stderr, &["the latest records are no JSON"]);
+}

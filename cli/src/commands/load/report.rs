@@ -54,7 +54,7 @@ impl<'a> Report<'a> {
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_keys.is_empty() {
             self.status.tell(format_args!(
-                "{}: the options have changed, so that this run is to begin with the first record; the rows of earlier runs stay",
+                "{}: the options have changed (--filter, --by or --decimal-comma): reading from the first record; the rows of earlier runs stay",
                 self.target
             ));
         }
@@ -121,9 +121,10 @@ impl<'a> Report<'a> {
                 }
                 Outcome::Taken(id, Change::Reverted) => {
                     self.replaced += 1;
-                    status.warn_often("reverted", format_args!(
+                    // Each one is named, since the user may have to act on it.
+                    status.warn(format_args!(
                         "{}: row {id} is changed back to a version that another file had, and that was corrected since. If this file is a copy of that, \
-                         send the correction again: {table}_versions has it",
+                         send the correction again: SELECT body FROM {table}_versions WHERE id = '{id}' ORDER BY rowid",
                         place()
                     ));
                 }

@@ -97,6 +97,11 @@ pub(super) async fn mention(
                 let what = if field == "payload" { kind } else { "JSON" };
                 format!("the latest record is no {what}, so that the comparison of {field} is false")
             }));
+            let has_json_term =
+                names.terms().iter().any(|term| matches!(term.field, Field::Json(_)) && !term.is_negated);
+            if hints.is_empty() && has_json_term && !latest.iter().any(|(_, record)| is_json(record)) {
+                hints.push("the latest records are no JSON, so that they have no json.FIELD: `payload contains` searches lines".into());
+            }
         }
         let is_earlier = !seen.insert(channel);
         for hint in hints {

@@ -181,6 +181,9 @@ impl Table {
     fn connect(&self, flags: OpenFlags) -> Result<Connection> {
         // A relative path could be taken for `:memory:` or a URI.
         let path = std::path::absolute(&self.database)?;
+        if let Some(dir) = path.parent() {
+            ensure!(dir.exists(), "the directory {} does not exist", dir.display());
+        }
         let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE | flags)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // As in SQLite's own shell: an order may come before its customer.
