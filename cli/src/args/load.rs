@@ -25,11 +25,11 @@ IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
   A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice. Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
-  When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. A row that it has, or has ever had, then undoes no correction that came from elsewhere: to change such a row back, append it. An edit of the file can be taken back by another edit. \
+  When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. A row that has come from it before then undoes no correction that came from elsewhere: to change such a row back, append it. An edit of the file can be taken back by another edit. \
 A copy under another name is a new file. So is one that is renamed and edited at once, and an export with a new name that has all earlier rows again. Its rows replace the earlier ones; with --file-header file, a warning names those that undo a correction.
 
 Rejected records:
-  A record that is no JSON object, has no ID or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
+  A record that is no JSON object, has no ID (NULL, N/A, undefined and a rounded 4.00638E+12 are none) or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
 and loading goes on. Equal ones share a row there, which counts them. One with an ID is removed when a later record changes that ID's row. Empty records are left out.
 
 After a crash or a restore:
@@ -58,7 +58,7 @@ Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = LOAD_HELP)]
 pub(crate) struct Load {
-    /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'orders/*' for several
+    /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'orders/*' for several, which share their IDs
     #[arg(value_name = "CHANNEL")]
     pub(crate) target: String,
     /// File of the SQLite database

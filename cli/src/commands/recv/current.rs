@@ -31,9 +31,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<Stri
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
             .then_some(": --current goes by the order of sending, not by event times (%e)"),
     };
-    hints.extend(advice.map(|advice| {
-        format!("the current value was sent late, has a wrong time, or had none and got that of the line before{advice}")
-    }));
+    hints.extend(advice.map(|advice| format!("the current value was sent late, by its event time{advice}")));
     if bounds == 1 && is_future(event_time, time::now()) {
         hints.push(
             "the event time of the current value is in the future, so that the filter takes it as fresh until then; `or header.event-time > now` finds such values"

@@ -32,8 +32,9 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
         return None;
     }
     status.warn(format_args!(
-        "the last run had {}, and this one sends the next lines without. If that is a mistake, stop it and add the option again",
-        missing.join(" and ")
+        "the last run had {}, and any lines that this one sends are without. If that is a mistake, {}add the option again",
+        missing.join(" and "),
+        if args.follow { "stop it and " } else { "" }
     ));
     Some(now)
 }

@@ -63,15 +63,17 @@ impl Tail {
         }
         let keep = messages::how_to_keep(&self.path, &self.options);
         let (were, they, their) = if gone == 1 { ("was", "it", "its") } else { ("were", "they", "their") };
-        let files = match rows::is_export(&self.path, &self.options) {
+        let is_export = rows::is_export(&self.path, &self.options);
+        let files = match is_export {
             true => format!("{} {were} replaced or removed", counted(gone as u64, "version")),
             false => format!(
                 "{} {were} moved away, compressed other than by gzip, or deleted",
                 counted(gone as u64, "rotated file")
             ),
         };
+        let unless = if is_export { ", unless a later version has them too" } else { "" };
         out(Step::Lost(format!(
-            "{}: {files} before {they} could be sent, and {their} lines are lost to the channel; {keep}",
+            "{}: {files} before {they} could be sent, and {their} lines are lost to the channel{unless}; {keep}",
             self.path.display()
         )))
     }

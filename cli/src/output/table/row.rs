@@ -88,6 +88,10 @@ impl<'a> Row<'a> {
         match value.as_deref().map(Field::new) {
             None => Err(format!("it has no field {}", name())),
             Some(Field::Number(id)) => Ok(whole(id).to_owned()),
+            Some(Field::Text(id)) if is_no_id(id.trim()) => Err(format!(
+                "its field {} is {id:?}, a placeholder or a rounded number, which other records may have too",
+                name()
+            )),
             Some(Field::Text(id)) if !id.trim().is_empty() => Ok(whole(id.trim()).to_owned()),
             Some(Field::Null | Field::Text(_)) => Err(format!("its field {} is empty", name())),
             Some(Field::Bool(_) | Field::Json(_)) => {
@@ -204,6 +208,13 @@ fn parts(json: &str) -> Option<Fields> {
     serde_json::from_str(json).or_else(|_| serde_json::from_str(json).map(numbered)).ok()
 }
 
+/// Returns whether a text is what exports have in place of an ID: `N/A`, or `4.00638E+12` as spreadsheets round long numbers.
+fn is_no_id(id: &str) -> bool {
+    static NO_ID: LazyLock<Option<Regex>> =
+        LazyLock::new(|| Regex::new(r"(?i)^(null|#?n/a|undefined|[0-9]([.,][0-9]+)?e\+[0-9]+)$").ok());
+    NO_ID.as_ref().is_some_and(|no_id| no_id.is_match(id))
+}
+
 /// An ID without a fraction of zeros, which some programs add to all numbers.
 fn whole(id: &str) -> &str {
     Some(shortest(id)).filter(|short| short.parse::<i128>().is_ok()).unwrap_or(id)
@@ -259,6 +270,8 @@ mod tests {
             (r#"{"id":" "}"#, "is empty"),
             (r#"{"id":null}"#, "is empty"),
             (r#"{"id":[1]}"#, "neither"),
+            (r#"{"id":"N/A"}"#, "placeholder"),
+            (r#"{"id":"4,00638E+12"}"#, "rounded"),
             (r#"{"id":1}{"id":2}"#, "not JSON"),
             ("[1]", "not an object"),
         ] {
