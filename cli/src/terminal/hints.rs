@@ -64,6 +64,9 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             let token = if place.is_some() { ", with the same token" } else { "" };
             let text =
                 format!("{missing}; netchan ls{} lists the existing ones{token}", place.unwrap_or_default());
+            if target.rsplit_once('/').map_or(target, |(_, name)| name).contains(['[', '{']) {
+                return format!("{text}. The only wildcards are * and **");
+            }
             if leaves_out_deeper_names(target) {
                 return format!("{text}. If their names have more levels, '{target}*' matches all levels");
             }
@@ -252,6 +255,7 @@ mod tests {
     #[test]
     fn an_unknown_channel_has_a_hint_how_to_list_channels() {
         assert!(hint(ErrorKind::NoChannel, "x").ends_with("netchan ls lists the existing ones"));
+        assert!(hint(ErrorKind::NoChannel, "shop/[ab]*").ends_with("* and **"));
         assert!(hint(ErrorKind::NoChannel, "shop*").ends_with("'shop/**'"));
         assert!(hint(ErrorKind::NoChannel, "a:1/x/y").contains("netchan ls a:1 lists"));
         assert!(hint(ErrorKind::NoChannel, "[::1]:1/x").contains("netchan ls [::1]:1 lists"));

@@ -638,3 +638,16 @@ fn a_reject_stays_corrected_when_its_channel_is_created_again() {
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT body FROM orders_rejects"), [""; 0]);
 }
+
+#[test]
+fn true_is_a_flag_and_no_amount() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, sum REAL, paid INTEGER)").unwrap();
+    send(
+        &dir,
+        "orders",
+        &[r#"{"id":1,"sum":true}"#, r#"{"id":2,"sum":"FALSE"}"#, r#"{"id":3,"paid":"true"}"#],
+    );
+    assert_says(&dir.run(LOAD).success(), "1 new, 2 rejected");
+    assert_eq!(select(&dir, "SELECT quote(paid) FROM orders"), ["1"]);
+}

@@ -88,7 +88,8 @@ pub(super) fn replaced(path: &Path) -> String {
 
 pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {
     format!(
-        "{0} was emptied or edited, with {1} before that: what it has now is sent from its first line. If unsent lines were removed, they are missing in the channel. \
+        "{0} was emptied or edited, with {1} before that: what it has now is sent from its first line. If unsent lines were removed, or copytruncate's \
+         copies were deleted before they were sent (raise logrotate's `rotate`), they are missing in the channel. \
          {FILL_GAP} {0}",
         path.display(),
         counted(lines, &format!("sent {}", unit(options)))

@@ -207,6 +207,11 @@ impl Column {
         }
     }
 
+    /// Returns whether true and false become 1 and 0. As an amount they are a mistake.
+    fn takes_flags(&self) -> bool {
+        !self.is_number() || self.kind.contains("INT")
+    }
+
     fn is_number(&self) -> bool {
         ["INT", "REAL", "FLOA", "DOUB", "DEC", "NUM"].iter().any(|word| self.kind.starts_with(word))
             || self.kind.ends_with("INT")
@@ -230,6 +235,7 @@ impl Column {
     fn value(&self, field: Field<'_>) -> Value {
         match field {
             Field::Null => Value::Null,
+            Field::Bool(value) if !self.takes_flags() => Value::Text(value.to_string()),
             Field::Bool(value) => Value::Integer(value.into()),
             Field::Number(text) if !self.is_text() => {
                 number(text).unwrap_or_else(|| Value::Text(text.to_owned()))
@@ -239,7 +245,7 @@ impl Column {
             // CSV has only texts.
             Field::Text(text) => match text.trim().to_ascii_lowercase().as_str() {
                 "" => Value::Null,
-                word @ ("true" | "false") => Value::Integer((word == "true").into()),
+                word @ ("true" | "false") if self.takes_flags() => Value::Integer((word == "true").into()),
                 _ => self.number_in(text.trim()).filter(|_| self.is_number()).unwrap_or(Value::Text(text)),
             },
         }
