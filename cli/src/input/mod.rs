@@ -54,7 +54,7 @@ pub(crate) enum Step {
     Lost(String),
 }
 
-/// What a file is to the one that was read before it.
+/// The relation of a file to the one that was read before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// An earlier run has begun it, or it is sent only once.

@@ -12,7 +12,7 @@ pub(super) fn is_json(payload: &[u8]) -> bool {
     after_value(text, 0).is_some_and(|rest| after_space(rest).is_empty())
 }
 
-/// What follows the value at the start of `text`, which is within `depth` arrays and objects.
+/// Returns the bytes after the value at the start of `text`, which is within `depth` arrays and objects.
 fn after_value(text: &[u8], depth: usize) -> Option<&[u8]> {
     match after_space(text) {
         [b'"', rest @ ..] => after_string(rest),
@@ -39,7 +39,7 @@ fn is_not_finite(word: &[u8]) -> bool {
     ["nan", "inf", "infinity"].iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-/// What follows the items of an array or the members of an object, and the bracket at their `end`.
+/// Returns the bytes after the items of an array or the members of an object, and the bracket at their `end`.
 fn after_list(mut rest: &[u8], end: u8, after_item: impl Fn(&[u8]) -> Option<&[u8]>) -> Option<&[u8]> {
     if let Some(rest) = after_sign(rest, end) {
         return Some(rest);
@@ -53,7 +53,7 @@ fn after_list(mut rest: &[u8], end: u8, after_item: impl Fn(&[u8]) -> Option<&[u
     }
 }
 
-/// What follows a string, whose opening quote is before `rest`.
+/// Returns the bytes after a string, whose opening quote is before `rest`.
 fn after_string(mut rest: &[u8]) -> Option<&[u8]> {
     loop {
         rest = match rest {

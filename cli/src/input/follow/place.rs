@@ -290,7 +290,7 @@ pub(super) fn begins_with(content: &Content, (len, hash): (u64, Hash)) -> io::Re
     Ok(head.len() as u64 == len && Hash::of(&head) == hash)
 }
 
-/// Whether the first `len` bytes have more than one line, which may be a header.
+/// Returns whether the first `len` bytes have a second line. The first one may be only a header.
 pub(super) fn has_row_within(content: &Content, len: u64) -> bool {
     head_until(content, len).is_ok_and(|head| head.len() == WINDOW || head.trim_ascii_end().contains(&b'\n'))
 }

@@ -27,8 +27,8 @@ impl Held {
         match outcome {
             Outcome::Held(id) => drop(self.0.insert(id.clone(), received.clone())),
             Outcome::Taken(id, Change::Repeat) if is_of_same_file(id) => drop(self.0.remove(id)),
-            Outcome::Taken(id, Change::New | Change::Replaced(_) | Change::Reverted)
-            | Outcome::Rejected { id: Some(id), .. } => drop(self.0.remove(id)),
+            Outcome::Taken(id, change) if change.replaces() => drop(self.0.remove(id)),
+            Outcome::Rejected { id: Some(id), .. } => drop(self.0.remove(id)),
             _ => {}
         }
     }

@@ -79,9 +79,9 @@ impl Table {
         }
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, _, mut saved) = self.prepare(&mut connection)?;
-        let has_rows =
-            |table: &str| transaction.prepare(&format!("SELECT 1 FROM {}", quoted(table)))?.exists([]);
-        saved.is_emptied = !self.rewrites && has_rows(&self.versions())? && !has_rows(&self.name)?;
+        saved.is_emptied = !self.rewrites
+            && has_rows(&transaction, &self.versions())?
+            && !has_rows(&transaction, &self.name)?;
         self.check_key(&transaction, &saved)?;
         ensure!(
             self.has_decimal_comma || self.rewrites || !saved.had_comma,
@@ -98,7 +98,7 @@ impl Table {
         if let Some(key) = saved.other_keys.last().filter(|_| !self.rewrites && !self.source.is_known(saved))
         {
             ensure!(
-                !connection.prepare(&format!("SELECT 1 FROM {}", quoted(&self.name)))?.exists([])?,
+                !has_rows(connection, &self.name)?,
                 "the table {} was loaded with {key}: give that again, or choose another table with --table. --from-start would add rows by the new field",
                 self.name
             );
@@ -264,6 +264,10 @@ impl Table {
 /// The name of an index on a table. It is dropped with that, so it tells a new table from one whose rows were deleted.
 fn mark(table: &str) -> String {
     format!("netchan_{table}_index")
+}
+
+fn has_rows(connection: &Connection, table: &str) -> rusqlite::Result<bool> {
+    connection.prepare(&format!("SELECT 1 FROM {}", quoted(table)))?.exists([])
 }
 
 fn integer(offset: Offset) -> i64 {

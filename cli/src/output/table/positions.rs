@@ -109,12 +109,12 @@ impl Source {
                 continue;
             }
             let options: String = row.get(3)?;
-            if selection(&options) == selection(&self.options) {
+            let has_same_selection = selection(&options) == selection(&self.options);
+            if has_same_selection {
                 saved.had_comma = options.ends_with(DECIMAL_COMMA);
             }
             if options != self.options {
-                saved.is_outdated |=
-                    saved.own.get(&channel).is_some() && selection(&options) == selection(&self.options);
+                saved.is_outdated |= saved.own.get(&channel).is_some() && has_same_selection;
                 saved.other_keys.push(key_option(&options).to_owned());
                 continue;
             }
