@@ -16,7 +16,7 @@ pub fn crc32c_seeded(seed: &[u8; 16], bytes: &[u8]) -> u32 {
 }
 
 /// Computes the CRC-32C of bytes that arrive in parts.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RunningCrc(Digest);
 
 impl Default for RunningCrc {

@@ -19,7 +19,7 @@ The table:
     CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
   Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
 else into id; that must be the primary key or unique. Another INTEGER PRIMARY KEY is left to SQLite. Values of CSV files are texts. A column for numbers converts them, \
-and rejects a record with a text that is none, such as n/a; see --decimal-comma. An INTEGER column takes true and false as 1 and 0. NaN and Infinity without quotes in JSON become null. Of a field that is there twice, the last one counts.
+and rejects a record with a text that is none, such as n/a; see --decimal-comma. An INTEGER column takes true and false as 1 and 0. NaN and Infinity without quotes in JSON become null.
 
 IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
@@ -86,7 +86,7 @@ pub(crate) struct Load {
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
     ///
-    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs need the option too.
+    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs need the option too.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled

@@ -109,10 +109,10 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning. So they are after any edit of a .csv or .tsv of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
+    /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
-    /// Before you change --multiline, --csv or the delimiter, run the command once with --resume in place of --follow.
+    /// Before you add --csv, or change --multiline or the delimiter, run the command once with --resume in place of --follow.
     ///
     /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. If the channel's node is restored from
     /// a backup, the missing lines that the files still have are sent again (with --acks or --from-start, by the next run).
@@ -187,7 +187,7 @@ pub(crate) struct Send {
     /// Keep lines together: a record begins with each line that REGEX matches
     ///
     /// The lines after it, such as a stack trace, belong to its record, up to 1 MiB. The last record is sent when no line has followed for a
-    /// second; lines that come later are a record of their own. So is the part in each file of a record over which
+    /// second; lines that come later are a record of their own, with the same event time. So is the part in each file of a record over which
     /// the log was rotated twice. If the last line has had no newline for 5 seconds, the lines before it are sent without it.
     #[arg(long, help_heading = INPUT, value_name = "REGEX", value_parser = regex, conflicts_with_all = ["null", "delimiter", "whole", "json"])]
     pub(crate) multiline: Option<Box<Regex>>,

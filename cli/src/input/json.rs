@@ -248,14 +248,27 @@ pub(crate) fn event_time(record: &Record) -> Timestamp {
     record.event_time().unwrap_or(record.timestamp)
 }
 
-/// The value at `path` in an object: the text of a string, or the JSON of any other value. `None` if it is missing or null.
+/// The value at `path` in an object: the text of a string, or the JSON of any other value. `None` if it is missing or null. Of a field
+/// that is there twice the last counts, as in most JSON parsers.
 ///
 /// # Errors
 /// `line` is not a JSON object.
 pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+    choose_at_path(line, path, |_, later| later)
+}
+
+/// The same, but the first field of a name counts, as in a filter.
+pub(crate) fn first_at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+    choose_at_path(line, path, |earlier, _| earlier)
+}
+
+/// Chooses between two values of one name.
+type Choice = for<'a> fn(&'a RawValue, &'a RawValue) -> &'a RawValue;
+
+fn choose_at_path(line: &[u8], path: &[String], choice: Choice) -> Result<Option<Vec<u8>>, String> {
     let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
-    at_path_of_valid(line, path)
-        .or_else(|error| at_path_of_valid(&without_nan(line), path).map_err(|_| error))
+    at_path_of_valid(line, path, choice)
+        .or_else(|error| at_path_of_valid(&without_nan(line), path, choice).map_err(|_| error))
 }
 
 /// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes, and C as `nan` and `inf`.
@@ -268,7 +281,7 @@ pub(crate) fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
     words.map_or(Cow::Borrowed(line), |words| words.replace_all(line, string_or_null))
 }
 
-fn at_path_of_valid(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+fn at_path_of_valid(line: &[u8], path: &[String], choice: Choice) -> Result<Option<Vec<u8>>, String> {
     if line.starts_with(b"\0\0") {
         return Err("it begins with NUL bytes, as a power failure leaves them".into());
     }
@@ -277,13 +290,13 @@ fn at_path_of_valid(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, Str
         return Err("it is JSON, but not an object".into());
     }
     for name in path {
-        // Of a field that occurs twice the last counts, as in most JSON parsers.
         let found: Fields<'_> = match serde_json::from_str(value.get()) {
             Ok(fields) => fields,
             Err(_) => return Ok(None),
         };
-        match found.0.into_iter().rev().find(|(field, _)| field.0 == *name) {
-            Some((_, inner)) => value = inner,
+        match found.0.into_iter().filter(|(field, _)| field.0 == *name).map(|(_, inner)| inner).reduce(choice)
+        {
+            Some(inner) => value = inner,
             None => return Ok(None),
         }
     }
@@ -470,6 +483,7 @@ mod tests {
         assert_eq!(at("a.n").as_deref(), Some("12345678901234567890123"));
         assert_eq!(at("a.o").as_deref(), Some(r#"{ "x":1}"#));
         assert_eq!(at("d").as_deref(), Some("2"));
+        assert_eq!(first_at_path(line, &["d".into()]), Ok(Some(b"1".into())));
         for none in ["x", "a.x", "a.b.c", "a.z", "d.x"] {
             assert_eq!(at(none), None, "{none}");
         }

@@ -8,6 +8,7 @@ use netchan_proto::{AsRecord, NewRecord, Timestamp};
 use crate::args::time::{self, Clock, TimeUnit};
 use crate::args::time_format::{Known, TimeFormat};
 use crate::input::json;
+use crate::input::split::{FirstLine, Split};
 
 /// Nanoseconds by which the clock of a writer may be ahead.
 const AHEAD: i64 = 300_000_000_000;
@@ -28,6 +29,8 @@ pub(crate) struct LineTimes {
     place: Place,
     /// A field with another value than a time counts as missing.
     allows_bad: bool,
+    /// With `--multiline`: the pattern, and whether it has matched yet.
+    first_line: Option<(FirstLine, bool)>,
     /// The time of the line before.
     last: Option<Timestamp>,
     /// The encoded headers of a record with the time `in_headers`.
@@ -95,10 +98,29 @@ impl LineTimes {
         LineTimes { allows_bad, ..self }
     }
 
+    /// Sets how records begin: the late rest of a stack trace has the time of its entry, whatever it quotes.
+    pub(crate) fn split_by(self, split: &Split) -> LineTimes {
+        match (split, &self.place) {
+            (Split::Before(first), Place::InText { .. }) => {
+                LineTimes { first_line: Some((first.clone(), false)), ..self }
+            }
+            _ => self,
+        }
+    }
+
+    /// Returns whether a record continues the one before.
+    fn is_rest(&mut self, record: &[u8]) -> bool {
+        let Some((first, has_matched)) = &mut self.first_line else { return false };
+        let begins = first.begins(record);
+        *has_matched |= begins;
+        *has_matched && !begins
+    }
+
     fn new(place: Place) -> LineTimes {
         LineTimes {
             place,
             allows_bad: false,
+            first_line: None,
             last: None,
             headers: Vec::new(),
             in_headers: None,
@@ -118,9 +140,11 @@ impl LineTimes {
         if let Place::InText { unindented, .. } = &mut self.place {
             *unindented = None;
         }
-        self.last = before
-            .split(|byte| *byte == b'\n')
-            .fold(None, |last, line| self.find(line).ok().flatten().or(last));
+        self.first_line.iter_mut().for_each(|(_, has_matched)| *has_matched = false);
+        self.last = before.split(|byte| *byte == b'\n').fold(None, |last, line| match self.is_rest(line) {
+            true if last.is_some() => last,
+            _ => self.find(line).ok().flatten().or(last),
+        });
         self.run = 0;
     }
 
@@ -139,6 +163,9 @@ impl LineTimes {
     /// # Errors
     /// The field has another value than a time.
     pub(crate) fn next(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
+        if self.is_rest(line) && self.last.is_some() {
+            return Ok(self.last);
+        }
         let (found, garbled) = match self.find(line) {
             Err(why) if self.allows_bad => (None, Some(why)),
             Err(why) => return Err(format!("{why} (--allow-bad-time sends such lines)")),

@@ -1,7 +1,7 @@
 //! Turns an input (stdin or files) into records.
 //!
 //! [`split`] finds where records begin and end, [`records`] gives them key and headers, [`json`] reads and writes whole records
-//! as JSON, [`csv`] makes objects of rows, [`line_times`] finds times in lines. [`files`] reads inputs once, [`follow`] over several runs. [`content`] and [`encoding`] make of what
+//! as JSON, [`csv`] makes objects of rows, [`line_times`] finds times in lines, and [`spelling`] fields that were meant. [`files`] reads inputs once, [`follow`] over several runs. [`content`] and [`encoding`] make of what
 //! people have what the others expect.
 
 pub(crate) mod content;
@@ -12,6 +12,7 @@ pub(crate) mod follow;
 pub(crate) mod json;
 pub(crate) mod line_times;
 pub(crate) mod records;
+pub(crate) mod spelling;
 pub(crate) mod split;
 
 #[cfg(test)]

@@ -53,13 +53,13 @@ impl Split {
         }
     }
 
-    /// Names a record in messages: `line 7`. One of several lines is also quoted, since an editor cannot go to its number.
+    /// Names a record in messages: `line 7`. One of several lines is quoted instead, since an editor cannot go to its number.
     pub(crate) fn name_of(&self, number: u64, record: &[u8]) -> String {
         if !self.is_multiline() {
             return format!("{} {number}", self.word());
         }
         let line = record[..record.len().min(QUOTED)].split(|byte| *byte == b'\n').next().unwrap_or_default();
-        format!("record {number} (which begins {:?})", String::from_utf8_lossy(line))
+        format!("the record that begins {:?}", String::from_utf8_lossy(line))
     }
 
     /// The bytes after a record.
@@ -141,6 +141,12 @@ pub(crate) struct FirstLine(Regex);
 impl FirstLine {
     pub(crate) fn as_str(&self) -> &str {
         self.0.as_str()
+    }
+
+    /// Returns whether the first line of a record matches.
+    pub(crate) fn begins(&self, record: &[u8]) -> bool {
+        let line = &record[..memchr::memchr(b'\n', record).unwrap_or(record.len())];
+        self.0.is_match(line.strip_suffix(b"\r").unwrap_or(line))
     }
 
     /// Returns whether a line that matches may cease to when it grows.

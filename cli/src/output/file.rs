@@ -253,8 +253,8 @@ fn open_to_append(path: &Path) -> Result<(File, bool)> {
 pub(crate) fn saved_length(path: &Path, length: Option<u64>) -> Result<u64> {
     let Some(length) = length else {
         bail!(
-            "the position was saved by a run without --output, so that it does not say how much of {} to keep: use another \
-             position file",
+            "the position was saved by a run without --output, so that it does not say how much of {} to keep: use a new \
+             position file, and a new output too unless you start after the records that it has",
             path.display()
         );
     };

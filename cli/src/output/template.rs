@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io::Write;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use base64::display::Base64Display;
@@ -14,39 +15,65 @@ use netchan_proto::{ChannelName, Record, Timestamp};
 use crate::args::format::{Encoding, Field, Format, Part, TimeFormat, TimeOf};
 use crate::args::time::{self, Clock};
 use crate::input::json;
+use crate::input::spelling::similar;
 use crate::terminal::escape::Escape;
 use crate::terminal::status;
 
-/// The field of a JSON payload. One text in another encoding is no reason to leave out the other fields.
-fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option<Vec<u8>> {
-    let text = String::from_utf8_lossy(&record.payload);
-    let found = json::at_path(text.as_bytes(), path).unwrap_or_else(|why| {
-        let why = if text.is_empty() { "it is empty" } else { why.trim_start_matches("it is not JSON: ") };
-        warn_once(
-            channel,
-            record,
-            false,
-            format_args!("is no JSON object, so that %j prints nothing for it: {why}"),
-        );
-        None
-    })?;
-    if matches!(text, Cow::Owned(_)) && String::from_utf8_lossy(&found).contains(char::REPLACEMENT_CHARACTER)
-    {
-        warn_once(channel, record, true, format_args!("is not UTF-8: %j prints U+FFFD for such bytes"));
-    }
-    Some(found)
+/// Missing fields for which another spelling is looked for. That takes long, and a field may be optional.
+const MAX_MISSING: u64 = 1024;
+
+/// Why `%j` does not print what may be expected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    NoObject,
+    NoUtf8,
+    Misspelt,
 }
 
-/// Names the first record of each channel that is no JSON object, and the first that `is_json` but for its encoding.
-fn warn_once(channel: &ChannelName, record: &Record, is_json: bool, what: fmt::Arguments<'_>) {
-    static NAMED: Mutex<BTreeSet<(ChannelName, bool)>> = Mutex::new(BTreeSet::new());
+/// The field of a JSON payload. One text in another encoding is no reason to leave out the other fields.
+fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option<Vec<u8>> {
+    static MISSING: AtomicU64 = AtomicU64::new(0);
+    let text = String::from_utf8_lossy(&record.payload);
+    let warn = |trouble, what: fmt::Arguments<'_>| warn_once(channel, record, trouble, what);
+    match json::first_at_path(text.as_bytes(), path) {
+        Ok(Some(found)) => {
+            if matches!(text, Cow::Owned(_))
+                && String::from_utf8_lossy(&found).contains(char::REPLACEMENT_CHARACTER)
+            {
+                warn(
+                    Trouble::NoUtf8,
+                    format_args!(
+                        "is not UTF-8: %j prints U+FFFD for such bytes. Later records of this channel that are not UTF-8 are not named"
+                    ),
+                );
+            }
+            return Some(found);
+        }
+        Ok(None) if MISSING.fetch_add(1, Ordering::Relaxed) < MAX_MISSING => {
+            let meant = similar(&serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()?, path)?;
+            warn(Trouble::Misspelt, format_args!("has no field {}. Did you mean {meant}?", path.join(".")));
+        }
+        Ok(None) => {}
+        Err(why) => {
+            let why =
+                if text.is_empty() { "it is empty" } else { why.trim_start_matches("it is not JSON: ") };
+            warn(
+                Trouble::NoObject,
+                format_args!(
+                    "is no JSON object, so that %j prints nothing for it: {why}. Later records of this channel that are no JSON object are not named"
+                ),
+            );
+        }
+    }
+    None
+}
+
+/// Names the first record of each channel with this trouble.
+fn warn_once(channel: &ChannelName, record: &Record, trouble: Trouble, what: fmt::Arguments<'_>) {
+    static NAMED: Mutex<BTreeSet<(ChannelName, Trouble)>> = Mutex::new(BTreeSet::new());
     let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
-    if named.len() < MAX_MATCHES && named.insert((channel.clone(), is_json)) {
-        status::warn(format_args!(
-            "{channel}: the record at offset {} {what}. Later records of this channel that are {} are not named",
-            record.offset,
-            if is_json { "not UTF-8" } else { "no JSON object" }
-        ));
+    if named.len() < MAX_MATCHES && named.insert((channel.clone(), trouble)) {
+        status::warn(format_args!("{channel}: the record at offset {} {what}", record.offset));
     }
 }
 

@@ -361,15 +361,15 @@ fn a_copy_that_was_left_out_is_not_sent_when_it_is_rotated() {
 }
 
 #[test]
-fn an_edit_in_the_middle_of_a_followed_file_is_named() {
+fn an_edit_in_the_middle_of_a_followed_text_is_named() {
     let dir = with_directory();
     let rows: String = (10_000..14_000).map(|row| format!("{row}\n")).collect();
-    append(&dir, "a.jsonl", &rows);
+    append(&dir, "a.txt", &rows);
     let mut sender = follow(&dir, "logs");
     dir.run("recv x --from earliest --count 4000").success();
     append(&dir, "new.tmp", &rows.replace("12000", "88888"));
-    rename(&dir, "new.tmp", "a.jsonl");
-    sender.wait_for_line("a.jsonl was edited in its middle");
+    rename(&dir, "new.tmp", "a.txt");
+    sender.wait_for_line("a.txt was edited in its middle");
 }
 
 #[test]

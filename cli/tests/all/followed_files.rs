@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::time::Duration;
 
-use crate::program::{Output, Process, TestDir};
+use crate::program::{Output, Process, TestDir, wait_until};
 
 fn follow(dir: &TestDir, words: &str) -> Process {
     dir.spawn(&format!("send x --follow {words} --acks --listen none"))
@@ -480,11 +480,11 @@ fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
 #[test]
 fn a_run_without_an_option_of_the_last_one_says_so() {
     let dir = TestDir::new();
-    std::fs::write(dir.path("a.log"), "1\n").unwrap();
+    fs::write(dir.path("a.log"), "1\n").unwrap();
     let said = |options| dir.run(&format!("send x a.log --resume --listen none {options}")).success().stderr;
     assert_eq!(said("--file-header file --event-time now"), "");
     assert!(said("--file-header file").contains("the last run had --event-time, and"));
-    std::fs::write(dir.path("a.log"), "1\n2\n").unwrap();
+    fs::write(dir.path("a.log"), "1\n2\n").unwrap();
     assert!(said("--file-header file").contains("--event-time"), "the run before sent nothing");
     assert_eq!(said("--file-header file"), "");
 }
@@ -507,10 +507,10 @@ fn rotated_files_are_refused_once_without_an_option_that_their_log_is_followed_w
 fn a_long_file_that_an_editor_has_saved_anew_is_mentioned() {
     let dir = TestDir::new();
     let lines: String = (0..3000).map(|id| format!("{{\"id\":{id}}}\n")).collect();
-    std::fs::write(dir.path("o.jsonl"), &lines).unwrap();
+    fs::write(dir.path("o.jsonl"), &lines).unwrap();
     dir.run("send x o.jsonl --resume --listen none").success();
-    std::fs::write(dir.path("new"), lines.replace(":1500}", ":9500}") + "{}\n").unwrap();
-    std::fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
+    fs::write(dir.path("new"), lines.replace(":1500}", ":9500}") + "{}\n").unwrap();
+    fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
     dir.spawn("send x --follow o.jsonl --listen none").wait_for_line("saved anew since the last run");
 }
 
@@ -534,4 +534,56 @@ fn a_file_in_the_place_of_the_channel_gets_a_warning_beside_an_absolute_path() {
     append(&dir, "b.log", b"2\n");
     let done = dir.run(&format!("send a.log {}", dir.path("b.log").display())).success();
     assert!(done.stderr.contains("a.log is taken as the channel"), "{}", done.stderr);
+}
+
+#[test]
+fn an_edit_in_the_middle_of_json_lines_is_sent_also_if_the_file_grows_and_over_a_restart() {
+    let dir = TestDir::new();
+    let lines: String = (1000..4000).map(|id| format!("{{\"id\":{id}}}\n")).collect();
+    append(&dir, "o.jsonl", lines.as_bytes());
+    let edit = |id: &str| {
+        let file = fs::File::options().write(true).open(dir.path("o.jsonl")).unwrap();
+        std::os::unix::fs::FileExt::write_all_at(&file, id.as_bytes(), 12 * 1500 + 6).unwrap();
+        append(&dir, "o.jsonl", b"{}\n");
+    };
+    let wait_for =
+        |id: &str| dir.run(&format!("recv x --from earliest --count 1 --filter json.id=={id}")).success();
+    let _node = dir.spawn("serve --listen none");
+    let sender = dir.spawn("send x --follow o.jsonl");
+    wait_for("3999");
+    edit("8888");
+    dir.run("recv x --from earliest --count 6001").success();
+    wait_for("8888");
+    let has_checksum =
+        |entry: fs::DirEntry| fs::read_to_string(entry.path()).is_ok_and(|list| list.contains("/36003:"));
+    wait_until("the checksum", || {
+        fs::read_dir(dir.path("data/followed")).unwrap().flatten().any(has_checksum).then_some(())
+    });
+    stop(sender);
+    edit("9999");
+    let _sender = dir.spawn("send x --follow o.jsonl");
+    wait_for("9999");
+}
+
+#[test]
+fn an_unfinished_line_still_waits_after_an_editor_has_saved_its_file() {
+    let dir = TestDir::new();
+    append(&dir, "o.jsonl", b"1\n2\nhalf");
+    let sender = dir.spawn("send x --follow o.jsonl --acks");
+    sender.wait_for_stdout(2);
+    append(&dir, "new", b"1\n33\nhalf");
+    fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
+    assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "2", "1", "33"]);
+}
+
+#[test]
+fn a_run_that_lacks_csv_is_refused_and_passes_over_no_row() {
+    let dir = TestDir::new();
+    let send = "send x a.csv --resume --key-field id --skip-invalid";
+    append(&dir, "a.csv", b"id\n1\n");
+    dir.run(&format!("{send} --csv")).success();
+    append(&dir, "a.csv", b"2\n");
+    assert!(dir.run(send).code(1).stderr.contains("with --csv: give that again"));
+    dir.run(&format!("{send} --csv")).success();
+    assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "2"]);
 }

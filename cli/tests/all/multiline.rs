@@ -208,3 +208,14 @@ fn a_line_that_is_too_long_is_named_by_its_line_number() {
         assert!(said.contains("line 6: it has"), "{options}: {said}");
     }
 }
+
+#[test]
+fn the_late_rest_of_a_stack_trace_has_the_event_time_of_its_entry() {
+    let dir = TestDir::new();
+    for lines in ["2026-01-02T10:00 failed\n", "Error: expired 2026-01-02T09:30\n"] {
+        append(&dir, lines);
+        dir.run("send x app.log --resume --complete --multiline ^2 --event-time %Y-%m-%dT%H:%M").success();
+    }
+    let times = dir.run("recv x --from earliest --no-follow --format %e{%H:%M}").success();
+    assert_eq!(times.lines(), ["10:00", "10:00"]);
+}

@@ -128,3 +128,18 @@ fn two_channels_with_a_position_each_take_turns_in_one_file_but_not_at_the_same_
     assert!(refused.stderr.contains("the output all is in use"), "{}", refused.stderr);
     running.kill();
 }
+
+#[test]
+fn a_look_at_the_current_value_leaves_the_position_of_an_output_alone() {
+    let dir = TestDir::new();
+    let export = "recv x --from earliest --no-follow --position at --output out";
+    dir.run_with_stdin("send x", b"1\n").success();
+    dir.run(export).success();
+    dir.run_with_stdin("send x", b"2\n").success();
+    assert!(
+        dir.run("recv x --current --no-follow --position at").code(1).stderr.contains("leave out --position")
+    );
+    dir.run(export).success();
+    assert_eq!(std::fs::read(dir.path("out")).unwrap(), b"1\n2\n");
+    assert!(dir.run("recv x --no-follow --position at").success().stderr.contains("would lack the records"));
+}

@@ -257,7 +257,7 @@ fn rotated_files_are_not_added_in_another_form_than_their_log() {
         "printf '1\\n a\\n' >a.log.1; touch -d @1 a.log.1; echo 2 >a.log; $NC send x a.log --resume --multiline '^[0-9]'",
     );
     let said = shell(&dir, "$NC send x a.log* --resume").code(1).stderr;
-    assert!(said.contains("in another way") && received(&dir) == "2", "{said}");
+    assert!(said.contains("give this command the same options") && received(&dir) == "2", "{said}");
 }
 
 #[test]

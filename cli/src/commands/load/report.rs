@@ -52,10 +52,11 @@ impl<'a> Report<'a> {
                 "all rows of the table {table} were deleted: --from-start loads them again"
             ));
         }
-        if saved.is_outdated || saved.start.is_empty() && !saved.other_keys.is_empty() {
+        if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
-                "{}: the options have changed (--filter, --by or --decimal-comma): reading from the first record; the rows of earlier runs stay",
-                self.target
+                "{}: reading from the first record, since the options have changed from `{}`; the rows of earlier runs stay",
+                self.target,
+                saved.other_options.last().map_or("", String::as_str)
             ));
         }
     }
@@ -92,9 +93,9 @@ impl<'a> Report<'a> {
         );
     }
 
-    pub(super) fn loaded(&mut self, records: &[Received], Loaded { outcomes, left_out }: Loaded) {
+    pub(super) fn loaded(&mut self, records: &[Received], Loaded { outcomes, left_out, doubts }: Loaded) {
         let (status, table) = (self.status, &self.table.name);
-        for (Received { channel, record }, outcome) in records.iter().zip(outcomes) {
+        for (at, (Received { channel, record }, outcome)) in records.iter().zip(outcomes).enumerate() {
             let place = || {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
@@ -105,6 +106,14 @@ impl<'a> Report<'a> {
                     "{}: the record has no event time, so that the order of sending decides for it, and for later such records. Give each sender --event-time",
                     place()
                 ));
+            }
+            if let (Outcome::Taken(id, Change::New | Change::Replaced(_) | Change::Reverted), Some(doubt)) =
+                (&outcome, doubts.get(&at))
+            {
+                status.warn_often(
+                    "comma",
+                    format_args!("{}: row {id}: {doubt}, because of --decimal-comma", place()),
+                );
             }
             match outcome {
                 Outcome::Empty => {}

@@ -1,4 +1,4 @@
-//! Finds JSON fields and headers in `--filter` and `--format` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
+//! Finds JSON fields and headers in `--filter` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use netchan::{Filter, Record, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
@@ -8,9 +8,7 @@ use serde_json::Value;
 
 use crate::args;
 use crate::args::format::{self, Part};
-
-/// Shorter names are similar to each other by chance.
-const MIN_NAME: usize = 3;
+use crate::input::spelling::similar;
 
 /// Fields of a record that a message lists.
 const MAX_NAMES: usize = 12;
@@ -45,7 +43,7 @@ impl Names {
     }
 
     pub(super) fn has_json(&self) -> bool {
-        !self.printed.is_empty() || self.terms.iter().any(|term| matches!(term.field, Field::Json(_)))
+        self.terms.iter().any(|term| matches!(term.field, Field::Json(_)))
     }
 
     /// Returns true if no record can give a hint.
@@ -91,18 +89,11 @@ impl Names {
         })
     }
 
-    /// Returns the reasons why the filter or the format does not apply to a channel's latest record.
+    /// Returns the reasons why the filter does not apply to a channel's latest record.
     pub(super) fn hints(&self, record: &Record) -> Vec<String> {
         let json = json_of(record);
-        let is_filtered = |path: &&Vec<String>| {
-            self.terms.iter().any(|term| matches!(&term.field, Field::Json(own) if own == *path))
-        };
-        let printed = self.printed.iter().filter(|path| !is_filtered(path));
-        let of_terms = self
-            .terms
-            .iter()
-            .filter_map(|term| Some(self.hint(term, record, &json)? + self.effect(&term.field)));
-        of_terms.chain(printed.filter_map(|path| missing_field(&json, path))).collect()
+        let hint = |term: &Term| Some(self.hint(term, record, &json)? + self.effect(&term.field));
+        self.terms.iter().filter_map(hint).collect()
     }
 
     /// The hints about fields of the filter that the record has in another spelling.
@@ -141,7 +132,9 @@ impl Names {
             .fold(text.into_owned(), |text, word| text.replace(word, "null"));
         let json: Value = serde_json::from_str(&text).ok().filter(Value::is_object)?;
         let first = self.printed.first()?.join(".");
-        let is_blank = self.printed.iter().all(|path| value_at(&json, path).is_null());
+        // A misspelt one is named when it is printed.
+        let is_blank =
+            self.printed.iter().all(|path| value_at(&json, path).is_null() && similar(&json, path).is_none());
         is_blank.then(|| format!("the current value has nothing in the field {first}"))
     }
 
@@ -273,36 +266,6 @@ fn is_other_form(time: &str, value: &str) -> bool {
     date.parse::<jiff::civil::Date>().is_ok()
         && rest.starts_with([' ', 'T'])
         && (value.get(10..11) != rest.get(..1) || rest.contains(['+', '-']))
-}
-
-/// The path in `json` that was probably meant, if it does not have `path`.
-fn similar(json: &Value, path: &[String]) -> Option<String> {
-    let (name, rest) = path.split_first()?;
-    let fields = json.as_object()?;
-    if let Some(inner) = fields.get(name) {
-        return Some(format!("{name}.{}", similar(inner, rest)?));
-    }
-    // The prefix of filters, in a format.
-    if name == "json" && rest.first().is_some_and(|first| fields.contains_key(first)) {
-        return Some(rest.join("."));
-    }
-    let is_similar = |other: &&String| {
-        let distance = strsim::osa_distance(&name.to_lowercase(), &other.to_lowercase());
-        let has_other_number =
-            !name.chars().filter(char::is_ascii_digit).eq(other.chars().filter(char::is_ascii_digit));
-        distance <= usize::from(name.len() >= MIN_NAME) && !has_other_number
-    };
-    let dotted = path.join(".");
-    if fields.contains_key(&dotted) {
-        return Some(format!("\"{dotted}\""));
-    }
-    let outer = || {
-        fields
-            .iter()
-            .find(|(_, inner)| inner.get(name).is_some())
-            .map(|(outer, _)| format!("{outer}.{dotted}"))
-    };
-    fields.keys().find(is_similar).cloned().or_else(outer)
 }
 
 #[cfg(test)]

@@ -77,6 +77,16 @@ impl Writer {
             .map(|path| PositionFile::new(path, scope.clone()).here(args.is_here.then(args::time::now)));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
+        if let (Some(path), None, Some(saved)) = (&args.position, &args.output, &saved)
+            && (saved.length.is_some() || !saved.files.is_empty())
+        {
+            let text = format!(
+                "{} is the position of an --output file, which would lack the records of this run",
+                path.display()
+            );
+            ensure!(!args.current, "{text}: leave out --position");
+            status.warn(format_args!("{text}: from now on it is one for runs without --output"));
+        }
         let begins_at_end = args.start.place().is_none() && args.until.is_none();
         let passed_over =
             file.as_mut().and_then(|file| file.begin(begins_at_end, args.filter.as_ref().map(Filter::text)));

@@ -1,9 +1,7 @@
 //! Gives the records of a CSV or JSON Lines file that is sent again the header [`MAY_REPEAT`], also if that takes several runs.
 
-use std::path::Path;
-
 use super::continuing::Begin;
-use crate::input::follow::{SavedPlace, SentLog};
+use crate::input::follow::{SavedPlace, SentLog, has_json_name};
 use crate::input::records::RecordBuilder;
 use crate::input::{MAY_REPEAT, Origin};
 
@@ -72,10 +70,4 @@ impl Repeats {
             None => {}
         }
     }
-}
-
-fn has_json_name(path: &Path) -> bool {
-    path.extension().is_some_and(|ending| {
-        ["json", "jsonl", "ndjson"].iter().any(|json| ending.eq_ignore_ascii_case(json))
-    })
 }

@@ -157,8 +157,9 @@ fn take_backlog(
                         || Backlog::load(log.clone(), saved.clone()).is_none_or(|backlog| files
                             .iter()
                             .all(|file| backlog.known_as(file, false).is_none())),
-                    "{} was split into records in another way: give the same --multiline, --csv, --null or --delimiter as the command that sent it, or run --follow with the new option first. Nothing was sent",
-                    log.display()
+                    "{} was sent {}: give this command the same options, or run --follow with the new ones first. Nothing was sent",
+                    log.display(),
+                    own.other_split(&split(args))
                 ),
                 None => Backlog::begin_after(
                     lists(),

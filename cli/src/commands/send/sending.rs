@@ -186,7 +186,8 @@ impl Sending {
             has_invalid: false,
             rejected: begin.rejected.clone(),
             saved: begin.saved.clone(),
-            times: self.builder.line_times().map(|mut times| {
+            times: self.builder.line_times().map(|times| {
+                let mut times = times.split_by(&self.split);
                 times.begin(&begin.before);
                 times
             }),
@@ -555,9 +556,7 @@ impl Sending {
                 let is_first = !std::mem::replace(&mut source.has_invalid, true);
                 let advice = match self.table.is_none() {
                     true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
-                    true if !self.is_in_order => {
-                        ". Append the corrected line: an edit in place may be missed"
-                    }
+                    true if !self.is_in_order => ". To correct it, append the right line",
                     _ => "",
                 };
                 invalid.add(&why, rest, is_first.then_some(advice))

@@ -14,7 +14,7 @@ use super::messages::{
     edited, emptied, gone, how_to_keep, overwritten, overwritten_without_newline, replaced,
 };
 use super::past::Mark;
-use super::place::Place;
+use super::place::{Place, WINDOW};
 use super::series::Series;
 use super::{Options, Out, Tail, backup, packed, rotation, rows};
 use crate::input::Step;
@@ -66,7 +66,7 @@ impl Tail {
         }
         if path == self.path && self.is_replaced_by(current, next)? {
             if !backup::is_start_of(&current.content, next) {
-                if self.options.follows && rows::is_export(path, &self.options) {
+                if rows::is_checked(path, &self.options) {
                     return Ok(Truncation::Truncated);
                 }
                 self.options.status.warn(format_args!(
@@ -135,6 +135,7 @@ impl Tail {
                 is_named,
                 is_log_truncated: true,
                 is_edited: false,
+                sum: None,
                 ..current
             });
             return Ok(());
@@ -311,6 +312,15 @@ impl Current {
         } else {
             Truncation::Unclear
         })
+    }
+
+    /// Returns whether `log` is an edited version of this file, and has its unfinished last line too.
+    pub(super) fn is_rest_kept_by(&self, log: &Content, options: &Options) -> io::Result<bool> {
+        Ok(self.has_open_line()
+            && self.content.is_deleted()
+            && self.packed.is_none()
+            && self.has_lines_in(log, options)?
+            && log.has(&self.content.bytes(self.offset, WINDOW)?, 0)?)
     }
 
     /// Returns whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use netchan_proto::crc::RunningCrc;
 
 use super::chunk_start::ChunkStart;
 use super::identity::Identity;
@@ -77,6 +78,8 @@ pub(super) struct Current {
     pub(super) table: Option<Table>,
     /// The hashes and the checksum of an export's rows, as of its last place.
     pub(super) rows: Rows,
+    /// The checksum of the bytes before `offset` as they were read, once it was needed.
+    pub(super) sum: Option<RunningCrc>,
     /// One of these rows has changed since.
     pub(super) is_edited: bool,
     /// A warning was given that its first lines are not split as the options say.
@@ -129,6 +132,7 @@ impl Current {
             is_named: false,
             table: None,
             rows: Rows::default(),
+            sum: None,
             is_edited: false,
             is_unmatched: false,
             has_mentioned_same: false,
@@ -212,11 +216,12 @@ impl Current {
         self.see_head()?;
         self.placed = Some((self.offset, Instant::now()));
         self.is_place_due = len.is_some();
-        let rows = Rows::new((&self.path, &self.content), (&self.head, &self.tail), self.offset, options);
-        // The earlier checksum tells the next run of the edit, if this one ends now.
-        self.is_edited |= self.is_log && self.rows.differ_in(&self.content);
+        self.begin_checksum(options);
+        // The earlier checksum tells the next run of an edit, if this one ends now.
         if !self.is_edited {
-            self.rows = rows;
+            let sum = self.sum.clone().map(RunningCrc::finish);
+            self.rows = Rows::new(&self.path, (&self.head, &self.tail), (self.offset, sum), options);
+            self.is_edited = self.is_log && self.rows.differ_in(&self.content);
         }
         out(Step::Place { place: Place { len, ..self.place(options) }, when, rows: self.rows.clone() })
     }
@@ -308,6 +313,7 @@ impl Current {
         if self.line > 0 && !options.seals {
             self.pass_line_end(options)?;
         }
+        self.begin_checksum(options);
         let rows = options.split.row_ends(header(&self.content, self.offset, options)?.as_deref());
         if !self.is_named || self.rest.is_some() && self.is_earlier_version(options) {
             self.hand_over_name(options, out)?;
@@ -521,9 +527,11 @@ impl Current {
         self.offset += len;
         self.line += lines;
         if bytes.is_empty() {
+            self.sum = None;
             self.tail = window_before(&self.content, self.offset)?;
             return Ok(());
         }
+        self.sum.iter_mut().for_each(|sum| sum.update(bytes));
         self.tail.extend_from_slice(&bytes[bytes.len().saturating_sub(WINDOW)..]);
         self.tail.drain(..self.tail.len().saturating_sub(WINDOW));
         Ok(())

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::current::{Current, rows_before};
+use super::measured::running_checksum;
 use super::place::{WINDOW, window_before};
 use super::{Options, POLL_INTERVAL, packed, rows};
 use crate::input::content::Version;
@@ -48,9 +49,19 @@ impl Current {
         }
     }
 
-    /// Compares an export with what was read, if it was changed but has kept its length and its time, as `cp -p` can make it.
+    /// Has a file that is checked keep a checksum of what is read. The bytes before that count as they are now, unless they were edited since the last place.
+    pub(super) fn begin_checksum(&mut self, options: &Options) {
+        if !rows::is_checked(&self.path, options) || self.offset > rows::MAX_CHECKED || self.content.is_gzip {
+            self.sum = None;
+        } else if self.sum.is_none() {
+            self.sum = running_checksum(&self.content, self.offset);
+            self.is_edited |= self.is_log && self.rows.differ_in(&self.content);
+        }
+    }
+
+    /// Compares a checked file with what was read, if it was changed but has kept its length and its time, as `cp -p` can make it.
     pub(super) fn notice_change(&mut self, options: &Options) -> io::Result<()> {
-        if !self.is_log || !rows::is_export(&self.path, options) {
+        if !self.is_log || !rows::is_checked(&self.path, options) {
             return Ok(());
         }
         let changed = self.content.changed()?;

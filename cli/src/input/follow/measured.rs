@@ -15,9 +15,14 @@ const BLOCK: usize = 256 << 10;
 
 /// The checksum of the first `len` bytes. `None` if they cannot be read.
 pub(super) fn checksum(content: &Content, len: u64) -> Option<u32> {
+    running_checksum(content, len).map(RunningCrc::finish)
+}
+
+/// The same, to which later bytes can be added.
+pub(super) fn running_checksum(content: &Content, len: u64) -> Option<RunningCrc> {
     let mut input = Measured::new(content.from(0).ok()?.take(len));
     io::copy(&mut io::BufReader::with_capacity(BLOCK, &mut input), &mut io::sink()).ok()?;
-    Some(input.crc.finish())
+    Some(input.crc)
 }
 
 /// A file that was read to its end.

@@ -14,7 +14,6 @@ use crate::terminal::units::counted;
 
 const SECOND: i64 = 1_000_000_000;
 
-const FILL_GAP: &str = "To send rotated files from elsewhere, move them beside the log (mv, or cp -p), and run the command with --resume for them and";
 pub(super) const SHARED_SOURCE: &str =
     "This also happens if two machines share a --source or /etc/machine-id";
 
@@ -37,33 +36,37 @@ pub(super) fn cannot_list(path: &Path) -> String {
     format!("the directory of {} cannot be read", path.display())
 }
 
-pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
+/// How to send rotated files that were out of sight.
+fn how_to_add(path: &Path) -> String {
     format!(
-        "{0}: lines may be lost or repeated, since it is not as the last run left it ({1} sent of it{2}). If it was only edited, none is lost, and \
-         all are sent a second time. If it was deleted or moved away, later files may be gone too. {FILL_GAP} {0}. To avoid this, {3}",
+        "If you have rotated files elsewhere, move them beside the log, and run this command with --resume for {}*",
+        path.display()
+    )
+}
+
+/// For a log whose last file is not found again, after so many `lines` that it had when it was `modified`.
+pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
+    let time = modified
+        .map(|time| format!(", written until about {}", in_message(Timestamp(time / SECOND * SECOND))));
+    format!(
+        "{}: lines may be lost, since the file that was read last ({} sent{}) was deleted or moved, and later ones may be gone too. {}",
         path.display(),
-        format_args!("{} {}", counted(lines, unit(options)), if lines == 1 { "was" } else { "were" }),
-        modified
-            .map(|time| format!(
-                ", up to {} or somewhat later",
-                in_message(Timestamp(time / SECOND * SECOND))
-            ))
-            .unwrap_or_default(),
-        how_to_keep(path, options),
+        counted(lines, unit(options)),
+        time.unwrap_or_default(),
+        how_to_add(path)
     )
 }
 
 pub(super) fn unfinished(path: &Path, current: &Current) -> String {
-    let path = path.display();
+    let (is_log, path) = (path.extension().is_some_and(|ending| ending == "log"), path.display());
     if current.is_in_quotes {
         format!(
             "row {} of {path} has an open quote: it and the lines after it wait for the closing one, with --complete for a minute",
             current.line + 1
         )
     } else {
-        format!(
-            "the last line of {path} has no newline yet, and waits for it. If such files are complete, add --complete"
-        )
+        let advice = if is_log { "" } else { ". If such files are complete, add --complete" };
+        format!("the last line of {path} has no newline yet, and waits for it{advice}")
     }
 }
 
@@ -88,11 +91,10 @@ pub(super) fn replaced(path: &Path) -> String {
 
 pub(super) fn emptied(path: &Path, options: &Options, lines: u64) -> String {
     format!(
-        "{0} was emptied or edited, with {1} before that: what it has now is sent from its first line. If unsent lines were removed, or copytruncate's \
-         copies were deleted before they were sent (raise logrotate's `rotate`), they are missing in the channel. \
-         {FILL_GAP} {0}",
+        "{} was emptied or edited after {}, and is sent from its first line. If unsent lines were removed, they are missing in the channel. {}",
         path.display(),
-        counted(lines, &format!("sent {}", unit(options)))
+        counted(lines, &format!("sent {}", unit(options))),
+        how_to_add(path)
     )
 }
 
@@ -134,7 +136,7 @@ fn split_name(hash: Hash) -> Option<&'static str> {
 }
 
 /// How the last run has split a file, if this one does that in another way.
-fn earlier_split(before: Hash, now: &Split) -> &'static str {
+pub(super) fn earlier_split(before: Hash, now: &Split) -> &'static str {
     split_name(before).unwrap_or(match split_name(Hash::of_split(now)) {
         None => "with another --multiline or --delimiter",
         Some(_) => "with --multiline or --delimiter",
@@ -148,7 +150,7 @@ pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
         _ => split_name(Hash::of_split(now)).unwrap_or("with these options"),
     };
     format!(
-        "the last run sent {} {}, and those lines stay in the channel as they are. Only lines that are added to it are sent {after}. If that is a mistake, \
+        "the last run read {} {}, and those lines are not read again. Only lines that are added to it are sent {after}. If that is a mistake, \
          give the earlier option again; --from-start would send all its lines a second time",
         path.display(),
         earlier_split(before, now)
@@ -162,5 +164,13 @@ pub(super) fn needs_split(path: &Path, before: Hash, now: &Split) -> String {
          once more with --resume and the earlier options",
         path.display(),
         earlier_split(before, now)
+    )
+}
+
+/// The error for a run without `--csv`, which would pass over the rows, or send them as they are.
+pub(super) fn needs_csv(path: &Path) -> String {
+    format!(
+        "the last run sent {} with --csv: give that again. If it is no longer CSV, give it alone and add --from-start",
+        path.display()
     )
 }

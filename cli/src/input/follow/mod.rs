@@ -80,7 +80,7 @@ pub(crate) use self::place::{Place, machine, producer};
 pub(crate) use self::registry::{Registered, forget, register, registered_as};
 pub(crate) use self::roles::{Role, is_compressed_twin, is_copy_of, is_no_rotation};
 pub(crate) use self::rotation::{dated_target, modified, name_after_gzip, name_before_gzip};
-pub(crate) use self::rows::{Rows, has_table_name};
+pub(crate) use self::rows::{Rows, has_json_name, has_table_name};
 pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
 pub(crate) use self::versions::Versions;
@@ -180,7 +180,9 @@ pub(crate) struct Known {
     pub(crate) is_local: bool,
     /// The file is an export that has none of the rows that were sent last.
     pub(crate) is_replaced: bool,
-    /// It is a followed export that has the place, but other rows before it.
+    /// This machine has a checksum of what was sent of the file.
+    pub(crate) has_checksum: bool,
+    /// It is followed, and has the place, but other rows before it.
     pub(crate) is_edited: bool,
     /// All lines before the place were skipped as invalid.
     pub(crate) is_rejected: bool,
@@ -452,7 +454,7 @@ impl Tail {
                     self.history.read(&content, &self.path, is_log);
                     (current.content, current.path) = (content, path);
                     (current.is_original, current.seen, current.is_named) = (is_log, None, false);
-                    (current.rows, current.is_replaced) = (Rows::default(), false);
+                    (current.rows, current.sum, current.is_replaced) = (Rows::default(), None, false);
                     if truncation == Truncation::Overwritten && !self.options.seals {
                         // The next run would take the other file for a rotation, if the last place stayed there.
                         let version = current.content.version()?;
@@ -485,6 +487,7 @@ impl Tail {
                 Rest::Lines { record, old, new: more } => {
                     new = current.hand_over_joined(new, (record, old, more), &self.options, out)?;
                 }
+                Rest::None if is_log && current.is_rest_kept_by(&new.content, &self.options)? => {}
                 Rest::None if current.rest.is_some() => current.read(&self.options, End::Last, out)?,
                 Rest::None => {}
             }

@@ -9,7 +9,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
 use super::messages::{
-    SHARED_SOURCE, cannot_list, edited, emptied, gone, needs_split, other_split, replaced, rewritten,
+    SHARED_SOURCE, cannot_list, edited, emptied, gone, needs_csv, needs_split, other_split, replaced,
+    rewritten,
 };
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
@@ -17,6 +18,7 @@ use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
 use super::{Known, Start, Tail, packed, rotation, rows};
 use crate::input::content::{Content, FileId, Version};
+use crate::input::csv::RowEnds;
 use crate::input::split::Split;
 
 /// Rotations are counted below this. A higher number in a name may be a time or a process id.
@@ -198,6 +200,7 @@ impl Tail {
             && place.split != split
             && place.offset > 0
         {
+            ensure!(place.split != Hash::of_split(&Split::Rows(RowEnds::default())), needs_csv(&self.path));
             self.options.status.warn(other_split(&self.path, place.split, &self.options.split));
         }
         // Nothing is known yet of the rotated files that were there when the command began.
@@ -232,7 +235,7 @@ impl Tail {
                     self.rotated_after = Some(place.modified);
                     return Ok(Start::default());
                 }
-                self.mention_rewritten(&place, &current);
+                self.mention_rewritten(&place, &current, known.has_checksum);
                 if next < sequence {
                     self.options.status.warn(format_args!(
                         "the channel has forgotten how many lines of {} it has, because thousands of other senders have used it \
@@ -289,10 +292,11 @@ impl Tail {
         }
     }
 
-    /// Says if an editor may have saved the followed file anew. Only its first and last bytes were compared: an export has a checksum, and
-    /// nobody edits a `.log`.
-    fn mention_rewritten(&self, place: &Place, current: &Current) {
-        let is_checked = rows::is_export(&self.path, &self.options) || place.offset <= 2 * WINDOW as u64;
+    /// Says if an editor may have saved the followed file anew. Unless it `is_compared` by a checksum, only its first and last bytes are known. Nobody
+    /// edits a `.log`.
+    fn mention_rewritten(&self, place: &Place, current: &Current, is_compared: bool) {
+        let is_checked =
+            rows::is_export(&self.path, &self.options) || is_compared || place.offset <= 2 * WINDOW as u64;
         // One that has not grown has its own notice.
         let has_grown = current.content.len().is_ok_and(|len| len > current.offset);
         let is_new_file = has_grown && current.path == self.path && !place.file.is_of(&current.content);

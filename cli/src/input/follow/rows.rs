@@ -16,10 +16,10 @@ use crate::input::split::Split;
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;
 
-/// A longer export has no checksum: all of it is read for each one.
-const MAX_CHECKED: u64 = 64 << 20;
+/// A longer file has no checksum: all of it is read for each comparison.
+pub(super) const MAX_CHECKED: u64 = 64 << 20;
 
-/// Hashes and a checksum of the rows of an export. A log has none, nor has an export whose rows are not known.
+/// Hashes of the rows of an export, if these are known, and the checksum of a file that [is checked](is_checked).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rows {
     /// Hashes of the first and last ones.
@@ -29,18 +29,19 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// Those before `offset` in the file at `path`, with its first bytes and those before the offset.
+    /// Those before `offset` in the file at `path`, with its first bytes, those before the offset, and the checksum of all.
     pub(super) fn new(
-        (path, content): (&Path, &Content),
+        path: &Path,
         (head, tail): (&[u8], &[u8]),
-        offset: u64,
+        (offset, checksum): (u64, Option<u32>),
         options: &Options,
     ) -> Rows {
+        let is_cut = offset > tail.len() as u64;
+        let all = checksum.filter(|_| is_cut).map(|checksum| (offset, checksum));
         if !is_export(path, options) {
-            return Rows::default();
+            return Rows { some: None, all };
         }
         let header = header_lines(path, head, options);
-        let is_cut = offset > tail.len() as u64;
         let mut table = options.table.clone();
         table.iter_mut().for_each(|table| {
             head.split(|byte| *byte == b'\n').take(header).for_each(|line| table.pass(line))
@@ -56,8 +57,7 @@ impl Rows {
         let is_unknown = rows.is_empty()
             && head.split(|byte| *byte == b'\n').skip(header).any(|line| line.contains(&b'"'));
         let some = Some(rows).filter(|rows| !is_unknown && (!is_cut || rows.len() > COUNT));
-        let is_checked = options.follows && is_cut && offset <= MAX_CHECKED && !content.is_gzip;
-        Rows { some, all: is_checked.then(|| Some((offset, checksum(content, offset)?))).flatten() }
+        Rows { some, all }
     }
 
     pub(super) fn or(self, other: Rows) -> Rows {
@@ -110,6 +110,17 @@ fn is_table(path: &Path, options: &Options) -> bool {
 pub(crate) fn has_table_name(path: &Path) -> bool {
     let name = rotation::without_packing(rotation::name(path)).to_ascii_lowercase();
     name.ends_with(b".csv") || name.ends_with(b".tsv")
+}
+
+pub(crate) fn has_json_name(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| {
+        ["json", "jsonl", "ndjson"].iter().any(|json| ending.eq_ignore_ascii_case(json))
+    })
+}
+
+/// Returns whether any edit of such a file has it sent again. Nobody edits a log, and it may grow fast.
+pub(super) fn is_checked(path: &Path, options: &Options) -> bool {
+    options.follows && (is_export(path, options) || options.split.is_lines() && has_json_name(path))
 }
 
 /// Returns whether it is usual that such a file is written anew.

@@ -15,7 +15,7 @@ use netchan_proto::ProducerId;
 use super::measured::ReadFile;
 use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with, has_row_within};
 use super::rows::Rows;
-use super::{Known, Options, SavedPlace, is_copy_of, packed, rotation};
+use super::{Known, Options, SavedPlace, is_copy_of, messages, packed, rotation};
 use crate::input::content::Content;
 use crate::input::csv::RowEnds;
 use crate::input::split::Split;
@@ -153,6 +153,13 @@ impl SentLog {
     /// Returns whether its last file was split in this way.
     pub(crate) fn has_split(&self, split: &Split) -> bool {
         self.files.last().is_none_or(|last| last.place.split == Hash::of_split(split))
+    }
+
+    /// Says how its last file was split, which is not in this way.
+    pub(crate) fn other_split(&self, split: &Split) -> &'static str {
+        self.files
+            .last()
+            .map_or("with other options", |last| messages::earlier_split(last.place.split, split))
     }
 
     /// Returns whether the file was sent without `--resume` and `--follow`.
@@ -304,7 +311,12 @@ impl SentLog {
         self.files.last().is_some_and(|last| last.rows.are_missing_in(&self.path, options))
     }
 
-    /// Returns whether the log is an export with other bytes than were sent of its last file. Blocks.
+    /// Returns whether any edit of its last file is noticed.
+    pub(crate) fn has_checksum(&self) -> bool {
+        self.files.last().is_some_and(|last| last.rows.has_checksum())
+    }
+
+    /// Returns whether the log has other bytes than were sent of its last file. Blocks.
     pub(crate) fn is_edited(&self) -> bool {
         self.files.last().is_some_and(|last| last.rows.differ_from(&self.path))
     }

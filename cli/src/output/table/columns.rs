@@ -134,6 +134,19 @@ impl Columns {
         Ok(())
     }
 
+    /// Says how a number is read whose comma may as well stand between thousands.
+    pub(super) fn doubt(&self, row: &Row<'_>) -> Option<String> {
+        self.others.iter().filter(|column| column.has_decimal_comma && column.is_number()).find_map(
+            |column| {
+                let Field::Text(text) = row.field(&column.name)? else { return None };
+                let (whole, rest) = text.trim().split_once(',').filter(|parts| is_thousands(*parts))?;
+                (!whole.contains('.')).then(|| {
+                    format!("{} {text:?} is loaded as {whole}.{rest}, not as {whole}{rest}", column.name)
+                })
+            },
+        )
+    }
+
     /// Returns the ID as its column has it, which may ignore case or leading zeros, and whether the table has its row.
     pub(super) fn find(&self, connection: &Connection, id: String) -> Result<(String, bool)> {
         let query =
@@ -220,10 +233,6 @@ impl Column {
     /// The number in a text, which may have groups of thousands. A channel can have files of both kinds, so neither `2,500` nor `2.500`
     /// is read against the decimal sign that is expected.
     fn number_in(&self, text: &str) -> Option<Value> {
-        let is_thousands = |(whole, rest): (&str, &str)| {
-            let whole = whole.trim_start_matches(['-', '+']);
-            !whole.starts_with('0') && (1..=3).contains(&whole.len()) && rest.len() == 3
-        };
         match (self.has_decimal_comma, text.contains(','), text.split_once('.')) {
             (false, true, _) if text.rfind(',') > text.rfind('.') => None,
             (true, false, Some(parts)) if is_thousands(parts) => None,
@@ -250,6 +259,12 @@ impl Column {
             },
         }
     }
+}
+
+/// Returns whether the sign between these digits may be one between thousands.
+fn is_thousands((whole, rest): (&str, &str)) -> bool {
+    let whole = whole.trim_start_matches(['-', '+']);
+    !whole.starts_with('0') && (1..=3).contains(&whole.len()) && rest.len() == 3
 }
 
 fn number(text: &str) -> Option<Value> {

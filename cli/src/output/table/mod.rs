@@ -16,7 +16,7 @@ mod schema;
 mod versions;
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -65,6 +65,8 @@ pub(crate) struct Loaded {
     pub(crate) outcomes: Vec<Outcome>,
     /// Names of fields that the table has no place for.
     pub(crate) left_out: BTreeSet<String>,
+    /// How a number was read that may be another one, by the index of its record.
+    pub(crate) doubts: BTreeMap<usize, String>,
 }
 
 impl Table {
@@ -95,7 +97,11 @@ impl Table {
 
     /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
     fn check_key(&self, connection: &Connection, saved: &Saved) -> Result<()> {
-        if let Some(key) = saved.other_keys.last().filter(|_| !self.rewrites && !self.source.is_known(saved))
+        if let Some(key) = saved
+            .other_options
+            .last()
+            .map(|options| positions::key_option(options))
+            .filter(|_| !self.rewrites && !self.source.is_known(saved))
         {
             ensure!(
                 !has_rows(connection, &self.name)?,
@@ -154,8 +160,7 @@ impl Table {
         };
         let mut loaded = Loaded::default();
         for received in records {
-            let outcome =
-                rows.take(received, after.get(&received.channel), held.as_deref(), &mut loaded.left_out)?;
+            let outcome = rows.take(received, after.get(&received.channel), held.as_deref(), &mut loaded)?;
             held.iter_mut().for_each(|held| held.see(received, &outcome));
             loaded.outcomes.push(outcome);
         }

@@ -29,8 +29,8 @@ pub(crate) struct Saved {
     /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
     /// and if it is not, the position is of another log, and receiving begins with the first record.
     pub(crate) start: ChannelPositions,
-    /// Positions that are not for this command: the `--key-field FIELD` of each.
-    pub(crate) other_keys: Vec<String>,
+    /// Positions that are not for this command: the options of each.
+    pub(crate) other_options: Vec<String>,
     /// A later run has had another clock or decimal sign, so that the records must be read again.
     pub(crate) is_outdated: bool,
     /// The last run had `--decimal-comma`.
@@ -57,7 +57,7 @@ fn selection(options: &str) -> &str {
 }
 
 /// The `--key-field FIELD` of the options of a source.
-fn key_option(options: &str) -> &str {
+pub(super) fn key_option(options: &str) -> &str {
     options.split(" --").next().unwrap_or_default()
 }
 
@@ -77,7 +77,8 @@ pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
 impl Source {
     /// Returns whether these channels were read before by the same field, with any other options.
     pub(crate) fn is_known(&self, saved: &Saved) -> bool {
-        !saved.start.is_empty() || saved.other_keys.iter().any(|key| key == key_option(&self.options))
+        !saved.start.is_empty()
+            || saved.other_options.iter().any(|other| key_option(other) == key_option(&self.options))
     }
 
     /// Deletes the positions that this source has `saved`.
@@ -115,7 +116,7 @@ impl Source {
             }
             if options != self.options {
                 saved.is_outdated |= saved.own.get(&channel).is_some() && has_same_selection;
-                saved.other_keys.push(key_option(&options).to_owned());
+                saved.other_options.push(options);
                 continue;
             }
             if row.get(2)? {

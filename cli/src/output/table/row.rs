@@ -85,6 +85,13 @@ impl<'a> Row<'a> {
             rest.iter().try_fold(find(&self.fields, first)?.to_owned(), inner)
         });
         let name = || path.join(".");
+        let may_be_twice =
+            path.last().is_some_and(|last| self.valid.matches(&format!("\"{last}\"")).nth(1).is_some());
+        if may_be_twice
+            && json::first_at_path(self.valid.as_bytes(), path) != json::at_path(self.valid.as_bytes(), path)
+        {
+            return Err(format!("it has the field {} twice, with different values", name()));
+        }
         match value.as_deref().map(Field::new) {
             None => Err(format!("it has no field {}", name())),
             Some(Field::Number(id)) => Ok(whole(id).to_owned()),
@@ -270,6 +277,7 @@ mod tests {
             (r#"{"id":" "}"#, "is empty"),
             (r#"{"id":null}"#, "is empty"),
             (r#"{"id":[1]}"#, "neither"),
+            (r#"{"id":7,"id":8}"#, "twice"),
             (r#"{"id":"N/A"}"#, "placeholder"),
             (r#"{"id":"4,00638E+12"}"#, "rounded"),
             (r#"{"id":1}{"id":2}"#, "not JSON"),

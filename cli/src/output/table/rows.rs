@@ -1,11 +1,10 @@
 //! Makes a row or a reject of each record, within a transaction.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, ensure};
 use netchan::{Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode};
 
+use super::Loaded;
 use super::columns::Columns;
 use super::held::Held;
 use super::rejects::Rejects;
@@ -42,7 +41,7 @@ pub(super) struct Rows<'a> {
 }
 
 impl Rows<'_> {
-    /// `position` is one in the record's channel. The fields that have no column are added to `left_out`.
+    /// `position` is one in the record's channel. What is odd about its fields is added to `loaded`.
     ///
     /// # Errors
     /// The transaction has failed.
@@ -51,14 +50,15 @@ impl Rows<'_> {
         received: &Received,
         position: Option<Position>,
         held: Option<&Held>,
-        left_out: &mut BTreeSet<String>,
+        loaded: &mut Loaded,
     ) -> Result<Outcome> {
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => Outcome::Rejected { id: None, why, has_row: false },
             Ok((id, row)) => {
-                left_out.extend(self.columns.left_out(&row).map(str::to_owned));
+                loaded.left_out.extend(self.columns.left_out(&row).map(str::to_owned));
+                loaded.doubts.extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), doubt)));
                 let version = Version::new(received, position, &row);
                 self.write(
                     id,
