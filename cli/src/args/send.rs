@@ -112,7 +112,7 @@ pub(crate) struct Send {
     /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
-    /// Before you add --csv, or change --multiline or the delimiter, run the command once with --resume in place of --follow.
+    /// Before you change --multiline, --csv or the delimiter, run the command once with --resume in place of --follow.
     ///
     /// An invalid line, such as one above 16 MiB, ends the command, unless --skip-invalid is given. It waits while the channel is full, unless you give `--when-full fail` here. If the channel's node is restored from
     /// a backup, the missing lines that the files still have are sent again (with --acks or --from-start, by the next run).
@@ -250,7 +250,7 @@ pub(crate) struct Send {
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
-    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before, if there is one
+    /// With --event-time FIELD: send empty lines and those with a garbled time too, with a warning and the time of the line before
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json

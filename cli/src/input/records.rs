@@ -178,7 +178,9 @@ impl RecordBuilder {
     ) -> Result<Option<Built<'a>>, String> {
         if self.is_text {
             piece.payload = trim(piece.payload);
-            if piece.payload.trim_ascii().is_empty() {
+            // It may be a sensor's failed reading.
+            let sends_any_line = self.allows_bad_time && self.format == LineFormat::Payload;
+            if piece.payload.trim_ascii().is_empty() && !sends_any_line {
                 return Ok(None);
             }
         }

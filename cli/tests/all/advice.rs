@@ -574,7 +574,7 @@ fn a_current_value_that_was_sent_late_is_named_among_many() {
         dir.run_with_stdin(&format!("send s/{number} --event-time now"), b"1\n").success();
     }
     let said = dir.run("recv s/* --current --no-follow --filter time<10m").success().stderr;
-    assert_says(&said, &["s/old: the current value was sent late"]);
+    assert_says(&said, &["s/old: the current value has an old event time"]);
 }
 
 #[test]

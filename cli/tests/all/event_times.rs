@@ -217,3 +217,11 @@ fn a_time_that_a_stack_trace_quotes_is_not_that_of_its_line() {
     assert!(found.lines().len() == 5 && found.stderr.contains("--by event-time"), "{}", found.stderr);
     assert_eq!(dir.run(&format!("{range} --by time")).success().stderr, "");
 }
+
+#[test]
+fn an_empty_reading_is_sent_if_garbled_times_are() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --event-time t --allow-bad-time", b"{\"t\":1700000000}\n\n").success();
+    let said = dir.run("recv x --from earliest --no-follow --format %e{s},%S").success();
+    assert_eq!(said.lines(), ["1700000000,16", "1700000000,0"]);
+}

@@ -44,7 +44,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"4\n");
     sender.wait_for_stdout(2);
     let done = stop(sender);
-    assert!(!done.stderr.contains("lost") && done.stderr.contains("with 1 sent line"), "{}", done.stderr);
+    assert!(!done.stderr.contains("lost") && done.stderr.contains("after 1 sent line"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n3\n4\n");
 
     fs::write(dir.path("app.log"), "").unwrap();
@@ -483,7 +483,7 @@ fn a_run_without_an_option_of_the_last_one_says_so() {
     fs::write(dir.path("a.log"), "1\n").unwrap();
     let said = |options| dir.run(&format!("send x a.log --resume --listen none {options}")).success().stderr;
     assert_eq!(said("--file-header file --event-time now"), "");
-    assert!(said("--file-header file").contains("the last run had --event-time, and"));
+    assert!(said("--file-header file").contains("the last run had --event-time, which"));
     fs::write(dir.path("a.log"), "1\n2\n").unwrap();
     assert!(said("--file-header file").contains("--event-time"), "the run before sent nothing");
     assert_eq!(said("--file-header file"), "");
@@ -554,11 +554,7 @@ fn an_edit_in_the_middle_of_json_lines_is_sent_also_if_the_file_grows_and_over_a
     edit("8888");
     dir.run("recv x --from earliest --count 6001").success();
     wait_for("8888");
-    let has_checksum =
-        |entry: fs::DirEntry| fs::read_to_string(entry.path()).is_ok_and(|list| list.contains("/36003:"));
-    wait_until("the checksum", || {
-        fs::read_dir(dir.path("data/followed")).unwrap().flatten().any(has_checksum).then_some(())
-    });
+    wait_for_list(&dir, " 6002 ");
     stop(sender);
     edit("9999");
     let _sender = dir.spawn("send x --follow o.jsonl");
@@ -574,6 +570,9 @@ fn an_unfinished_line_still_waits_after_an_editor_has_saved_its_file() {
     append(&dir, "new", b"1\n33\nhalf");
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
     assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "2", "1", "33"]);
+    append(&dir, "new", b"1\nhalf a line\n");
+    fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
+    assert_eq!(dir.run("recv x --from 4 --count 3").success().lines(), ["half", "1", "half a line"]);
 }
 
 #[test]
@@ -583,7 +582,42 @@ fn a_run_that_lacks_csv_is_refused_and_passes_over_no_row() {
     append(&dir, "a.csv", b"id\n1\n");
     dir.run(&format!("{send} --csv")).success();
     append(&dir, "a.csv", b"2\n");
-    assert!(dir.run(send).code(1).stderr.contains("with --csv: give that again"));
+    assert!(dir.run(send).code(1).stderr.contains("had --csv: give that again"));
     dir.run(&format!("{send} --csv")).success();
     assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "2"]);
+}
+
+#[test]
+fn json_lines_that_were_edited_between_two_runs_are_not_reported_as_lost() {
+    let dir = TestDir::new();
+    append(&dir, "o.jsonl", b"1\n2\n3\n");
+    let sender = follow(&dir, "o.jsonl");
+    sender.wait_for_stdout(2);
+    wait_for_list(&dir, " 6 3 ");
+    stop(sender);
+    append(&dir, "new", b"1\n22\n3\n");
+    fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
+    follow(&dir, "o.jsonl").wait_for_line("o.jsonl was edited or replaced");
+}
+
+#[test]
+fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", b"1\n");
+    let sender = dir.spawn("send x --follow a.log --acks");
+    sender.wait_for_stdout(2);
+    assert!(dir.run("send x a.log").code(1).stderr.contains("give it as stdin"));
+    stop(sender);
+    assert!(dir.run("send y a.log --resume").success().stderr.contains("write HOST:PORT/y"));
+}
+
+/// Waits until this machine's list of what was sent has the text.
+fn wait_for_list(dir: &TestDir, text: &str) {
+    let has_text = |entry: fs::DirEntry| {
+        entry.path().extension().is_some_and(|ending| ending == "sent")
+            && fs::read_to_string(entry.path()).is_ok_and(|list| list.contains(text))
+    };
+    wait_until(text, || {
+        fs::read_dir(dir.path("data/followed")).unwrap().flatten().any(has_text).then_some(())
+    });
 }

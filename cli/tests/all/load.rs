@@ -123,7 +123,7 @@ fn a_table_of_the_user_gets_the_fields_in_its_columns_and_may_refuse_a_row() {
     assert_says(&dir.run(LOAD).code(1), "run CREATE UNIQUE INDEX orders_id ON orders (id)");
     database(&dir).execute_batch("CREATE UNIQUE INDEX orders_id ON orders (id)").unwrap();
     let loaded = dir.run(LOAD).success();
-    assert_says(&loaded, "has no column of its own for more");
+    assert_says(&loaded, "has no column of its own for \"more\"");
     assert_says(&loaded, "which is no number");
     assert_says(&loaded, "CHECK constraint failed");
     let rows = select(&dir, "SELECT concat_ws(' ', number, id, quote(sum), quote(zip), seen) FROM orders");

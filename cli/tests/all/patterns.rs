@@ -322,7 +322,7 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     assert!(dir.run("recv * --current --no-follow").success().stderr.contains("new has no current value"));
     assert!(
         dir.run("recv * --current --no-follow -q --filter size>0")
-            .success()
+            .code(3)
             .stderr
             .contains("new has no current")
     );

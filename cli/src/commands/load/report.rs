@@ -169,8 +169,12 @@ impl<'a> Report<'a> {
             }
         }
         let room = MAX_NAMED.saturating_sub(self.named.len());
-        let unnamed: Vec<_> =
-            left_out.into_iter().filter(|name| self.named.insert(name.to_lowercase())).take(room).collect();
+        let unnamed: Vec<_> = left_out
+            .into_iter()
+            .filter(|name| self.named.insert(name.to_lowercase()))
+            .take(room)
+            .map(|name| format!("{name:?}"))
+            .collect();
         if !unnamed.is_empty() {
             status.tell(format_args!(
                 "the table {table} has no column of its own for {}; after you add one, --from-start fills it",

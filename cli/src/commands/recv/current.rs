@@ -9,6 +9,7 @@ use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
 use crate::args::time;
+use crate::input::json;
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
@@ -31,7 +32,9 @@ pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<Stri
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
             .then_some(": --current goes by the order of sending, not by event times (%e)"),
     };
-    hints.extend(advice.map(|advice| format!("the current value was sent late, by its event time{advice}")));
+    hints.extend(advice.map(|advice| {
+        format!("the current value has an old event time, so it was sent late or its clock is wrong{advice}")
+    }));
     if bounds == 1 && is_future(event_time, time::now()) {
         hints.push(
             "the event time of the current value is in the future, so that the filter takes it as fresh until then; `or header.event-time > now` finds such values"
@@ -47,6 +50,11 @@ pub(super) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
         return Some("the current value is an empty line".into());
     }
     let Unreadable { field, kind } = unreadable(record, terms)?;
+    if field != "payload" && json::at_path(&record.payload, &[]).is_err() {
+        return Some(format!(
+            "the current value is no JSON object, and has no {kind} in {field}, so that the comparison is false"
+        ));
+    }
     Some(format!("the current value has no {kind} in {field}, so that the comparison is false"))
 }
 

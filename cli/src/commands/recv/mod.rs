@@ -249,7 +249,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
             how_to_start_again(args)
         ));
     }
-    let is_explained = match args.wanted_from.filter(|_| !continues) {
+    let lacks_value = args.current && !continues && notices::mention_without_value(&node, args, status).await;
+    let is_explained = match args.wanted_from.filter(|_| !continues && !args.current) {
         Some(since) => notices::mention_deleted(&node, args, since, status).await,
         None => false,
     };
@@ -319,7 +320,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if ended.is_ok() && !is_explained && args.position.is_none() && args.cursor.is_none() {
         latest::mention_event_times(&node, args, receiving.is_empty(), status).await;
     }
-    let exit = receiving.exit();
+    // A check for silent sensors is not to pass over one that has never sent.
+    let exit = receiving.exit().max(if lacks_value && args.no_follow { Exit::Gap } else { Exit::Done });
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();
     if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {
         let why = match args.no_follow {

@@ -184,29 +184,10 @@ pub(super) async fn mention_deleted(
     since: Timestamp,
     status: Status,
 ) -> bool {
-    // A check for silent sensors would pass over one that has never sent.
-    let is_check = args.current && args.filter.is_some();
-    if args.via.is_some() || status.is_quiet() && !is_check {
+    if status.is_quiet() {
         return false;
     }
-    let channels = async {
-        match Pattern::is_meant(&args.target) {
-            true => node.channels(&args.target).await,
-            false => node.info(&args.target).await.map(|info| vec![info]),
-        }
-    };
-    let Ok(Ok(channels)) = timeout(ANSWER_TIME, channels).await else { return false };
-    if args.current {
-        for info in channels.iter().filter(|info| info.first == info.next) {
-            let why = if info.next == Offset::ZERO {
-                "nothing was sent to it yet"
-            } else {
-                "its records were deleted"
-            };
-            status.warn(format_args!("{} has no current value: {why}", info.name));
-        }
-        return false;
-    }
+    let Some(channels) = channels(node, args).await else { return false };
     let is_cut =
         |info: &&LogInfo| info.first > Offset::ZERO && (info.first == info.next || info.first_time > since);
     let mut cut = channels.iter().filter(is_cut);
@@ -226,6 +207,33 @@ pub(super) async fn mention_deleted(
     };
     status.tell(format_args!("{name} {what}: its earlier records were deleted{others}"));
     false
+}
+
+/// Names the channels that have no current value. Returns true if there is one, and a filter is to check the values.
+pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status: Status) -> bool {
+    if status.is_quiet() && args.filter.is_none() {
+        return false;
+    }
+    let mut channels = channels(node, args).await.unwrap_or_default();
+    channels.retain(|info| info.first == info.next);
+    for LogInfo { name, next, .. } in &channels {
+        let why =
+            if *next == Offset::ZERO { "nothing was sent to it yet" } else { "its records were deleted" };
+        status.warn(format_args!("{name} has no current value: {why}"));
+    }
+    args.filter.is_some() && !channels.is_empty()
+}
+
+/// The channels that the command receives, if their node answers in time.
+async fn channels(node: &Node, args: &args::Recv) -> Option<Vec<LogInfo>> {
+    let channels = async {
+        match Pattern::is_meant(&args.target) {
+            _ if args.via.is_some() => Ok(Vec::new()),
+            true => node.channels(&args.target).await,
+            false => node.info(&args.target).await.map(|info| vec![info]),
+        }
+    };
+    timeout(ANSWER_TIME, channels).await.ok()?.ok()
 }
 
 /// Names the channels of a pattern that have a `saved` position, and are gone.

@@ -407,6 +407,12 @@ fn open(
         && saved.is_none()
         && args.start.place().is_some_and(|start| start != Start::Latest);
     if let Some(dir) = args.folder() {
+        let plain = dir.components().as_path();
+        ensure!(
+            !plain.is_file(),
+            "{} is a file, not a directory: leave out the / to append to it",
+            plain.display()
+        );
         let mut files = ChannelFiles::open(dir, encoder(Escape::Off))?;
         if args.position.is_some() {
             continue_files(&mut files, dir, scope, saved, status)?;

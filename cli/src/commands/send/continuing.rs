@@ -112,6 +112,9 @@ impl Continuing<'_> {
         let lost = last.and_then(|last| last.replaced_unsent(&path, &known, restored.is_some(), &options));
         lost.inspect(|warning| options.status.warn(warning));
         let is_first_run = known.note.is_empty() || from_start;
+        sent.as_ref()
+            .filter(|_| known.note.is_empty() || known.is_local)
+            .inspect(|sent| self.mention_other_channel(sent));
         let rotated_len = if is_first_run { 0 } else { beginning.rotated_len };
         spawn_blocking(move || {
             let (tail, start) = if from_start {
@@ -126,6 +129,7 @@ impl Continuing<'_> {
                         known.sequence == 0 && rejected.as_ref().is_some_and(Rejected::is_set);
                     known.is_replaced = !has_place && sent.is_replaced(&options);
                     known.has_checksum = sent.has_checksum();
+                    known.has_rows = !has_place && sent.has_rows();
                     known.is_edited = has_place && options.follows && sent.is_edited();
                 }
                 Tail::open(path, options, beginning, &known)?
@@ -257,6 +261,26 @@ impl Continuing<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// Says if a file that is new to a channel of this machine was sent to another channel: the address may have been forgotten.
+    fn mention_other_channel(&self, own: &SentLog) {
+        let Channel { args, target, .. } = self.channel;
+        let is_other = |list: SentLog| {
+            list.path == own.path && list.saved() != own.saved() && list.channel != own.channel
+        };
+        // The lists are read once, though a directory may have many new files.
+        let is_first = self.options.files.first() == Some(&own.path);
+        if is_first
+            && target.remote.is_none()
+            && args.via.is_none()
+            && SentLog::all(&own.saved()).any(is_other)
+        {
+            self.options.status.tell(format_args!(
+                "{} was sent to another channel before, and is new to {target} on this machine. For another machine, write HOST:PORT/{target}",
+                own.path.display()
+            ));
+        }
     }
 
     /// Warns of the `new` files of `--resume` that have the same content as another given one.

@@ -1,5 +1,5 @@
 //! Warns when `--follow` or `--resume` is started again without an option that gave the records of the last run a key, a header or a time.
-//! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it.
+//! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it. So it does a run that lacks `--csv`.
 
 use anyhow::{Result, bail};
 use netchan::Target;
@@ -32,11 +32,28 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
         return None;
     }
     status.warn(format_args!(
-        "the last run had {}, and any lines that this one sends are without. If that is a mistake, {}add the option again",
+        "the last run had {}, which this one lacks. If that is a mistake, {}add the option again",
         missing.join(" and "),
         if args.follow { "stop it and " } else { "" }
     ));
     Some(now)
+}
+
+/// Blocks.
+///
+/// # Errors
+/// The last run had `--csv`, and this one would pass over the rows, or send them as they are. The same command is not refused again.
+pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
+    let lacks_csv = (args.follow || args.resume) && !args.csv && !args.from_start;
+    let Some(place) = lacks_csv.then(|| command_place(args, target)).flatten() else { return Ok(()) };
+    let saved = place.beside("options");
+    if let Some(others) = read(&saved).strip_suffix("--csv") {
+        Dropped { saved, options: others.trim_end().to_owned() }.save();
+        bail!(
+            "the last run had --csv: give that again, or run the same command again to send without. Nothing was sent"
+        );
+    }
+    Ok(())
 }
 
 /// Saves the options of `--follow` for each log, or compares those of `--resume` with them. Blocks.
@@ -75,6 +92,7 @@ fn given(args: &args::Send) -> Vec<&'static str> {
         ("--file-header", args.file_header.is_some()),
         ("--key-field", args.key_field.is_some()),
         ("--key-delimiter", args.key_delimiter.is_some()),
+        ("--csv", args.csv),
     ];
     all.iter().filter(|(_, is_given)| *is_given).map(|(option, _)| *option).collect()
 }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, Unopened, followed};
-use super::logs::{TailInput, mention_order, mention_sent, split, written};
+use super::logs::{TailInput, check_sent, mention_order, split, written};
 use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
@@ -43,7 +43,7 @@ impl Input {
     pub(super) fn open(args: &args::Send, target: &Target, status: Status) -> Result<Input> {
         if !args.resume && !args.follow {
             let files = files::inputs(&args.files, &written(args), status)?;
-            mention_sent(&files, args, target, status);
+            check_sent(&files, args, target, status)?;
             mention_order(&files, status);
             return files::sources(&files).map(Input::Once);
         }

@@ -124,7 +124,23 @@ impl TailInput {
 }
 
 /// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
-pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target, status: Status) {
+///
+/// # Errors
+/// A command follows one of them now, and sends each of its lines.
+pub(super) fn check_sent(
+    files: &[PathBuf],
+    args: &args::Send,
+    target: &Target,
+    status: Status,
+) -> Result<()> {
+    for file in files.iter().take(MAX_TAILS) {
+        let saved = file.canonicalize().ok().and_then(|file| saved_place(&file, args, target));
+        ensure!(
+            saved.is_none_or(|saved| saved.follower().is_none()),
+            "a running `send --follow` sends {0} to {target} already. To send its lines a second time, give it as stdin: < {0}",
+            file.display()
+        );
+    }
     let was_sent = |file: &&PathBuf| {
         let Ok(file) = file.canonicalize() else { return false };
         let log = Log::of_rotated(&file).unwrap_or(file);
@@ -137,6 +153,7 @@ pub(super) fn mention_sent(files: &[PathBuf], args: &args::Send, target: &Target
             file.display()
         ));
     }
+    Ok(())
 }
 
 /// Says so if a log is given before one of its rotated files, as a shell's `app.log*` does it.

@@ -99,6 +99,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");
     }
     let input = Input::open(&args, &target, status)?;
+    forgotten::check_csv(&args, &target)?;
     let builder = record_builder(&args);
     let mut stop = Stop::listen()?;
     // A rotation may send it, though the files are found without it.

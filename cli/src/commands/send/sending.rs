@@ -556,7 +556,7 @@ impl Sending {
                 let is_first = !std::mem::replace(&mut source.has_invalid, true);
                 let advice = match self.table.is_none() {
                     true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
-                    true if !self.is_in_order => ". To correct it, append the right line",
+                    true if !self.is_in_order && !rest.is_empty() => ". To correct it, append the right line",
                     _ => "",
                 };
                 invalid.add(&why, rest, is_first.then_some(advice))

@@ -51,7 +51,7 @@ impl KeyColumn {
                     ))
                 }
                 _ => Err(format!(
-                    "it comes before any header with the column {key} (--key-field). That is fine for a title; otherwise correct the option or the header, add one, or give --columns"
+                    "it comes before any header with the column {key} (--key-field). Unless it is a title, correct the option or the header, add one, or give --columns"
                 )),
             },
         }

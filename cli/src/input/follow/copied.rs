@@ -10,9 +10,7 @@ use anyhow::Result;
 
 use super::current::Current;
 use super::edits::VALUE_LINES;
-use super::messages::{
-    edited, emptied, gone, how_to_keep, overwritten, overwritten_without_newline, replaced,
-};
+use super::messages::{edited, emptied, how_to_keep, overwritten, overwritten_without_newline, replaced};
 use super::past::Mark;
 use super::place::{Place, WINDOW};
 use super::series::Series;
@@ -180,12 +178,7 @@ impl Tail {
                 false => self.options.status.warn(emptied(&self.path, &self.options, current.line)),
             }
         } else {
-            self.lost = Some(gone(
-                &self.path,
-                &self.options,
-                current.line,
-                (current.line > 0).then_some(place.modified),
-            ));
+            self.lost = Some(emptied(&self.path, &self.options, current.line));
         }
         self.has_gap = !place.is_blank();
         self.rotated_after = Some(current.seen.map_or(place.modified, |seen| seen.modified));
@@ -314,13 +307,14 @@ impl Current {
         })
     }
 
-    /// Returns whether `log` is an edited version of this file, and has its unfinished last line too.
+    /// Returns whether `log` is an edited version of this file, and ends with the same unfinished line.
     pub(super) fn is_rest_kept_by(&self, log: &Content, options: &Options) -> io::Result<bool> {
-        Ok(self.has_open_line()
-            && self.content.is_deleted()
-            && self.packed.is_none()
-            && self.has_lines_in(log, options)?
-            && log.has(&self.content.bytes(self.offset, WINDOW)?, 0)?)
+        if !self.has_open_line() || !self.content.is_deleted() || self.packed.is_some() || log.is_gzip {
+            return Ok(false);
+        }
+        let rest = [&b"\n"[..], &self.content.bytes(self.offset, WINDOW)?].concat();
+        let end = log.bytes(log.len()?.saturating_sub(rest.len() as u64), rest.len())?;
+        Ok(rest.len() <= WINDOW && end == rest && self.has_lines_in(log, options)?)
     }
 
     /// Returns whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.

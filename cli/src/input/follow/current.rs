@@ -219,11 +219,15 @@ impl Current {
         self.begin_checksum(options);
         // The earlier checksum tells the next run of an edit, if this one ends now.
         if !self.is_edited {
-            let sum = self.sum.clone().map(RunningCrc::finish);
-            self.rows = Rows::new(&self.path, (&self.head, &self.tail), (self.offset, sum), options);
+            self.rows = self.rows_now(options);
             self.is_edited = self.is_log && self.rows.differ_in(&self.content);
         }
         out(Step::Place { place: Place { len, ..self.place(options) }, when, rows: self.rows.clone() })
+    }
+
+    pub(super) fn rows_now(&self, options: &Options) -> Rows {
+        let sum = self.sum.clone().map(RunningCrc::finish);
+        Rows::new(&self.path, (&self.head, &self.tail), (self.offset, sum), options)
     }
 
     /// The file may have got more of its first bytes.

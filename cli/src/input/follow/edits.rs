@@ -56,6 +56,9 @@ impl Current {
         } else if self.sum.is_none() {
             self.sum = running_checksum(&self.content, self.offset);
             self.is_edited |= self.is_log && self.rows.differ_in(&self.content);
+            if !self.rows.has_checksum() {
+                self.rows = self.rows_now(options);
+            }
         }
     }
 

@@ -49,7 +49,7 @@ pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<
     let time = modified
         .map(|time| format!(", written until about {}", in_message(Timestamp(time / SECOND * SECOND))));
     format!(
-        "{}: lines may be lost, since the file that was read last ({} sent{}) was deleted or moved, and later ones may be gone too. {}",
+        "{}: lines may be lost, since the file that was read last ({} sent{}) was deleted, moved or replaced, and later ones may be gone too. {}",
         path.display(),
         counted(lines, unit(options)),
         time.unwrap_or_default(),
@@ -164,13 +164,5 @@ pub(super) fn needs_split(path: &Path, before: Hash, now: &Split) -> String {
          once more with --resume and the earlier options",
         path.display(),
         earlier_split(before, now)
-    )
-}
-
-/// The error for a run without `--csv`, which would pass over the rows, or send them as they are.
-pub(super) fn needs_csv(path: &Path) -> String {
-    format!(
-        "the last run sent {} with --csv: give that again. If it is no longer CSV, give it alone and add --from-start",
-        path.display()
     )
 }

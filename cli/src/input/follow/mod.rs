@@ -180,7 +180,9 @@ pub(crate) struct Known {
     pub(crate) is_local: bool,
     /// The file is an export that has none of the rows that were sent last.
     pub(crate) is_replaced: bool,
-    /// This machine has a checksum of what was sent of the file.
+    /// The file lacks the place, but has most of the rows that are remembered of it.
+    pub(crate) has_rows: bool,
+    /// This machine has a checksum of all that is before the place.
     pub(crate) has_checksum: bool,
     /// It is followed, and has the place, but other rows before it.
     pub(crate) is_edited: bool,

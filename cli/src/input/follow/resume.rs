@@ -9,8 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::current::Current;
 use super::messages::{
-    SHARED_SOURCE, cannot_list, edited, emptied, gone, needs_csv, needs_split, other_split, replaced,
-    rewritten,
+    SHARED_SOURCE, cannot_list, edited, emptied, gone, needs_split, other_split, replaced, rewritten,
 };
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
@@ -18,7 +17,6 @@ use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series};
 use super::{Known, Start, Tail, packed, rotation, rows};
 use crate::input::content::{Content, FileId, Version};
-use crate::input::csv::RowEnds;
 use crate::input::split::Split;
 
 /// Rotations are counted below this. A higher number in a name may be a time or a process id.
@@ -200,7 +198,6 @@ impl Tail {
             && place.split != split
             && place.offset > 0
         {
-            ensure!(place.split != Hash::of_split(&Split::Rows(RowEnds::default())), needs_csv(&self.path));
             self.options.status.warn(other_split(&self.path, place.split, &self.options.split));
         }
         // Nothing is known yet of the rotated files that were there when the command began.
@@ -226,7 +223,7 @@ impl Tail {
                     }
                     let lines =
                         if known.is_rejected { 0 } else { place.line + next.saturating_sub(sequence) };
-                    self.miss(&place, lines, known.is_replaced)?;
+                    self.miss(&place, lines, known)?;
                     return Ok(Start::default());
                 };
                 if known.is_edited && current.path == self.path {
@@ -430,7 +427,7 @@ impl Tail {
     }
 
     /// No file has the content before the place. Of the file that had it, so many `lines` were sent.
-    fn miss(&mut self, place: &Place, lines: u64, is_replaced: bool) -> Result<()> {
+    fn miss(&mut self, place: &Place, lines: u64, known: &Known) -> Result<()> {
         let is_rotated = self.set_past(Some(place)).with_context(|| cannot_list(&self.path))? > 0;
         // A file of which `--resume` has sent nothing may be written anew.
         let is_unsent = lines == 0 && !self.options.follows && !is_rotated;
@@ -439,7 +436,7 @@ impl Tail {
         {
             ensure!(self.options.follows, advice);
             (self.lost, self.unreadable) = (Some(advice), Some(modified));
-        } else if is_replaced && !is_rotated && !is_unsent && !place.is_blank() {
+        } else if known.is_replaced && !is_rotated && !is_unsent && !place.is_blank() {
             self.options.status.tell(replaced(&self.path));
         } else if !place.is_blank() && !is_unsent {
             ensure!(self.options.follows || is_rotated, "{}", self.changed());
@@ -447,11 +444,21 @@ impl Tail {
                 .is_ok_and(|log| place.file.matches(FileId::of(&log).inode, log.created().ok()));
             if rows::is_export(&self.path, &self.options) && self.path.exists() && !is_rotated {
                 self.options.status.warn(rewritten(&self.path, lines));
+            } else if known.has_rows && !is_rotated {
+                self.options.status.warn(edited(&self.path));
             } else if lines > 0 && is_same_file && !is_rotated {
                 self.options.status.warn(emptied(&self.path, &self.options, lines));
             } else {
-                self.lost =
-                    Some(gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)));
+                // An editor saves a new file, and `olddir` leaves one too.
+                let may_be_edited = self.path.exists() && !is_rotated;
+                let unless = if may_be_edited {
+                    ". If it was only edited, none is lost, but its lines are sent twice"
+                } else {
+                    ""
+                };
+                self.lost = Some(
+                    gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)) + unless,
+                );
             }
         }
         self.history.pass_sent(place);

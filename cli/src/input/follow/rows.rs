@@ -19,7 +19,7 @@ const COUNT: usize = 4;
 /// A longer file has no checksum: all of it is read for each comparison.
 pub(super) const MAX_CHECKED: u64 = 64 << 20;
 
-/// Hashes of the rows of an export, if these are known, and the checksum of a file that [is checked](is_checked).
+/// Hashes of some rows of an export, and of a file that [is checked](is_checked), which has a checksum too. A log has neither.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rows {
     /// Hashes of the first and last ones.
@@ -38,8 +38,8 @@ impl Rows {
     ) -> Rows {
         let is_cut = offset > tail.len() as u64;
         let all = checksum.filter(|_| is_cut).map(|checksum| (offset, checksum));
-        if !is_export(path, options) {
-            return Rows { some: None, all };
+        if !is_export(path, options) && !is_checked(path, options) {
+            return Rows::default();
         }
         let header = header_lines(path, head, options);
         let mut table = options.table.clone();
@@ -81,6 +81,17 @@ impl Rows {
     /// The same for a file that is open.
     pub(super) fn differ_in(&self, content: &Content) -> bool {
         self.all.is_some_and(|(len, sent)| checksum(content, len).is_some_and(|now| now != sent))
+    }
+
+    /// Returns whether the file at `path` has at least half of the remembered ones.
+    pub(super) fn are_mostly_in(&self, path: &Path) -> bool {
+        let Some(rows) = self.some.as_ref().filter(|rows| !rows.is_empty()) else { return false };
+        let Ok(input) = Content::open(path, true).and_then(|content| content.from(0)) else { return false };
+        let mut missing = rows.clone();
+        BufReader::new(input).split(b'\n').map_while(Result::ok).filter_map(|line| hash(&line)).any(|found| {
+            missing.retain(|row| *row != found);
+            2 * missing.len() <= rows.len()
+        })
     }
 
     /// Returns whether the file at `path` is an export that has none of them.

@@ -311,9 +311,14 @@ impl SentLog {
         self.files.last().is_some_and(|last| last.rows.are_missing_in(&self.path, options))
     }
 
+    /// Returns whether the log has most of the rows that are remembered of its last file. Blocks.
+    pub(crate) fn has_rows(&self) -> bool {
+        self.files.last().is_some_and(|last| last.rows.are_mostly_in(&self.path))
+    }
+
     /// Returns whether any edit of its last file is noticed.
     pub(crate) fn has_checksum(&self) -> bool {
-        self.files.last().is_some_and(|last| last.rows.has_checksum())
+        self.files.last().is_some_and(|last| last.rows.has_checksum_of(last.place.offset))
     }
 
     /// Returns whether the log has other bytes than were sent of its last file. Blocks.
