@@ -81,6 +81,7 @@ Exit codes:
   1  an error, described on stderr; also an invalid channel name or address
   2  an option, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, load, work: done, but some records had been deleted before they were received (a gap)
+     recv --current --filter --no-follow: a channel has no value to check
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
   4  recv, copy, load: done, but the node no longer has some records that you received earlier,
      for example because it was restored from a backup (a roll-back)

@@ -88,7 +88,7 @@ Loading a database:
   `netchan load` loads SQLite. For another database, use --exec with --batch and --position, and a unique key in the table: after a crash the last batch can come again.
 
 Exit codes:
-  3 if some records had been deleted before they were received (a gap), 4 if the node no longer has some that you received in this run, or \
+  3 if some records had been deleted before they were received (a gap), or a channel has no value for --current --filter --no-follow; 4 if the node no longer has some that you received in this run, or \
 earlier with --position. \
 `netchan --help` lists all codes.
   If --since lies before the oldest record that was kept, recv says so, but exits with 0: the times of deleted records are not known.
@@ -184,7 +184,7 @@ pub(crate) struct Recv {
     pub(crate) count: Option<u64>,
     /// Stop at the current end of the channel
     ///
-    /// If the node cannot be reached, or the channel does not exist, the command fails at once.
+    /// If the node cannot be reached, or the channel does not exist, the command fails: at once, or after 10 seconds without an answer.
     #[arg(long)]
     pub(crate) no_follow: bool,
     /// Go on with new records, which is the default

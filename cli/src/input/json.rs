@@ -262,6 +262,16 @@ pub(crate) fn first_at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u
     choose_at_path(line, path, |earlier, _| earlier)
 }
 
+/// The name of the field of an object that is `path` but for its case, as the column of an export may be.
+pub(crate) fn name_in_any_case(line: &[u8], path: &[String]) -> Option<String> {
+    let [name] = path else { return None };
+    let Fields(fields) = serde_json::from_slice(line).ok()?;
+    fields
+        .into_iter()
+        .find(|(field, _)| field.0.eq_ignore_ascii_case(name))
+        .map(|(field, _)| field.0.into_owned())
+}
+
 /// Chooses between two values of one name.
 type Choice = for<'a> fn(&'a RawValue, &'a RawValue) -> &'a RawValue;
 

@@ -281,7 +281,10 @@ impl LineTimes {
             Place::InText { format, zone, known, unindented } => (format, zone, known, unindented),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
-                let text = json::at_path(line, path).ok().flatten().filter(|text| !text.is_empty());
+                let in_other_case =
+                    || json::at_path(line, &[json::name_in_any_case(line, path)?]).ok().flatten();
+                let text = json::at_path(line, path).ok().and_then(|text| text.or_else(in_other_case));
+                let text = text.filter(|text| !text.is_empty());
                 return text.map(|text| unit.read(&path.join("."), &text)).transpose();
             }
         };

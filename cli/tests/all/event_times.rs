@@ -225,3 +225,13 @@ fn an_empty_reading_is_sent_if_garbled_times_are() {
     let said = dir.run("recv x --from earliest --no-follow --format %e{s},%S").success();
     assert_eq!(said.lines(), ["1700000000,16", "1700000000,0"]);
 }
+
+#[test]
+fn the_column_of_the_time_is_found_in_any_case() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x --csv --event-time updated", b"id,Updated\n1,1700000000\n").success();
+    assert_eq!(
+        dir.run("recv x --from earliest --no-follow --format %e{s}").success().lines(),
+        ["1700000000"]
+    );
+}

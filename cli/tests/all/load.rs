@@ -239,7 +239,7 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
     let again = dir.run(&format!("{LOAD} --decimal-comma")).success();
     assert_says(&again, "\"2.500\", which has a point");
-    assert_says(&again, "\"1,234\" is loaded as 1.234, not as 1234");
+    assert_says(&again, "\"1,234\" is loaded as the fraction 1.234, not as 1234");
     assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
     assert_says(&dir.run(LOAD).code(1), "the last run had --decimal-comma");
@@ -651,4 +651,23 @@ fn true_is_a_flag_and_no_amount() {
     );
     assert_says(&dir.run(LOAD).success(), "1 new, 2 rejected");
     assert_eq!(select(&dir, "SELECT quote(paid) FROM orders"), ["1"]);
+}
+
+#[test]
+fn a_file_that_is_sent_again_after_a_restore_undoes_no_correction() {
+    let dir = TestDir::new();
+    let (old, new) = (r#"{"id":1,"state":"a"}"#, r#"{"id":1,"state":"b"}"#);
+    send(&dir, "orders", &[r#"{"id":2}"#]);
+    let copy =
+        std::process::Command::new("cp").arg("-a").args([dir.path("data"), dir.path("backup")]).status();
+    assert!(copy.unwrap().success());
+    send(&dir, "orders -H file=export", &[old]);
+    send(&dir, "orders -H file=lines", &[new]);
+    dir.run(LOAD).success();
+    fs::remove_dir_all(dir.path("data")).unwrap();
+    fs::rename(dir.path("backup"), dir.path("data")).unwrap();
+    send(&dir, "orders -H file=lines", &[new]);
+    send(&dir, "orders -H file=export", &[old]);
+    dir.run(LOAD).code(4);
+    assert_eq!(states(&dir), "1b 2");
 }

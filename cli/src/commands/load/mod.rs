@@ -253,6 +253,13 @@ impl Loading<'_> {
                     return Ok(Ended::ToReopen);
                 }
                 Next::Records(Err(error)) => {
+                    if let ErrorKind::Truncated { end, .. } = error.kind() {
+                        let (table, positions) = (self.table, receiver.positions());
+                        // The error does not name its channel, but receiving goes on at `end` there.
+                        for (_, position) in positions.iter().filter(|(_, position)| position.offset == end) {
+                            self.unlocked(|| table.roll_back(*position)).await?;
+                        }
+                    }
                     self.missing(error, &receiver)?;
                     continue;
                 }

@@ -217,8 +217,11 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
     let mut channels = channels(node, args).await.unwrap_or_default();
     channels.retain(|info| info.first == info.next);
     for LogInfo { name, next, .. } in &channels {
-        let why =
-            if *next == Offset::ZERO { "nothing was sent to it yet" } else { "its records were deleted" };
+        let why = if *next == Offset::ZERO {
+            "nothing was sent to it yet"
+        } else {
+            "its records were deleted (`netchan set --least-records 1` keeps the last one)"
+        };
         status.warn(format_args!("{name} has no current value: {why}"));
     }
     args.filter.is_some() && !channels.is_empty()

@@ -141,7 +141,10 @@ impl Columns {
                 let Field::Text(text) = row.field(&column.name)? else { return None };
                 let (whole, rest) = text.trim().split_once(',').filter(|parts| is_thousands(*parts))?;
                 (!whole.contains('.')).then(|| {
-                    format!("{} {text:?} is loaded as {whole}.{rest}, not as {whole}{rest}", column.name)
+                    format!(
+                        "{} {text:?} is loaded as the fraction {whole}.{rest}, not as {whole}{rest}",
+                        column.name
+                    )
                 })
             },
         )

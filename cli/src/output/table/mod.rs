@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use netchan::{ChannelPositions, Offset, Received};
+use netchan::{ChannelPositions, Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
@@ -118,6 +118,17 @@ impl Table {
     /// The database cannot be written, or [is locked](is_locked).
     pub(crate) fn forget(&self, saved: &Saved) -> Result<()> {
         self.source.forget(&self.connect(OpenFlags::empty())?, &self.name, saved)
+    }
+
+    /// Notes that a channel has lost its records from this position on, so that they undo no correction if they are sent again.
+    ///
+    /// # Errors
+    /// The database cannot be written, or [is locked](is_locked).
+    pub(crate) fn roll_back(&self, end: Position) -> Result<()> {
+        let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
+        let (transaction, ..) = self.prepare(&mut connection)?;
+        Versions::new(&transaction, &self.versions(), self.by).roll_back(end)?;
+        Ok(transaction.commit()?)
     }
 
     /// Returns whether the database still has the tables, and these positions.

@@ -157,7 +157,12 @@ impl<'a> Versions<'a> {
         {
             return Ok(Change::Reverted);
         }
-        Ok(Change::Replaced(differences))
+        Ok(Change::Replaced(
+            differences
+                .into_iter()
+                .map(|name| if row.field(&name).is_none() { name + " (now empty)" } else { name })
+                .collect(),
+        ))
     }
 
     /// Returns whether a version is an earlier one of the file that the current one is from, and that file is being sent again.
@@ -234,6 +239,14 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
+    /// Notes that the channel has lost the records from a position on. They count as those of a channel that was deleted.
+    pub(super) fn roll_back(&self, end: Position) -> Result<()> {
+        let update =
+            format!("UPDATE {} SET log = log || ' lost' WHERE log = ?1 AND \"offset\" >= ?2", self.table);
+        self.connection.execute(&update, params![end.log.to_string(), integer(end.offset)])?;
+        Ok(())
+    }
+
     /// Gives a table of an earlier release the columns of this one.
     pub(super) fn upgrade(connection: &Connection, name: &str) -> Result<()> {
         if connection.column_exists(None::<&str>, name, "resent_from")? {
@@ -242,7 +255,7 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
-    /// Returns whether the version has come from the same file before the channel was created again. A sender that has lost its data
+    /// Returns whether the version has come from the same file before the channel was created again or rolled back. A sender that has lost its data
     /// directory cannot know that it repeats itself.
     fn is_replayed(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
         // A log that another channel has a position in is not lost.
