@@ -15,6 +15,9 @@ use super::time::{self, When};
 
 /// Parses a filter. The error shows the filter with a mark under the mistake.
 pub(crate) fn parse(text: &str) -> Result<Filter, String> {
+    if text.trim().is_empty() {
+        return Err("the filter is empty".into());
+    }
     parse_at(text, &Zoned::now())
 }
 

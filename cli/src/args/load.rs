@@ -35,6 +35,7 @@ and loading goes on. Equal ones share a row there, which counts them. One with a
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \
 that is restored from a backup or deleted, and a dropped TABLE, get what they lack from the channel, also while the command runs. A running command creates the table again with its columns and indexes, but not its triggers. \
+Keep the empty index netchan_TABLE_index: it tells TABLE from a new one of that name. \
 While another program has the database locked, the command waits.
 
 Exit codes:

@@ -204,7 +204,7 @@ pub(crate) struct Send {
     /// An empty or repeated name gets the number of its column, as in item_3.
     ///
     /// A row with another number of fields, a quoted field that is not closed properly, or a --key-field such as `Total` is invalid. Empty rows and repeats of the header are
-    /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too.
+    /// skipped; one with most of its names applies from there on, with a warning. --event-time takes the name of a column too, in any case.
     #[arg(long, help_heading = INPUT, conflicts_with_all = ["null", "delimiter", "whole", "multiline", "json", "key_delimiter"])]
     pub(crate) csv: bool,
     /// With --csv: the names of the columns, for FILEs without a header
@@ -242,7 +242,7 @@ pub(crate) struct Send {
     pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
-    /// FIELD, in any case, holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
+    /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
     /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
@@ -250,7 +250,7 @@ pub(crate) struct Send {
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
-    /// With --event-time FIELD: send empty lines and those with a garbled time too, with a warning and the time of the line before
+    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before; without --key-field also an empty one
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json

@@ -29,6 +29,8 @@ pub(crate) struct LineTimes {
     place: Place,
     /// A field with another value than a time counts as missing.
     allows_bad: bool,
+    /// The fields are columns of CSV, whose case does not matter.
+    has_columns: bool,
     /// With `--multiline`: the pattern, and whether it has matched yet.
     first_line: Option<(FirstLine, bool)>,
     /// The time of the line before.
@@ -104,7 +106,7 @@ impl LineTimes {
             (Split::Before(first), Place::InText { .. }) => {
                 LineTimes { first_line: Some((first.clone(), false)), ..self }
             }
-            _ => self,
+            _ => LineTimes { has_columns: split.is_rows(), ..self },
         }
     }
 
@@ -120,6 +122,7 @@ impl LineTimes {
         LineTimes {
             place,
             allows_bad: false,
+            has_columns: false,
             first_line: None,
             last: None,
             headers: Vec::new(),
@@ -281,8 +284,10 @@ impl LineTimes {
             Place::InText { format, zone, known, unindented } => (format, zone, known, unindented),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
-                let in_other_case =
-                    || json::at_path(line, &[json::name_in_any_case(line, path)?]).ok().flatten();
+                let in_other_case = || {
+                    let name = self.has_columns.then(|| json::name_in_any_case(line, path))??;
+                    json::at_path(line, &[name]).ok().flatten()
+                };
                 let text = json::at_path(line, path).ok().and_then(|text| text.or_else(in_other_case));
                 let text = text.filter(|text| !text.is_empty());
                 return text.map(|text| unit.read(&path.join("."), &text)).transpose();

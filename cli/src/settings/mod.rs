@@ -268,6 +268,9 @@ impl Layers<'_> {
                     continue;
                 }
                 if let Some((_, other)) = same.iter().find(|(other, _)| contradicts(arg, other)) {
+                    if let Origin::Variable(name) = &origin {
+                        bail!("{name} and NETCHAN_{} conflict: unset one", other.to_uppercase());
+                    }
                     bail!("{origin} sets both {key} and {other}, which conflict: remove one");
                 }
                 same.push((arg, key.clone()));
@@ -470,7 +473,7 @@ mod tests {
         assert_eq!(home("netchan recv x", &[], places), (Some("d".into()), None));
 
         let both = [("NETCHAN_TOKEN", "a"), ("NETCHAN_TOKEN_FILE", "f")];
-        assert!(refused("netchan recv x", &both, "").contains("conflict"));
+        assert!(refused("netchan recv x", &both, "").contains("NETCHAN_TOKEN_FILE"));
         let listen = [("NETCHAN_LISTEN", "127.0.0.1:1"), ("NETCHAN_INSECURE", "1")];
         let settled = settled("netchan serve --stdio", &listen, "");
         let Command::Serve(serve) = settled.cli.command else { panic!() };

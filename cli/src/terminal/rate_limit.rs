@@ -10,7 +10,7 @@ pub(crate) const MAX_LINES: u32 = 10;
 /// How long lines are counted before their number is printed.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);
 /// Characters of the last line that are printed with the number.
-const MAX_LAST: usize = 200;
+const MAX_LAST: usize = 500;
 
 /// What to do with a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +64,7 @@ impl RateLimit {
         kind.suppressed += 1;
         kind.last.clear();
         kind.last.extend(line.chars().take(MAX_LAST));
+        kind.last.extend((kind.last.len() < line.len()).then_some("..."));
         Action::Suppress { due: (kind.suppressed == 1).then(|| kind.since + WINDOW) }
     }
 
@@ -152,6 +153,6 @@ mod tests {
         for _ in 0..11 {
             limit.check("long", &"ü".repeat(1_000_000), now);
         }
-        assert_eq!(limit.all()[0].last.chars().count(), MAX_LAST);
+        assert_eq!(limit.all()[0].last.chars().count(), MAX_LAST + "...".len());
     }
 }

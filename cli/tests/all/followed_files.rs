@@ -570,9 +570,9 @@ fn an_unfinished_line_still_waits_after_an_editor_has_saved_its_file() {
     append(&dir, "new", b"1\n33\nhalf");
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
     assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "2", "1", "33"]);
-    append(&dir, "new", b"1\nhalf a line\n");
+    append(&dir, "new", b"1\na half\n");
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
-    assert_eq!(dir.run("recv x --from 4 --count 3").success().lines(), ["half", "1", "half a line"]);
+    assert_eq!(dir.run("recv x --from 4 --count 3").success().lines(), ["half", "1", "a half"]);
 }
 
 #[test]

@@ -239,7 +239,7 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
     let again = dir.run(&format!("{LOAD} --decimal-comma")).success();
     assert_says(&again, "\"2.500\", which has a point");
-    assert_says(&again, "\"1,234\" is loaded as the fraction 1.234, not as 1234");
+    assert_says(&again, "\"1,234\" is loaded with 234 as its decimal places, not as 1234");
     assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
     assert_says(&dir.run(LOAD).code(1), "the last run had --decimal-comma");

@@ -126,7 +126,7 @@ pub(super) fn followed(
         let mut missing = file.ancestors().take_while(|path| !path.exists()).filter_map(Path::file_name);
         if missing.any(|name| name.as_bytes().iter().any(|byte| b"?[{".contains(byte))) {
             status.warn(format_args!(
-                "{}: ?, [ and {{ are taken as they are, and only * is a wildcard. Without quotes, the shell gives the files that match now",
+                "{}: ?, [ and {{ are taken literally, and only * is a wildcard. Without quotes, the shell gives the files that match now",
                 file.display()
             ));
         }

@@ -69,7 +69,9 @@ pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -
         // The second line has the options of the last `--resume` that was refused.
         let (text, own) = (read(&saved), given.join(" "));
         let (followed, refused) = text.split_once('\n').map_or((&*text, None), |(one, two)| (one, Some(two)));
-        let missing = missing(followed, &given);
+        let mut missing = missing(followed, &given);
+        // It has its own refusal.
+        missing.retain(|option| *option != "--csv");
         if args.follow && followed != own {
             Dropped { saved, options: own }.save();
         } else if !missing.is_empty() && refused != Some(&own) {

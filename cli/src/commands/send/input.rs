@@ -250,7 +250,7 @@ impl Input {
         let added: Vec<_> = added.into_iter().map(|(file, _)| file).collect();
         if let Some(files) = files_are(&added) {
             status.tell(format_args!(
-                "{files} to be sent to {} now, after the later lines that it has already",
+                "{files} added to {} by this run, after the later lines that it has already",
                 channel.target
             ));
         }

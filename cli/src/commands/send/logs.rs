@@ -134,9 +134,10 @@ pub(super) fn check_sent(
     status: Status,
 ) -> Result<()> {
     for file in files.iter().take(MAX_TAILS) {
-        let saved = file.canonicalize().ok().and_then(|file| saved_place(&file, args, target));
+        // `--follow` knows a link by its own path.
+        let mut paths = [file.canonicalize(), std::path::absolute(file)].into_iter().flatten();
         ensure!(
-            saved.is_none_or(|saved| saved.follower().is_none()),
+            paths.all(|path| saved_place(&path, args, target).is_none_or(|saved| saved.follower().is_none())),
             "a running `send --follow` sends {0} to {target} already. To send its lines a second time, give it as stdin: < {0}",
             file.display()
         );

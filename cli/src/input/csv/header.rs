@@ -51,7 +51,7 @@ impl KeyColumn {
                     ))
                 }
                 _ => Err(format!(
-                    "it comes before any header with the column {key} (--key-field). Unless it is a title, correct the option or the header, add one, or give --columns"
+                    "it comes before any header with the column {key} (--key-field). Unless it is a title, check that option and the header of the file; without a header, give --columns"
                 )),
             },
         }

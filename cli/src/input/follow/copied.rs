@@ -307,14 +307,13 @@ impl Current {
         })
     }
 
-    /// Returns whether `log` is an edited version of this file, and ends with the same unfinished line.
+    /// Returns whether `log` is an edited version of this file, in which a line begins as the unfinished one does.
     pub(super) fn is_rest_kept_by(&self, log: &Content, options: &Options) -> io::Result<bool> {
         if !self.has_open_line() || !self.content.is_deleted() || self.packed.is_some() || log.is_gzip {
             return Ok(false);
         }
         let rest = [&b"\n"[..], &self.content.bytes(self.offset, WINDOW)?].concat();
-        let end = log.bytes(log.len()?.saturating_sub(rest.len() as u64), rest.len())?;
-        Ok(rest.len() <= WINDOW && end == rest && self.has_lines_in(log, options)?)
+        Ok(log.has(&rest, 0)? && self.has_lines_in(log, options)?)
     }
 
     /// Returns whether `log` has the first or the last line that was sent of this file. Every export of a table has the same header line.

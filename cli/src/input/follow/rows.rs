@@ -83,14 +83,14 @@ impl Rows {
         self.all.is_some_and(|(len, sent)| checksum(content, len).is_some_and(|now| now != sent))
     }
 
-    /// Returns whether the file at `path` has at least half of the remembered ones.
+    /// Returns whether the file at `path` has more than half of the remembered ones. The first half may be a banner that each file has.
     pub(super) fn are_mostly_in(&self, path: &Path) -> bool {
         let Some(rows) = self.some.as_ref().filter(|rows| !rows.is_empty()) else { return false };
         let Ok(input) = Content::open(path, true).and_then(|content| content.from(0)) else { return false };
         let mut missing = rows.clone();
         BufReader::new(input).split(b'\n').map_while(Result::ok).filter_map(|line| hash(&line)).any(|found| {
             missing.retain(|row| *row != found);
-            2 * missing.len() <= rows.len()
+            2 * missing.len() < rows.len()
         })
     }
 

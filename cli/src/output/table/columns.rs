@@ -142,7 +142,7 @@ impl Columns {
                 let (whole, rest) = text.trim().split_once(',').filter(|parts| is_thousands(*parts))?;
                 (!whole.contains('.')).then(|| {
                     format!(
-                        "{} {text:?} is loaded as the fraction {whole}.{rest}, not as {whole}{rest}",
+                        "{} {text:?} is loaded with {rest} as its decimal places, not as {whole}{rest}",
                         column.name
                     )
                 })

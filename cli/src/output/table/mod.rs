@@ -140,7 +140,12 @@ impl Table {
             return Ok(false);
         }
         let connection = self.connect(OpenFlags::empty())?;
-        Ok(self.is_prepared(&connection)? && self.source.read(&connection, &self.name)?.is_as(saved))
+        if !self.is_prepared(&connection)? {
+            return Ok(false);
+        }
+        // The table may have been altered since the last record.
+        self.schema.replace(Schema::read(&connection, &self.name)?);
+        Ok(self.source.read(&connection, &self.name)?.is_as(saved))
     }
 
     /// Writes the records, and moves `saved` to the positions `after` them. Returns `None`, and writes nothing, unless the database
