@@ -188,10 +188,13 @@ pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
     (first != copy && is_copy_of(copy, &first)).then_some(first)
 }
 
-/// The path of the original, if browsers, file managers and people give such a name to a copy: `a (1).csv`, `a - Copy.csv`, `a-backup.log`.
+/// The path of the original, if browsers, file managers and people give such a name to a copy: `a (1).csv`, `a - Copy.csv`, `Copy of a.csv`, `a-backup.log`.
 pub(crate) fn name_of_original(copy: &Path) -> Option<PathBuf> {
     static ADDED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        Regex::new(r"(?i)( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)|[-_.](copy|backup|bak)\b").ok()
+        Regex::new(
+            r"(?i)^copy( \(\d+\))? of |( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)|[-_.](copy|backup|bak)\b",
+        )
+        .ok()
     });
     let name = copy.file_name()?.to_str()?;
     let added = ADDED.as_ref()?.find_iter(name).last()?;

@@ -51,7 +51,7 @@ fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option
         }
         Ok(None) if MISSING.fetch_add(1, Ordering::Relaxed) < MAX_MISSING => {
             let meant = similar(&serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()?, path)?;
-            warn(Trouble::Misspelt, format_args!("has no field {}. Did you mean {meant}?", path.join(".")));
+            warn(Trouble::Misspelt, format_args!("has no field {}, but has {meant}", path.join(".")));
         }
         Ok(None) => {}
         Err(why) => {

@@ -431,9 +431,9 @@ fn a_misspelt_field_is_named_also_while_receiving_goes_on() {
         .wait_for_line("json.celsius is \"33,5\" in the latest record");
     dir.spawn("recv s/temp --filter json.celsius>'30'").wait_for_line("leave out the quotes");
     let said = dir.run("recv s/temp --last 1 --no-follow --format %j{json.celsius}").success().stderr;
-    assert_says(&said, &["no field json.celsius. Did you mean celsius"]);
+    assert_says(&said, &["no field json.celsius, but has celsius"]);
     let said = dir.run("recv garbled --from earliest --count 1 --format %j{celcius}").success().stderr;
-    assert_says(&said, &["offset 0 has no field celcius. Did you mean celsius"]);
+    assert_says(&said, &["offset 0 has no field celcius, but has celsius"]);
     assert_eq!(
         dir.run("recv s/temp --last 1 --no-follow --format %j{celsius}%j{error}").success().stderr,
         ""

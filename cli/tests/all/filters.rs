@@ -54,7 +54,7 @@ fn an_invalid_filter_is_reported_with_the_place_of_the_error() {
             "line 1, column 13: expected 'and', 'or' or the end\n\n  key == 'é日' und\n               ^",
         ),
         ("key exists\n  and jsn.a == 1", "line 2, column 7: expected a field"),
-        ("", "line 1, column 1: expected a field"),
+        ("", "the filter is empty"),
     ] {
         let done = dir.spawn_with("recv app --filter", filter).wait().code(2);
         assert!(done.stderr.contains(expected), "{filter}:\n{}", done.stderr);

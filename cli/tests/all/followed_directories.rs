@@ -301,6 +301,9 @@ fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
     append(&dir, "a.csv", "3\n");
     fs::copy(dir.path("logs/a.csv"), dir.path("logs/a (1).csv")).unwrap();
     assert!(resume().stderr.contains("a (1).csv is not sent"));
+    fs::copy(dir.path("logs/a.csv"), dir.path("logs/Copy of a.csv")).unwrap();
+    assert!(resume().stderr.contains("Copy of a.csv"));
+    fs::remove_file(dir.path("logs/Copy of a.csv")).unwrap();
     rename(&dir, "a.csv", "b.csv");
     rename(&dir, "a (1).csv", "b - Copy.csv");
     append(&dir, "done.csv", "4\n");

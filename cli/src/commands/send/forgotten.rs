@@ -1,5 +1,6 @@
 //! Warns when `--follow` or `--resume` is started again without an option that gave the records of the last run a key, a header or a time.
-//! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it. So it does a run that lacks `--csv`.
+//! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it.
+//! A run that lacks `--csv` is refused once too.
 
 use anyhow::{Result, bail};
 use netchan::Target;
@@ -39,7 +40,7 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
     Some(now)
 }
 
-/// Blocks.
+/// Refuses a run that has forgotten `--csv`. Blocks.
 ///
 /// # Errors
 /// The last run had `--csv`, and this one would pass over the rows, or send them as they are. The same command is not refused again.
@@ -50,7 +51,7 @@ pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
     if let Some(others) = read(&saved).strip_suffix("--csv") {
         Dropped { saved, options: others.trim_end().to_owned() }.save();
         bail!(
-            "the last run had --csv: give that again, or run the same command again to send without. Nothing was sent"
+            "the last run had --csv: give that again. Nothing was sent; a second run without it is taken as meant"
         );
     }
     Ok(())
