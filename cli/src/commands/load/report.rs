@@ -107,8 +107,8 @@ impl<'a> Report<'a> {
                     place()
                 ));
             }
-            if let (Outcome::Taken(id, Change::New | Change::Replaced(_) | Change::Reverted), Some(doubt)) =
-                (&outcome, doubts.get(&at))
+            if let (Outcome::Taken(id, change), Some(doubt)) = (&outcome, doubts.get(&at))
+                && change.replaces()
             {
                 status.warn_often(
                     "comma",

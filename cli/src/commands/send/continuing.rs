@@ -129,7 +129,7 @@ impl Continuing<'_> {
                         known.sequence == 0 && rejected.as_ref().is_some_and(Rejected::is_set);
                     known.is_replaced = !has_place && sent.is_replaced(&options);
                     known.has_checksum = sent.has_checksum();
-                    known.has_rows = !has_place && sent.has_rows();
+                    known.has_rows = !has_place && !known.is_replaced && sent.has_rows();
                     known.is_edited = has_place && options.follows && sent.is_edited();
                 }
                 Tail::open(path, options, beginning, &known)?

@@ -31,7 +31,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    pub(super) fn replaces(&self) -> bool {
+    pub(crate) fn replaces(&self) -> bool {
         matches!(self, Change::New | Change::Replaced(_) | Change::Reverted)
     }
 }
