@@ -19,18 +19,18 @@ The table:
     CREATE TABLE orders (id TEXT PRIMARY KEY, item TEXT, amount REAL CHECK (amount >= 0))
   Each column gets the field of its name, in any case, and body all of them. The ID goes into the column that is named as FIELD, or \
 else into id; that must be the primary key or unique. Another INTEGER PRIMARY KEY is left to SQLite. Values of CSV files are texts. A column for numbers converts them, \
-and rejects a record with a text that is none, such as n/a; see --decimal-comma. An INTEGER column takes true and false as 1 and 0. NaN and Infinity without quotes in JSON become null.
+and rejects a record with a text that is not a number, such as n/a; see --decimal-comma. An INTEGER column takes true and false as 1 and 0. NaN and Infinity without quotes in JSON become null.
 
 IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
-  A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and 5 is the same as \"5.0\".
-  A record with other values replaces the whole row, with a notice. Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
+  A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and the number 5 is the same as \"5.0\".
+  A record with other values replaces the whole row, with a notice (after ten in a minute, they are only counted). Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
   When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. A row that has come from it before then undoes no correction that came from elsewhere: to change such a row back, append it. An edit of the file can be taken back by another edit. \
-A copy under another name is a new file. So is one that is renamed and edited at once, and an export with a new name that has all earlier rows again. Its rows replace the earlier ones; with --file-header file, a warning names those that undo a correction.
+A copy under another name is a new file. So is one that is renamed and edited at once, and an export with a new name that has all earlier rows again. Its rows replace the earlier ones, and so does a row that differs in any field, such as the date of its export. With --file-header file, a warning names those that undo a correction.
 
 Rejected records:
   A record that is no JSON object, has no ID (NULL, N/A, undefined and a rounded 4.00638E+12 are none) or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
-and loading goes on. Equal ones share a row there, which counts them. One with an ID is removed when a later record changes that ID's row. Empty records are left out.
+and loading goes on. Equal ones share a row there, which counts them. One with an ID, also before a damaged part, is removed when a later record changes that ID's row; delete the others yourself once they are repaired, also a line with parts of two records. Empty records are left out.
 
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \

@@ -109,7 +109,7 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed. Files are recognized by their
+    /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed, as do those of a rotated file. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
     /// Before you change --multiline, --csv or the delimiter, run the command once with --resume in place of --follow.
@@ -235,22 +235,22 @@ pub(crate) struct Send {
     /// Header for all records; can be repeated
     #[arg(short = 'H', long = "header", help_heading = RECORDS, value_name = "NAME=VALUE", value_parser = header)]
     pub(crate) headers: Vec<(String, String)>,
-    /// With --follow or --resume: give each record the header NAME with the absolute path of its FILE
+    /// Give each record the header NAME with the absolute path of its FILE
     ///
-    /// Lines from a rotated file get the path of its log. `netchan recv --format '%h{NAME} %s'` prints it.
-    #[arg(long, help_heading = RECORDS, value_name = "NAME", requires = "continued", value_parser = header_name, hide_short_help = true)]
+    /// With --follow or --resume, lines from a rotated file get the path of its log. `netchan recv --format '%h{NAME} %s'` prints it.
+    #[arg(long, help_heading = RECORDS, value_name = "NAME", requires = "files", value_parser = header_name, hide_short_help = true)]
     pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
     /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
-    /// field, has null or "" there, or is no JSON, gets the time of the line before; one with another value there is invalid, unless --allow-bad-time is given.
+    /// field, has null or "" there, or is no JSON, gets the time of the line before (if that is in 1970 or the future, the last plausible one); one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
     /// +0200, CET, Europe/Berlin), or else as local time. A date without a year is the latest one that is not in the future. A line without a time, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
-    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the time of the line before; without --key-field also an empty one
+    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the last plausible time before it; without --key-field also an empty one
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json

@@ -270,8 +270,8 @@ async fn confirm_rm(node: &Node, selection: &Selection) -> Result<()> {
     let (what, infos) = match selection {
         Selection::One(target) => {
             require_terminal(format_args!(
-                "this deletes {target} with all its records: add --yes to do that. Senders of files then begin anew; `netchan truncate` \
-                 deletes records and lets them go on"
+                "this deletes {target} with all its records: add --yes to do that. A `send --follow` or --resume then sends its files again from their first lines, \
+                 which it does not after `netchan truncate`"
             ))?;
             (target.to_string(), infos(node, target).await?)
         }

@@ -94,13 +94,17 @@ pub(crate) fn differing(
     let mut text = Vec::new();
     if !changeable.is_empty() {
         let keeps = describe(&retention(&actual.settings));
-        text.push(format!("{}, which netchan set changes (the channel keeps {keeps})", listed(&changeable)));
+        text.push(format!(
+            "{}. It keeps {keeps}: to change that, give these options to `netchan set {target}`",
+            listed(&changeable)
+        ));
     }
     if !fixed.is_empty() {
-        text.push(format!("{}, fixed when a channel is created", listed(&fixed)));
+        text.push(format!("{}, which can only be given when a channel is created", listed(&fixed)));
     }
-    (!text.is_empty())
-        .then(|| format!("{target} exists with other settings; not applied: {}", text.join("; ")))
+    (!text.is_empty()).then(|| {
+        format!("{target} exists with other settings; not applied: {}", text.join(". Also not applied: "))
+    })
 }
 
 /// Whether the setting has the value that its node chooses for a new channel. Nodes of older versions do not say so, and choose the

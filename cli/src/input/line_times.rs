@@ -37,6 +37,8 @@ pub(crate) struct LineTimes {
     last: Option<Timestamp>,
     /// The encoded headers of a record with the time `in_headers`.
     headers: Vec<u8>,
+    /// Where the headers after the time begin.
+    others_at: usize,
     in_headers: Option<Timestamp>,
     clock: Clock,
     text: Vec<u8>,
@@ -119,13 +121,15 @@ impl LineTimes {
     }
 
     fn new(place: Place) -> LineTimes {
+        let headers = NewRecord::default().event_time(Timestamp(0)).as_record().headers.to_vec();
         LineTimes {
             place,
             allows_bad: false,
             has_columns: false,
             first_line: None,
             last: None,
-            headers: Vec::new(),
+            others_at: headers.len(),
+            headers,
             in_headers: None,
             clock: Clock::default(),
             text: Vec::new(),
@@ -216,8 +220,10 @@ impl LineTimes {
                      a variable such as TZ=America/Chicago"
                 ));
             }
-            if matches!(self.place, Place::InText { .. })
-                && self.last.is_some_and(|last| time < last.plus_nanos(-DAY))
+            let is_in_text = matches!(self.place, Place::InText { .. });
+            if is_in_text
+                && self.first_line.is_none()
+                && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
             {
                 self.warning.get_or_insert_with(|| {
                     format!(
@@ -226,13 +232,24 @@ impl LineTimes {
                     )
                 });
             }
-            (self.last, self.run) = (Some(time), 0);
-            return Ok(self.last);
+            // The lines of a stack trace stay with their entry, but one reading's wrong clock is not to spoil the next.
+            if is_in_text || !self.has_warned() || is_plausible(time) || !self.last.is_some_and(is_plausible)
+            {
+                self.last = Some(time);
+            }
+            self.run = 0;
+            return Ok(Some(time));
         }
         self.run += 1;
         let (is_first, effect) = if self.last.is_some() {
             self.counts.before += 1;
-            (self.counts.before == 1, "such lines get the time of the line before")
+            let skips = matches!(self.place, Place::Field { .. }) && self.has_warned();
+            let effect = if skips {
+                "such lines get the last plausible time"
+            } else {
+                "such lines get the time of the line before"
+            };
+            (self.counts.before == 1, effect)
         } else {
             self.counts.none += 1;
             (self.run == 1, "until a line has a valid time, lines are sent without an event time")
@@ -254,25 +271,28 @@ impl LineTimes {
         Ok(self.last)
     }
 
-    /// The encoded headers of the next line: its time, and those that all records have.
+    /// The encoded headers of the next line: its time, and the `others`.
     ///
     /// # Errors
     /// The field has another value than a time.
     #[inline]
     pub(crate) fn next_headers<'a>(&'a mut self, line: &[u8], others: &'a [u8]) -> Result<&'a [u8], String> {
         let Some(time) = self.next(line)? else { return Ok(others) };
-        if self.in_headers != Some(time) {
+        if self.in_headers != Some(time) || self.headers[self.others_at..] != *others {
             self.set_headers(time, others);
         }
         Ok(&self.headers)
     }
 
+    /// Returns whether a time has been called doubtful.
+    fn has_warned(&self) -> bool {
+        self.has_doubted || self.latest == Timestamp(i64::MAX)
+    }
+
     fn set_headers(&mut self, time: Timestamp, others: &[u8]) {
-        let alone = NewRecord::default().event_time(Timestamp(0));
-        let end = alone.as_record().headers.len();
-        if self.in_headers.is_none() {
-            self.headers = [alone.as_record().headers, others].concat();
-        }
+        let end = self.others_at;
+        self.headers.truncate(end);
+        self.headers.extend_from_slice(others);
         self.text.clear();
         self.clock.push(&mut self.text, time);
         self.headers[end - HEADER_TIME..end].copy_from_slice(&self.text);
@@ -312,6 +332,11 @@ impl LineTimes {
         }
         Ok(None)
     }
+}
+
+/// Returns whether a time is neither in the future, nor that of a clock which was not set.
+fn is_plausible(time: Timestamp) -> bool {
+    !YEAR_1970.contains(&time.0) && time <= time::now().plus_nanos(AHEAD)
 }
 
 #[cfg(test)]
@@ -371,6 +396,17 @@ mod tests {
     }
 
     #[test]
+    fn a_reading_without_a_time_gets_none_from_a_wrong_clock() {
+        let Ok(EventTime::Field(path, unit)) = "t".parse() else { panic!() };
+        let mut times = LineTimes::in_field(path, unit);
+        let good = times.next(br#"{"t":1767225600}"#).unwrap();
+        for wrong in [r#"{"t":5}"#, r#"{"t":4102444800}"#] {
+            assert_ne!(times.next(wrong.as_bytes()).unwrap(), good);
+            assert_eq!(times.next(b"{}").unwrap(), good, "after {wrong}");
+        }
+    }
+
+    #[test]
     fn a_time_that_goes_on_is_not_taken_for_the_one_before() {
         let mut times = times("%d/%m/%Y %H");
         for (line, hour) in
@@ -395,13 +431,16 @@ mod tests {
     #[test]
     fn headers_are_those_of_a_record_with_this_event_time() {
         let mut times = times("%s%.f");
-        let others = NewRecord::default().header("a", "1");
-        for (line, nanos) in
-            [("1767225600.5", 500_000_000), ("1767225600.25", 250_000_000), ("1767225601", 1_000_000_000)]
-        {
+        for (line, nanos, value) in [
+            ("1767225600.5", 500_000_000, "1"),
+            ("1767225600.25", 250_000_000, "1"),
+            ("1767225600.25", 250_000_000, "22"),
+            ("1767225601", 1_000_000_000, "3"),
+        ] {
+            let others = NewRecord::default().header("a", value);
             let expected = NewRecord::default()
                 .event_time(Timestamp(1_767_225_600_000_000_000 + nanos))
-                .header("a", "1");
+                .header("a", value);
             let headers = times.next_headers(line.as_bytes(), others.as_record().headers).unwrap();
             assert_eq!(headers, expected.as_record().headers, "{line}");
         }

@@ -30,6 +30,9 @@ pub(crate) const UNTERMINATED: &str = "unterminated";
 /// The header of a record that a file of CSV or JSON Lines had when it took the place of an earlier version. Its value is the file's path.
 pub(crate) const MAY_REPEAT: &str = "may-repeat";
 
+/// The header of the first record after lines that may be lost. Its value is the path of their file.
+pub(crate) const AFTER_LOSS: &str = "after-loss";
+
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
 pub(crate) enum Step {

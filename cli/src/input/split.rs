@@ -117,6 +117,11 @@ impl Split {
                     "{name} has carriage returns but no newline, and becomes one record: if they end its lines, add --delimiter '\\r'"
                 ));
             }
+            Split::At(delimiter) if delimiter == b"\n" && start.starts_with(b"{\n ") => {
+                return Some(format!(
+                    "{name} begins with JSON over several lines, and each line becomes a record: `jq -c .` makes one line of each object"
+                ));
+            }
             _ => return None,
         };
         let mut lines = start.split(|byte| *byte == b'\n');

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::terminal::blocking::Blocking;
-use crate::terminal::status::Status;
+use crate::terminal::status::{self, Status};
 
 /// The file of `--output FILE`, or stdout.
 #[derive(Debug)]
@@ -109,6 +109,12 @@ impl OutputFile {
     pub(crate) fn see_changes(&mut self) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(false) };
         if is_deleted(&self.file)? {
+            if !path.exists() {
+                status::warn(format_args!(
+                    "{} was deleted, and is created again: it gets only the records from now on",
+                    path.display()
+                ));
+            }
             self.replace()?;
             return Ok(true);
         }

@@ -74,8 +74,8 @@ pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
 /// # Errors
 /// If the file cannot be read, they omit its path: a user may have typed the token itself there.
 pub(crate) fn read(path: &Path) -> Result<Vec<Vec<u8>>> {
-    let contents =
-        contents(path).context("cannot read the token file, which must be a file with the token")?;
+    let contents = contents(path)
+        .context("cannot read the token file (of --token-file, NETCHAN_TOKEN_FILE or the configuration)")?;
     let tokens: Vec<_> = split(&contents).into_iter().map(<[u8]>::to_vec).collect();
     if tokens.is_empty() {
         bail!("the token file {} is empty", path.display());

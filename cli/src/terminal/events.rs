@@ -1,11 +1,15 @@
 //! Status lines for the events of a connection, and for missing records.
 
-use netchan::{Durability, Error, ErrorKind, Event};
+use netchan::{Durability, Error, ErrorKind, Event, Record, Timestamp};
 
+use crate::args::time::in_message;
 use crate::exit::Exit;
+use crate::input::AFTER_LOSS;
 use crate::terminal::hints::at_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+
+const SECOND: i64 = 1_000_000_000;
 
 /// Prints an event of the connection to `target`, as the user named it.
 pub(crate) fn print(event: &Event, target: &str, status: Status) {
@@ -92,4 +96,20 @@ pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Resul
     };
     status.warn_often(kind, at_node(error.to_string(), target));
     Ok(exit)
+}
+
+/// Says so if the sender of a record in `channel` has reported a loss before it, and returns whether it has.
+#[inline]
+pub(crate) fn print_loss(record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
+    let Some(file) = record.headers().get(AFTER_LOSS) else { return false };
+    let (channel, file) = (channel(), String::from_utf8_lossy(file));
+    status.warn_often(
+            "loss",
+            format_args!(
+                "{channel}: its sender has warned that lines of {file} may be missing before offset {} (sent at {}), unless they were sent later",
+                record.offset,
+                in_message(Timestamp(record.timestamp.0 / SECOND * SECOND))
+            ),
+        );
+    true
 }

@@ -292,7 +292,7 @@ fn settings_that_an_existing_channel_does_not_have_are_named() {
         assert!(!same.contains("settings"), "{same}");
         let line = format!("send {target} --keep-age 1d --keep-size 1G --durability os");
         let sent = dir.run_with_stdin(&line, b"x\n").success().stderr;
-        for word in ["--keep-age, --keep-size", "netchan set", "--durability, fixed"] {
+        for word in ["--keep-age, --keep-size", "netchan set", "--durability, which can only"] {
             assert!(sent.contains(word), "{sent}");
         }
         let refused = dir.run(&format!("create {target} --keep-records 5")).code(1).stderr;
@@ -386,7 +386,7 @@ fn a_node_chooses_the_settings_of_new_channels_that_others_leave_open() {
         );
     }
     let refused = elsewhere.run(&format!("create {address}/chosen")).code(1).stderr;
-    assert!(refused.contains("not applied: --keep-size, --keep-records, which"), "{refused}");
+    assert!(refused.contains("not applied: --keep-size, --keep-records. It keeps"), "{refused}");
 }
 
 #[test]
@@ -404,7 +404,7 @@ fn a_copy_gets_the_settings_of_the_command_and_an_existing_channel_keeps_its_own
     assert_eq!(info_of(&dir, "parts-copy@1")["retention"]["max_records"], 500);
     for copy in ["app sized", "parts parts-copy"] {
         let said = dir.run(&format!("copy {copy} --keep-age 1d")).success().stderr;
-        assert_eq!(said.matches("not applied: --keep-age, which netchan set changes").count(), 1, "{said}");
+        assert_eq!(said.matches("not applied: --keep-age. It keeps").count(), 1, "{said}");
     }
     assert_eq!(info_of(&dir, "sized")["retention"]["max_age_ns"], Value::Null);
 }
@@ -478,13 +478,14 @@ fn limits_that_would_fill_a_channel_for_good_are_refused_with_those_that_work() 
 fn a_sender_that_waits_for_room_says_which_channel_is_full_and_what_to_do() {
     let dir = TestDir::new();
     std::fs::write(dir.path("app.log"), format!("{}\n", "x".repeat(99)).repeat(30_000)).unwrap();
+    std::fs::copy(dir.path("app.log"), dir.path("other.log")).unwrap();
     dir.run("create app --ceiling 1M --when-full block").success();
     let says = "app is full: it has reached its --ceiling of 1.00 MiB";
     // The sender has the data directory, in two ways; then another program has it.
     for (serve, send) in [
         (false, "send app app.log --listen none"),
         (false, "send app --follow app.log --listen none"),
-        (true, "send app app.log"),
+        (true, "send app other.log"),
     ] {
         let mut server = serve.then(|| dir.spawn("serve --listen none"));
         if let Some(server) = &mut server {

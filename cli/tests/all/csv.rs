@@ -404,8 +404,15 @@ fn a_second_table_below_an_empty_row_is_named() {
 fn a_footer_is_invalid_and_a_name_without_values_is_not() {
     TestDir::new().run_with_stdin("send x --csv --key-field id", b"id,a,b\nSubtotal tea,,3\n").code(1);
     TestDir::new()
-        .run_with_stdin("send x --csv --key-field id", b"id,a,b\nJohn Smith,,\nTotal Recall,1990,\n")
+        .run_with_stdin(
+            "send x --csv --key-field id",
+            b"id,a,b\nJohn Smith,,\nTotal Recall,1990,\nMilk 3.5%,1,\nAverage,1,2\n",
+        )
         .success();
+    let rows = b"id,item,n\n1,tea,2\n2,tea,2\nAverage,,2\nMax,,3\nVAT 19%,,1\nTotal EUR,,4\n";
+    let said =
+        TestDir::new().run_with_stdin("send x --csv --key-field id --skip-invalid", rows).success().stderr;
+    assert!(said.contains("3 invalid") && said.contains("row 5: it is sent as a row, though"), "{said}");
     let rows = b"id,item,n\n1,tea,2\nExported today,,\n";
     let said = TestDir::new().run_with_stdin("send x --csv --key-field id", rows).code(1).stderr;
     assert!(said.contains("it looks like a line of totals or a footer"), "{said}");

@@ -231,7 +231,18 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
     fs::write(dir.path("app.log"), "4\n").unwrap();
     let done = dir.run("send app app.log --resume --listen none").code(3);
     assert!(done.stderr.contains("lines may be lost"), "{}", done.stderr);
-    assert_eq!(received(&dir, "app"), "1\n3\n4\n");
+    let all = dir.run("recv app --from earliest --no-follow").success();
+    assert_eq!(all.stdout, b"1\n3\n4\n");
+    assert!(all.stderr.contains("app.log may be missing before offset 1 ("), "{}", all.stderr);
+    assert_eq!(all.stderr.lines().count(), 1);
+    assert_eq!(dir.run("recv app --no-follow --last 2 --filter payload!='3'").success().lines(), ["1", "4"]);
+    for (options, said) in [
+        ("earliest --filter payload=='4'", &*all.stderr),
+        ("earliest --filter payload=='3'", &all.stderr),
+        ("2 --filter payload=='4'", ""),
+    ] {
+        assert_eq!(dir.run(&format!("recv app --no-follow --from {options}")).success().stderr, said);
+    }
 }
 
 #[test]
@@ -337,4 +348,24 @@ fn a_file_goes_on_although_the_channel_has_forgotten_its_producer() {
     fs::write(dir.path("app.log"), &log).unwrap();
     dir.run("send app app.log --resume --listen none").success();
     assert_eq!(received(&dir, "app").replace("other\n", ""), log);
+}
+
+#[test]
+fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
+    let dir = TestDir::new();
+    let send = || dir.run("send app app.log --resume");
+    fs::write(dir.path("app.log"), "1\n").unwrap();
+    send().success();
+    fs::write(dir.path("new"), "").unwrap();
+    fs::rename(dir.path("new"), dir.path("app.log")).unwrap();
+    let mut sender = dir.spawn("send app app.log --follow");
+    sender.wait_for_line("may be lost");
+    sender.signal("TERM");
+    sender.wait();
+    for lines in ["2\n", "2\n3\n"] {
+        fs::write(dir.path("app.log"), lines).unwrap();
+        send().success();
+    }
+    let marked = dir.spawn_with("recv app --from earliest --no-follow --filter", "header.after-loss exists");
+    assert_eq!(marked.wait().success().lines(), ["2"]);
 }

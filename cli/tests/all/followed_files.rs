@@ -582,7 +582,9 @@ fn a_run_that_lacks_csv_is_refused_and_passes_over_no_row() {
     append(&dir, "a.csv", b"id\n1\n");
     dir.run(&format!("{send} --csv")).success();
     append(&dir, "a.csv", b"2\n");
-    assert!(dir.run(send).code(1).stderr.contains("had --csv: give that again"));
+    for _ in 0..2 {
+        assert!(dir.run(send).code(1).stderr.contains("had --csv: give that again"));
+    }
     dir.run(&format!("{send} --csv")).success();
     assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "2"]);
 }
@@ -606,9 +608,14 @@ fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
     append(&dir, "a.log", b"1\n");
     let sender = dir.spawn("send x --follow a.log --acks");
     sender.wait_for_stdout(2);
-    assert!(dir.run("send x a.log").code(1).stderr.contains("give it as stdin"));
+    assert!(dir.run("send x a.log").code(1).stderr.contains("would be there twice"));
     stop(sender);
+    assert!(dir.run("send x a.log").code(1).stderr.contains("would be there twice"));
     assert!(dir.run("send y a.log --resume").success().stderr.contains("write HOST:PORT/y"));
+    fs::rename(dir.path("a.log"), dir.path("a.log.1")).unwrap();
+    append(&dir, "a.log", b"2\n");
+    assert!(dir.run("send x a.log.1").code(1).stderr.contains("would be there twice"));
+    dir.run("send x a.log").success();
 }
 
 /// Waits until this machine's list of what was sent has the text.

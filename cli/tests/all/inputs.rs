@@ -201,3 +201,14 @@ fn the_last_words_of_a_writer_that_got_the_same_signal_are_sent() {
     // A busy machine may keep this thread from writing in time.
     assert!((0..10).any(arrive));
 }
+
+#[test]
+fn a_plain_send_can_name_the_file_of_each_record() {
+    let dir = TestDir::new();
+    for name in ["a", "b"] {
+        std::fs::write(dir.path(name), "1\n").unwrap();
+    }
+    dir.run("send x a b --file-header file").success();
+    let paths = ["a", "b"].map(|name| dir.path(name).canonicalize().unwrap().display().to_string());
+    assert_eq!(dir.run("recv x --from earliest --no-follow --format %h{file}").success().lines(), paths);
+}

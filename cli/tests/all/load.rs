@@ -55,7 +55,7 @@ fn each_id_gets_one_row_and_other_records_are_kept_with_their_reasons() {
     send(&dir, "orders", &lines);
     dir.run_with_stdin("send orders", b"\xff\n").success();
     assert_says(&dir.run(LOAD).success(), "2 new, 1 repeated, 4 rejected");
-    assert_eq!(dir.run(LOAD).success().stderr, "");
+    assert_says(&dir.run(LOAD).success(), "nothing new");
     dir.run(&format!("{LOAD} --from-start")).success();
     assert_eq!(select(&dir, "SELECT body FROM orders"), [r#"{"id":7,"n":2}"#, r#"{"id":"a'b","n":null}"#]);
     assert_eq!(
@@ -288,7 +288,7 @@ fn partitions_patterns_and_a_channel_that_is_created_again_are_loaded() {
     let dir = TestDir::new();
     send(&dir, "orders --partitions 2", &[r#"{"id":1}"#, r#"{"id":2}"#]);
     dir.run(LOAD).success();
-    assert_eq!(dir.run(LOAD).success().stderr, "");
+    assert_says(&dir.run(LOAD).success(), "nothing new");
     let pattern = "load shops/* shop.db --key-field id";
     send(&dir, "shops/a", &[r#"{"id":3}"#]);
     assert_says(&dir.run(pattern).code(1), "--table");
@@ -521,7 +521,7 @@ fn a_run_reads_all_records_again_after_one_with_another_clock() {
         dir.run(&format!("{LOAD} {options}")).success();
         assert_eq!(states(&dir), expected);
     }
-    assert_eq!(dir.run(&format!("{LOAD} --by event-time")).success().stderr, "");
+    assert_says(&dir.run(&format!("{LOAD} --by event-time")).success(), "nothing new");
 }
 
 #[test]
@@ -588,7 +588,7 @@ fn a_file_that_is_sent_again_changes_no_row_back_and_forth() {
     assert_eq!((states(&dir), select(&dir, "SELECT id FROM changes").len()), ("1b 2".into(), 1));
     send(&dir, "orders -H may-repeat=f", &lines[..2]);
     assert_says(&dir.run(LOAD).success(), "1 changed, 5000 repeated");
-    assert_eq!(dir.run(LOAD).success().stderr, "");
+    assert_says(&dir.run(LOAD).success(), "nothing new");
     database(&dir).execute_batch("DELETE FROM orders").unwrap();
     assert_says(&dir.run(LOAD).success(), "--from-start loads them again");
 }
@@ -670,4 +670,26 @@ fn a_file_that_is_sent_again_after_a_restore_undoes_no_correction() {
     send(&dir, "orders -H file=export", &[old]);
     dir.run(LOAD).code(4);
     assert_eq!(states(&dir), "1b 2");
+}
+
+#[test]
+fn a_new_export_that_undoes_a_correction_is_named_and_a_compressed_one_undoes_none() {
+    let dir = TestDir::new();
+    let (export, correction) = (r#"{"id":1,"state":"a","day":1}"#, r#"{"id":1,"state":"b"}"#);
+    send(&dir, "orders -H file=a.csv", &[export]);
+    send(&dir, "orders -H file=lines", &[correction]);
+    send(&dir, "orders -H file=a.csv.gz", &[export]);
+    dir.run(LOAD).success();
+    assert_eq!(states(&dir), "1b");
+    send(&dir, "orders -H file=a.csv", &[r#"{"id":1,"state":"a","day":2}"#]);
+    assert_says(&dir.run(LOAD).success(), "row 1 is changed back in state, which undoes a correction");
+}
+
+#[test]
+fn a_damaged_record_leaves_the_rejects_when_it_is_repaired() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY, item, itme)").unwrap();
+    send(&dir, "orders", &[r#"{"id":1,"item":"te"#, r#"{"id":"x"}"#, r#"{"id":1,"item":"tea"}"#]);
+    assert_says(&dir.run(LOAD).success(), "no field for these columns of the table orders: itme\n");
+    assert_eq!(select(&dir, "SELECT id || substr(reason, 7, 13) FROM orders_rejects"), ["x is no number"]);
 }

@@ -404,7 +404,12 @@ fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() 
     shell(&dir, "$NC send x a.log* --resume").success();
     assert!(shell(&dir, "$NC send x a.log.1 --resume").code(1).stderr.contains("left out"));
     assert_eq!(received(&dir), "34125");
-    assert!(shell(&dir, "$NC send x a.log").success().stderr.contains("is sent whole"));
+    assert!(
+        shell(&dir, "$NC send y a.log --resume && $NC send y a.log")
+            .success()
+            .stderr
+            .contains("is sent whole")
+    );
 }
 
 #[test]

@@ -371,7 +371,7 @@ fn rotated_files_are_said_to_be_late_only_in_a_channel_that_has_later_lines() {
     let dir = TestDir::new();
     run(&dir, "echo 1 >a.log.1; touch -d yesterday a.log.1; echo 2 >a.log");
     follow_until(&dir, "a.log", "2");
-    assert_eq!(run(&dir, "$NC send other a.log* --resume"), "");
+    assert!(!run(&dir, "$NC send other a.log* --resume").contains("later lines"));
     assert!(run(&dir, "$NC send x a.log* --resume").contains("after the later lines"));
     run(&dir, "echo 1 >b.log.1; touch -d yesterday b.log.1; echo 2 >b.log");
     follow_until(&dir, "b.log", "2 1 2");

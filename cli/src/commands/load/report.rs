@@ -6,6 +6,7 @@ use netchan::{ChannelName, Received};
 
 use crate::args::By;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
+use crate::terminal::events::print_loss;
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -25,6 +26,8 @@ pub(super) struct Report<'a> {
     rejected: u64,
     /// Fields without a column that were named.
     named: BTreeSet<String>,
+    /// This is the first run, and no record has been compared with the columns yet.
+    is_first: bool,
     /// No record without an event time was named yet, though versions go by that.
     expects_times: bool,
 }
@@ -41,11 +44,13 @@ impl<'a> Report<'a> {
             outdated: 0,
             rejected: 0,
             named: BTreeSet::new(),
+            is_first: false,
             expects_times: table.by == By::EventTime,
         }
     }
 
-    pub(super) fn begin(&self, saved: &Saved) {
+    pub(super) fn begin(&mut self, saved: &Saved) {
+        self.is_first = saved.start.is_empty();
         if saved.is_emptied {
             let table = &self.table.name;
             self.status.tell(format_args!(
@@ -93,13 +98,18 @@ impl<'a> Report<'a> {
         );
     }
 
-    pub(super) fn loaded(&mut self, records: &[Received], Loaded { outcomes, left_out, doubts }: Loaded) {
+    pub(super) fn loaded(
+        &mut self,
+        records: &[Received],
+        Loaded { outcomes, left_out, unfilled, doubts }: Loaded,
+    ) {
         let (status, table) = (self.status, &self.table.name);
         for (at, (Received { channel, record }, outcome)) in records.iter().zip(outcomes).enumerate() {
             let place = || {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
+            print_loss(record, || channel.to_string(), status);
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && record.event_time().is_none() {
                 self.expects_times = false;
                 status.warn(format_args!(
@@ -128,13 +138,14 @@ impl<'a> Report<'a> {
                     };
                     status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
                 }
-                Outcome::Taken(id, Change::Reverted) => {
+                Outcome::Taken(id, Change::Reverted(fields)) => {
                     self.replaced += 1;
                     // Each one is named, since the user may have to act on it.
                     status.warn(format_args!(
-                        "{}: row {id} is changed back to a version that another file had, and that was corrected since. If this file is a copy of that, \
-                         send the correction again: SELECT body FROM {table}_versions WHERE id = '{id}' ORDER BY rowid",
-                        place()
+                        "{}: row {id} is changed back in {}, which undoes a correction from another file. If that is not meant, \
+                         send the correction again; this finds it: SELECT body FROM {table}_versions WHERE id = '{id}' ORDER BY rowid",
+                        place(),
+                        fields.join(", ")
                     ));
                 }
                 Outcome::Taken(id, Change::Superseded) => {
@@ -167,6 +178,15 @@ impl<'a> Report<'a> {
                     );
                 }
             }
+        }
+        if let Some(columns) = unfilled
+            && std::mem::take(&mut self.is_first)
+            && !columns.is_empty()
+        {
+            status.tell(format_args!(
+                "the first records have no field for these columns of the table {table}: {}",
+                columns.join(", ")
+            ));
         }
         let room = MAX_NAMED.saturating_sub(self.named.len());
         let unnamed: Vec<_> = left_out
@@ -230,7 +250,7 @@ impl<'a> Report<'a> {
             parts.join(", ")
         );
         match total {
-            0 if has_succeeded => self.status.say(format_args!("{target}: there is nothing new to load")),
+            0 if has_succeeded => self.status.tell(format_args!("{target}: there is nothing new to load")),
             0 => {}
             _ if self.rejected > 0 => self.status.warn(text),
             _ => self.status.tell(text),

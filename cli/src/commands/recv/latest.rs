@@ -31,7 +31,7 @@ const RECENT: u64 = 16;
 const SEARCHED: u64 = 10_000;
 
 /// Says what the command line expects and the latest records lack. Waits for a first record until the `end`. Returns true if the
-/// filter compares only numbers, and the records have them.
+/// filter needs no general advice: it compares only numbers that the records have, or a misspelt field was named.
 pub(super) async fn mention(
     node: Node,
     args: args::Recv,
@@ -75,7 +75,8 @@ pub(super) async fn mention(
             channels_of.entry(hint.to_owned()).or_default().push(channel);
         }
     }
-    let has_numbers = latest.iter().all(|(_, record)| names.finds_numbers_in(record));
+    let is_clear = latest.iter().all(|(_, record)| names.finds_numbers_in(record))
+        || latest.iter().any(|(_, record)| !names.misspelt(record).is_empty());
     let mut seen = BTreeSet::new();
     for (channel, record) in &latest {
         let mut hints = if is_terse { names.misspelt(record) } else { names.hints(record) };
@@ -122,7 +123,7 @@ pub(super) async fn mention(
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
     }
-    has_numbers
+    is_clear
 }
 
 /// Names the channel that may be meant, if the command waits for one that does not exist.

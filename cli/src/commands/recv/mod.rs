@@ -3,7 +3,7 @@
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
 //! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
 //! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
-//! the latter with [`misspelt`] and [`current`].
+//! the latter with [`misspelt`] and [`current`]. [`losses`] finds those that a sender has missed.
 //! [`handover`] gives the data directory back to `serve`.
 
 mod current;
@@ -11,6 +11,7 @@ mod event_time;
 mod handover;
 mod last;
 mod latest;
+mod losses;
 mod misspelt;
 mod notices;
 mod receiving;
@@ -79,6 +80,9 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
         status.tell("writing to the file beginning; kcat's -o beginning is --from earliest here");
     }
     notices::mention_value(&args, status);
+    if args.filter.is_some() {
+        notices::mention_age(status);
+    }
     notices::mention_read(&args, status);
     notices::mention_missing_program(&args, status);
     notices::mention_silence(&args, status);
@@ -115,6 +119,10 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             let meant = channels_meant(&args).await;
             match if meant.is_some() { meant } else { missing(&args).await? } {
                 Some(advice) => bail!("there is no channel {}; {advice}", args.target),
+                None if is_named_alone(&args)? && !args.cluster.is_given() => bail!(
+                    "there is no channel {0}; netchan ls lists the existing ones. On another machine, it would be HOST:PORT/{0}",
+                    args.target
+                ),
                 None => Err(error),
             }
         }
@@ -445,8 +453,9 @@ async fn open(
         }
         _ => None,
     };
+    let wider = losses::with_marked(args);
     tokio::select! {
-        source = Source::open(node, args, start, start_at) => Ok((source?, bound)),
+        source = Source::open(node, &wider, start, start_at) => Ok((source?, bound)),
         error = no_answer(&args.target, args.wait) => Err(error),
         error = timeout.expired(status) => Err(error),
     }

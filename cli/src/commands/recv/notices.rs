@@ -24,6 +24,19 @@ pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
 pub(super) const CHECK_FIELDS: &str = "if you expected one, check its fields with --last 1 --json. A field that a record lacks never matches, == compares \
     the whole value, and a number that the filter has in quotes is text";
 
+/// `time < 10m` reads like "younger than", and is the opposite. The filter's own text has the time that this stands for.
+pub(super) fn mention_age(status: Status) {
+    let Ok(age) = Regex::new(r"time\s*([<>])=?\s*(\d+[smhd])\s*($|\)|and|or)") else { return };
+    for word in std::env::args_os() {
+        if let Some(found) = age.captures(&word.to_string_lossy())
+            && !word.to_string_lossy().contains("contains")
+        {
+            let (age, which) = (&found[2], if &found[1] == "<" { "older" } else { "newer" });
+            status.tell(format_args!("{age} in the filter means `{age} ago`, so that this comparison is true for {which} records. Write `{age} ago` to avoid this notice"));
+        }
+    }
+}
+
 /// `value > 30` is valid, but compares the whole payload.
 pub(super) fn mention_value(args: &args::Recv, status: Status) {
     let text = args.filter.as_ref().map(Filter::text).filter(|text| text.contains("value"));
@@ -136,6 +149,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     if text.contains("matches") && !text.is_ascii() && (text.contains(r"\w") || text.contains(r"\b")) {
         return Some(r"\w and \b know only the letters of ASCII; \S matches any other too".to_owned());
     }
+    if Regex::new("header.file == '[^/]").is_ok_and(|it| it.is_match(&text)) {
+        return Some("--file-header gives the absolute path: $= '/NAME' compares its end".to_owned());
+    }
     if text.starts_with("payload == '") {
         return Some("== compares the whole payload; `contains` finds a text in it".to_owned());
     }
@@ -218,9 +234,11 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
     channels.retain(|info| info.first == info.next);
     for LogInfo { name, next, .. } in &channels {
         let why = if *next == Offset::ZERO {
-            "nothing was sent to it yet"
+            "nothing was sent to it yet".to_owned()
         } else {
-            "its records were deleted (`netchan set --least-records 1` keeps the last one)"
+            format!(
+                "its records were deleted (on its machine, `netchan set {name} --least-records 1` keeps the last one)"
+            )
         };
         status.warn(format_args!("{name} has no current value: {why}"));
     }

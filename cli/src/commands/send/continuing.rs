@@ -254,7 +254,7 @@ impl Continuing<'_> {
         }
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. Such files can be added, each line once. They then come after the newer lines, also for recv --last. For that, run `netchan send {target} {} \
+                "{files} older than this first run, and left out. To add those lines once, after the newer ones, run `netchan send {target} {} \
                  --resume{}`",
                 log.pattern(),
                 repeated_options(std::env::args_os())
@@ -267,7 +267,9 @@ impl Continuing<'_> {
     fn mention_other_channel(&self, own: &SentLog) {
         let Channel { args, target, .. } = self.channel;
         let is_other = |list: SentLog| {
-            list.path == own.path && list.saved() != own.saved() && list.channel != own.channel
+            (list.path == own.path || Log::of_rotated(&own.path).as_ref() == Some(&list.path))
+                && list.saved() != own.saved()
+                && list.channel != own.channel
         };
         // The lists are read once, though a directory may have many new files.
         let is_first = self.options.files.first() == Some(&own.path);
@@ -320,7 +322,7 @@ impl Continuing<'_> {
                 more => format!(" and {}", counted(more, "more file")),
             };
             self.options.status.tell(format_args!(
-                "{}{more}: new to {}, sending from the first line (no --follow or --resume has sent to it from there)",
+                "{}{more}: new to {}, sending from the first line",
                 first.display(),
                 self.channel.target
             ));

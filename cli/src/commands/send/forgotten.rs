@@ -1,8 +1,8 @@
 //! Warns when `--follow` or `--resume` is started again without an option that gave the records of the last run a key, a header or a time.
 //! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it.
-//! A run that lacks `--csv` is refused once too.
+//! A run that lacks `--csv` is always refused.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
 use super::continuing::Begin;
@@ -43,17 +43,14 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
 /// Refuses a run that has forgotten `--csv`. Blocks.
 ///
 /// # Errors
-/// The last run had `--csv`, and this one would pass over the rows, or send them as they are. The same command is not refused again.
+/// The last run had `--csv`, and this one would pass over the rows, or send them as they are.
 pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
     let lacks_csv = (args.follow || args.resume) && !args.csv && !args.from_start;
     let Some(place) = lacks_csv.then(|| command_place(args, target)).flatten() else { return Ok(()) };
-    let saved = place.beside("options");
-    if let Some(others) = read(&saved).strip_suffix("--csv") {
-        Dropped { saved, options: others.trim_end().to_owned() }.save();
-        bail!(
-            "the last run had --csv: give that again. Nothing was sent; a second run without it is taken as meant"
-        );
-    }
+    ensure!(
+        !read(&place.beside("options")).ends_with("--csv"),
+        "the last run had --csv: give that again. Nothing was sent. To send the files as plain lines, run once with --from-start"
+    );
     Ok(())
 }
 

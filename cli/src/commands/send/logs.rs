@@ -12,7 +12,7 @@ use super::sender::producer;
 use crate::args;
 use crate::input::csv::{KeyColumn, Table};
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace, SentLog};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -126,21 +126,33 @@ impl TailInput {
 /// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
 ///
 /// # Errors
-/// A command follows one of them now, and sends each of its lines.
+/// One of them is followed, or was under any name.
 pub(super) fn check_sent(
     files: &[PathBuf],
     args: &args::Send,
     target: &Target,
     status: Status,
 ) -> Result<()> {
-    for file in files.iter().take(MAX_TAILS) {
+    let is_of_target = |list: &SentLog| {
+        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
+    };
+    let any = files.iter().find(|file| file.is_file()).and_then(|file| saved_place(file, args, target));
+    let followed: Vec<SentLog> = any
+        .iter()
+        .flat_map(SentLog::all)
+        .filter(|list| list.saved().was_followed() && is_of_target(list))
+        .collect();
+    for file in files.iter().take(MAX_TAILS).filter(|file| file.is_file()) {
         // `--follow` knows a link by its own path.
-        let mut paths = [file.canonicalize(), std::path::absolute(file)].into_iter().flatten();
-        ensure!(
-            paths.all(|path| saved_place(&path, args, target).is_none_or(|saved| saved.follower().is_none())),
-            "a running `send --follow` sends {0} to {target} already. To send its lines a second time, give it as stdin: < {0}",
-            file.display()
-        );
+        for path in [file.canonicalize(), std::path::absolute(file)].into_iter().flatten() {
+            let is_followed =
+                saved_place(&path, args, target).is_some_and(|saved| saved.follower().is_some());
+            ensure!(
+                !is_followed && followed.iter().all(|list| list.start_of(&path, &split(args)).is_none()),
+                "the lines of {0} were sent to {target} with --follow, and would be there twice. If you want that, pipe them: zcat -f {0} | netchan send ...",
+                file.display()
+            );
+        }
     }
     let was_sent = |file: &&PathBuf| {
         let Ok(file) = file.canonicalize() else { return false };

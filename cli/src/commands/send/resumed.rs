@@ -199,7 +199,7 @@ fn take_backlog(
             );
             ensure!(
                 !paths.is_empty() || !found.is_empty(),
-                "{text}. To send all their lines, add --from-start"
+                "{text}. --from-start would send them a second time"
             );
             status.tell(text);
         }

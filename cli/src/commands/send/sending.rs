@@ -29,7 +29,7 @@ use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
-use crate::input::{PlaceWhen, Step};
+use crate::input::{AFTER_LOSS, PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -80,6 +80,12 @@ struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
     repeats: Option<Repeats>,
+    /// The path of its log, if it is sent over several runs.
+    log: String,
+    /// Lines may be lost, and no record has said so yet.
+    is_after_loss: bool,
+    /// Keeps that for the next run.
+    loss_mark: Option<SavedPlace>,
     /// Earlier runs have sent lines of it, perhaps under another name.
     was_sent: bool,
     /// With `--csv`.
@@ -167,14 +173,19 @@ impl Sending {
             let _ = saved.save(&place.note(sequence));
         }
         begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
-        let builder = match (&self.file_header, begin.rotated_from.as_ref().or(begin.log.as_ref())) {
-            (Some(name), Some(log)) => self.builder.clone().header(name, &log.to_string_lossy()),
+        let log = begin.rotated_from.as_ref().or(begin.log.as_ref()).map(|log| log.to_string_lossy());
+        let builder = match (&self.file_header, &log) {
+            (Some(name), Some(log)) => self.builder.clone().header(name, log),
             _ => self.builder.clone(),
         };
+        let loss_mark = begin.sent.as_ref().map(|list| list.saved().loss_mark());
         let source = Source {
             sender,
             repeats: Repeats::new(begin, &builder, self.table.is_some()),
             builder,
+            log: log.unwrap_or_default().into_owned(),
+            is_after_loss: loss_mark.as_ref().is_some_and(|mark| mark.read().is_some()) && begin.sequence > 0,
+            loss_mark,
             was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
             table: self.table.clone(),
             name: String::new(),
@@ -182,7 +193,8 @@ impl Sending {
             lines: 0,
             sequence: begin.sequence,
             skip: begin.start.skip,
-            has_moved: false,
+            // A killed run has left records after its last place.
+            has_moved: begin.start.skip > 0 && !self.is_in_order,
             has_invalid: false,
             rejected: begin.rejected.clone(),
             saved: begin.saved.clone(),
@@ -299,6 +311,10 @@ impl Sending {
                         .repeats
                         .iter_mut()
                         .for_each(|repeats| repeats.begin_file(&name, lines, origin, has_sent));
+                    if let Some(header) = self.file_header.as_ref().filter(|_| !self.has_tails) {
+                        let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
+                        source.builder = self.builder.clone().header(header, &path.to_string_lossy());
+                    }
                     source.table = table.or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
                     if lines == 0 && source.table.is_some() {
@@ -329,6 +345,7 @@ impl Sending {
                 Step::Gap => self.files.add_gap(at),
                 Step::Lost(text) => {
                     self.has_lost = true;
+                    self.sources[at].set_after_loss(true);
                     self.lag.set_lost(at);
                     self.files.add_gap(at);
                     self.status.warn(text);
@@ -410,7 +427,7 @@ impl Sending {
                 ));
             }
             // The place before is still good, and a sealed channel takes no other.
-            PlaceWhen::Due if source.skip > 0 => return Ok(()),
+            PlaceWhen::Due | PlaceWhen::Idle if source.skip > 0 => return Ok(()),
             PlaceWhen::Idle if !source.has_moved => return Ok(()),
             PlaceWhen::NewFile | PlaceWhen::Due | PlaceWhen::Idle => {}
         }
@@ -452,7 +469,7 @@ impl Sending {
             let source = &mut self.sources[at];
             source.lines += 1;
             // Plain payloads, the most frequent input, are sent without building a record.
-            let sent = if is_plain && !piece.unterminated {
+            let sent = if is_plain && !piece.unterminated && !source.is_after_loss {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
                 let sent = source.send_built(piece, &mut self.fields).await;
@@ -500,6 +517,7 @@ impl Sending {
             };
             source.sequence += 1;
             source.has_moved = true;
+            source.set_after_loss(false);
             self.sent += 1;
             if let Some(rate) = &mut self.rate {
                 rate.wait(self.sent).await;
@@ -664,6 +682,16 @@ impl Sending {
 }
 
 impl Source {
+    #[inline]
+    fn set_after_loss(&mut self, is_after_loss: bool) {
+        match (std::mem::replace(&mut self.is_after_loss, is_after_loss), &self.loss_mark) {
+            // Without it, only a later run lacks the header.
+            (false, Some(mark)) if is_after_loss => drop(mark.write(b"1", false)),
+            (true, Some(mark)) if !is_after_loss => mark.clear(),
+            _ => {}
+        }
+    }
+
     /// Ready when the record is durable, which was the last one. It fails if one before was lost; in partitions it cannot tell.
     fn durable(&self, sent: &Sent) -> AckFuture {
         self.sender.durable().unwrap_or_else(|| sent.durable())
@@ -684,7 +712,9 @@ impl Source {
         };
         let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
         let builder = self.repeats.as_ref().and_then(|repeats| repeats.builder(self.lines));
-        let Some(record) = builder.unwrap_or(&self.builder).build_with(piece, self.times.as_mut())? else {
+        let builder = builder.unwrap_or(&self.builder);
+        let marked = self.is_after_loss.then(|| builder.clone().header(AFTER_LOSS, &self.log));
+        let Some(record) = marked.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())? else {
             return Ok(None);
         };
         if self.skip > 0 {

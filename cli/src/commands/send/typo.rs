@@ -35,7 +35,11 @@ impl Check {
             first.offset().filter(|offset| *offset == Offset::ZERO)?;
             let all = target.remote.as_ref().map_or_else(|| "**".to_owned(), |remote| format!("{remote}/**"));
             let channels = node.channels(&all).await.ok()?;
-            let meant = channels.iter().find(|other| is_near(other.name.as_str(), target.name.as_str()))?;
+            // The others may be misspelt too.
+            let near = channels.iter().filter(|other| is_near(other.name.as_str(), target.name.as_str()));
+            let meant = near.max_by_key(|other| {
+                (other.name.as_str().eq_ignore_ascii_case(target.name.as_str()), other.next)
+            })?;
             status
                 .tell(format_args!("{target} is a new channel. Did you mean {}, which exists?", meant.name));
             Some(())

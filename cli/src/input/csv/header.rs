@@ -12,7 +12,8 @@ const MIN_HEX: usize = 8;
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 9] =
     ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt", "gesamtsumme", "zwischensumme"];
-const SUBTOTALS: [&str; 2] = ["subtotal", "zwischensumme"];
+/// Words that the key of a footer begins with, if that has an empty field.
+const SUBTOTALS: [&str; 6] = ["subtotal", "zwischensumme", "average", "durchschnitt", "vat", "mwst"];
 /// Words that a footer begins with.
 const FOOTERS: [&str; 8] = ["exported", "export", "generated", "created", "printed", "report", "end", "page"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
@@ -249,9 +250,19 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// Returns whether a row may be a footer, or totals such as `Total EUR,,5`.
-    pub(super) fn may_be_footer(&self, fields: &[String]) -> bool {
-        let is_sum = |key: &String| TOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word));
+    /// Returns whether the key of a row is one word with a digit.
+    pub(super) fn has_numbered_key(&self, fields: &[String]) -> bool {
+        self.key
+            .and_then(|at| fields.get(at))
+            .is_some_and(|key| key.contains(char::is_numeric) && !key.trim().contains(' '))
+    }
+
+    /// Returns whether a row may be a footer, or totals such as `Total net,,5`. `are_numbered` if the keys of the rows before it are.
+    pub(super) fn may_be_footer(&self, fields: &[String], are_numbered: bool) -> bool {
+        let is_sum = |key: &String| {
+            are_numbered && !key.trim().is_empty() && !self.has_numbered_key(fields)
+                || TOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word))
+        };
         self.has_only_words(fields)
             || self.key.and_then(|at| fields.get(at)).is_some_and(is_sum)
                 && fields.iter().any(|field| field.trim().is_empty())
@@ -279,7 +290,12 @@ impl Columns {
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            let is_subtotal = SUBTOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word))
+            // As in `Total EUR`.
+            let has_unit = key.trim().rsplit_once(' ').is_some_and(|(words, unit)| {
+                is_total(words) && !unit.contains(|c: char| c.is_lowercase() || c.is_numeric())
+            });
+            let is_subtotal = (has_unit
+                || SUBTOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word)))
                 && fields.iter().any(|field| field.trim().is_empty());
             is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };

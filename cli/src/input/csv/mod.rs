@@ -130,6 +130,8 @@ pub(crate) struct Table {
     doubt: Option<Doubt>,
     /// The last row with values had a digit in its first field, and whether an empty row has followed it.
     after_id: Option<bool>,
+    /// Rows with a digit in their keys, since the last full one without.
+    numbered: usize,
     /// A warning about the last row.
     warning: Option<Cow<'static, str>>,
 }
@@ -270,11 +272,16 @@ impl Table {
         let has_digit = |field: &String| field.contains(|c: char| c.is_ascii_digit());
         let is_after_gap = self.after_id == Some(true);
         self.after_id = fields.first().is_some_and(has_digit).then_some(false);
+        if columns.has_numbered_key(&fields) {
+            self.numbered += 1;
+        } else if !fields.iter().any(|field| field.trim().is_empty()) {
+            self.numbered = 0;
+        }
         if columns.may_be_header(&fields) {
             self.warning = Some(
                 "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
             );
-        } else if columns.may_be_footer(&fields) {
+        } else if columns.may_be_footer(&fields, self.numbered > 1) {
             self.warning = Some("it is sent as a row, though it may be a footer or a line of totals".into());
         } else if is_after_gap && !fields.iter().any(has_digit) {
             self.warning = Some(

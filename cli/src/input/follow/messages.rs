@@ -46,13 +46,13 @@ fn how_to_add(path: &Path) -> String {
 
 /// For a log whose last file is not found again, after so many `lines` that it had when it was `modified`.
 pub(super) fn gone(path: &Path, options: &Options, lines: u64, modified: Option<i64>) -> String {
-    let time = modified
-        .map(|time| format!(", written until about {}", in_message(Timestamp(time / SECOND * SECOND))));
+    let time =
+        modified.map(|time| format!(" from about {} on", in_message(Timestamp(time / SECOND * SECOND))));
     format!(
-        "{}: lines may be lost, since the file that was read last ({} sent{}) was deleted, moved or replaced, and later ones may be gone too. {}",
+        "{}: lines may be lost{}, up to the oldest file that is left. The file that was read last ({} sent) was deleted, moved or replaced, and later ones may be gone too. {}",
         path.display(),
-        counted(lines, unit(options)),
         time.unwrap_or_default(),
+        counted(lines, unit(options)),
         how_to_add(path)
     )
 }
@@ -119,8 +119,13 @@ pub(super) fn overwritten_without_newline(path: &Path, options: &Options) -> Str
 pub(super) fn edited(log: &Path) -> String {
     format!(
         "{} was edited or replaced, and is read again from its first line. If some of its lines were sent before, these are in the \
-         channel twice",
-        log.display()
+         channel twice{}",
+        log.display(),
+        if super::has_json_name(log) || super::has_table_name(log) {
+            "; `netchan load` still keeps one row for each ID"
+        } else {
+            ""
+        }
     )
 }
 
@@ -150,8 +155,8 @@ pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
         _ => split_name(Hash::of_split(now)).unwrap_or("with these options"),
     };
     format!(
-        "the last run read {} {}, and those lines are not read again. Only lines that are added to it are sent {after}. If that is a mistake, \
-         give the earlier option again; --from-start would send all its lines a second time",
+        "the last run read {} {}, and those lines are not read again. Only lines that are added to it are sent {after}. If this run is wrong, \
+         give the earlier option again. If the last one was, run once with --from-start, which sends all lines again",
         path.display(),
         earlier_split(before, now)
     )

@@ -190,6 +190,11 @@ impl SavedPlace {
             self.clone().beside(FOLLOWER).write(format!("{name} {}", std::process::id()).as_bytes(), false);
     }
 
+    /// Returns whether a process follows the log, or has done so.
+    pub(crate) fn was_followed(&self) -> bool {
+        self.path.with_extension(FOLLOWER).exists()
+    }
+
     /// The process that follows the log, if it still runs.
     pub(crate) fn follower(&self) -> Option<u32> {
         let text = fs::read_to_string(self.path.with_extension(FOLLOWER)).ok()?;
@@ -212,6 +217,11 @@ impl SavedPlace {
         self.clone().beside("with")
     }
 
+    /// The file that says that lines of the log may be lost, until a record has said so.
+    pub(crate) fn loss_mark(&self) -> SavedPlace {
+        self.clone().beside("loss")
+    }
+
     /// The file that says how many lines of the log are sent again.
     pub(crate) fn repeat_mark(&self) -> SavedPlace {
         self.clone().beside("repeats")
@@ -226,6 +236,7 @@ impl SavedPlace {
         self.clear();
         self.skip_mark().clear();
         self.repeat_mark().clear();
+        self.loss_mark().clear();
         self.follower_options().clear();
         let _ = fs::remove_file(self.path.with_extension(FOLLOWER));
     }

@@ -21,6 +21,8 @@ pub(super) struct Columns {
     key: String,
     /// If the column of the ID converts texts to numbers, the greatest one that it does not round.
     max_id: Option<u64>,
+    /// That column is SQLite's own number of a row, which cannot be a text.
+    is_row_id: bool,
     /// Fields that need no column: the one at the top of a record that the ID is in, and that of the number which SQLite gives each row.
     passed: Vec<String>,
     others: Vec<Column>,
@@ -61,10 +63,15 @@ impl Columns {
         })?;
         let parts = others.iter().filter(|column| column.is_primary).count();
         let max_id = others[at].max_exact();
+        let is_counter = |column: &Column| column.is_primary && parts == 1 && column.kind == "INTEGER";
+        // A table WITHOUT ROWID has an index for it.
+        let is_row_id = is_counter(&others[at])
+            && !connection
+                .prepare("SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk'")?
+                .exists([table])?;
         let key = others.remove(at).name;
         // A number that SQLite gives each row is not to be overwritten.
-        let counters =
-            others.extract_if(.., |column| column.is_primary && parts == 1 && column.kind == "INTEGER");
+        let counters = others.extract_if(.., |column| is_counter(column));
         let passed = counters.map(|column| column.name).chain(path.first().cloned()).collect();
         let (name, column) = (quoted(table), quoted(&key));
         let upsert = connection
@@ -75,7 +82,7 @@ impl Columns {
             "the column {key} of the table {table} is neither its primary key nor unique: check --key-field. If that is the ID, run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
         );
         upsert?;
-        Ok(Columns { table: name, key, max_id, passed, others })
+        Ok(Columns { table: name, key, max_id, is_row_id, passed, others })
     }
 
     /// The name of the column of the ID.
@@ -96,10 +103,22 @@ impl Columns {
         })
     }
 
+    /// The names of the columns that stay empty without a field.
+    pub(super) fn to_fill(&self) -> Vec<String> {
+        let needs_field = |column: &&Column| !column.is_body() && !column.has_default;
+        self.others.iter().filter(needs_field).map(|column| column.name.clone()).collect()
+    }
+
     /// # Errors
-    /// The column would round the ID.
+    /// The column would round the ID, or takes only whole numbers.
     pub(super) fn check_id(&self, id: &str) -> Result<(), String> {
         let digits = id.strip_prefix('-').unwrap_or(id);
+        if self.is_row_id && id.parse::<f64>().is_err() {
+            return Err(format!(
+                "the ID is no number, and the column {} is an INTEGER PRIMARY KEY: TEXT takes any ID",
+                self.key
+            ));
+        }
         let is_rounded = |max: u64| digits.parse().ok().is_none_or(|number: u64| number > max);
         match !digits.is_empty()
             && digits.bytes().all(|byte| byte.is_ascii_digit())
@@ -120,7 +139,7 @@ impl Columns {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
                 let advice = match number(&text.trim().replace([',', '.'], "")) {
                     Some(_) if column.has_decimal_comma => {
-                        "has a point that may be the decimal sign or not: write it with a comma"
+                        "has a point that may be the decimal sign or not: write a comma in its place if it is, and otherwise leave it out"
                     }
                     Some(_) if text.contains(',') => {
                         "has a comma: if that is the decimal sign, run again with --decimal-comma"

@@ -65,6 +65,8 @@ pub(crate) struct Loaded {
     pub(crate) outcomes: Vec<Outcome>,
     /// Names of fields that the table has no place for.
     pub(crate) left_out: BTreeSet<String>,
+    /// Names of columns that no record has a field for, if there was a record with an ID.
+    pub(crate) unfilled: Option<Vec<String>>,
     /// How a number was read that may be another one, by the index of its record.
     pub(crate) doubts: BTreeMap<usize, String>,
 }

@@ -14,6 +14,9 @@ use crate::input::json;
 /// Arrays and objects that are nested deeper are compared as texts.
 const MAX_DEPTH: usize = 8;
 
+/// The commas of a damaged record before which its ID is looked for.
+const MAX_CUTS: usize = 16;
+
 type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// A JSON object.
@@ -39,6 +42,16 @@ pub(super) enum Field<'a> {
 /// A payload without a byte-order mark, and the white space around it.
 pub(super) fn trimmed(payload: &[u8]) -> &[u8] {
     payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii()
+}
+
+/// The ID of a record that is cut off or damaged after it, unless a second record may be joined to it.
+pub(super) fn id_of_damaged(payload: &[u8], key: &FieldPath) -> Option<String> {
+    let name = format!("\"{}\"", key.0.last()?.to_lowercase());
+    let text = String::from_utf8_lossy(payload).to_lowercase();
+    let is_alone = text.matches(&name).count() == 1 && text.matches("{\"").count() == 1;
+    memchr::memchr_iter(b',', payload)
+        .take(if is_alone { MAX_CUTS } else { 0 })
+        .find_map(|end| Row::parse(&[&payload[..end], b"}"].concat()).ok()?.id(key).ok())
 }
 
 impl<'a> Row<'a> {
@@ -284,6 +297,17 @@ mod tests {
             ("[1]", "not an object"),
         ] {
             assert!(id(line, "id").is_err_and(|error| error.contains(why)), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_record_has_an_id_only_if_that_is_whole_and_its_own() {
+        let id = |line: &str| id_of_damaged(line.as_bytes(), &"id".parse().unwrap());
+        assert_eq!(id(r#"{"a":"x,y","ID":7,"item":"te"#).as_deref(), Some("7"));
+        for line in
+            [r#"{"a":1,"id":7"#, r#"{"user":{"id":7,"#, r#"{"id":7,"it{"a":8}"#, r#"{"id":7,"it "id":8}"#]
+        {
+            assert_eq!(id(line), None, "{line}");
         }
     }
 

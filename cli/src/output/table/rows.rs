@@ -8,7 +8,7 @@ use super::Loaded;
 use super::columns::Columns;
 use super::held::Held;
 use super::rejects::Rejects;
-use super::row::{Row, trimmed};
+use super::row::{Row, id_of_damaged, trimmed};
 use super::versions::{Change, Version, Versions};
 use crate::args::field_path::FieldPath;
 
@@ -55,9 +55,17 @@ impl Rows<'_> {
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             _ if payload.is_empty() => Outcome::Empty,
-            Err(why) => Outcome::Rejected { id: None, why, has_row: false },
+            Err(why) => {
+                let found = id_of_damaged(payload, self.key).map(|id| self.columns.find(self.connection, id));
+                let (id, has_row) = found.transpose()?.unzip();
+                Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) }
+            }
             Ok((id, row)) => {
                 loaded.left_out.extend(self.columns.left_out(&row).map(str::to_owned));
+                loaded
+                    .unfilled
+                    .get_or_insert_with(|| self.columns.to_fill())
+                    .retain(|name| row.field(name).is_none());
                 loaded.doubts.extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), doubt)));
                 let version = Version::new(received, position, &row);
                 self.write(
@@ -140,6 +148,8 @@ impl Rows<'_> {
             // Another program has written the row, or added a column.
             Change::New => Change::Replaced(Vec::new()),
             Change::Repeat if has_changed => Change::Replaced(Vec::new()),
+            // It differs in a field without a column, or in how a number is written.
+            Change::Replaced(_) if !has_changed => Change::Repeat,
             change => change,
         };
         Ok(Outcome::Taken(id, change))

@@ -4,11 +4,11 @@ use anyhow::Result;
 use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
-use super::row::Row;
+use super::row::{Row, is_same_name};
 use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
 
-/// Earlier versions of an ID that are searched for one with other columns.
+/// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;
 
 /// Nanoseconds in which a file is sent again to a new channel. If one of its earlier versions comes later, that is meant.
@@ -22,8 +22,8 @@ pub(crate) enum Change {
     Repeat,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
-    /// It replaces the row by an earlier version, from a file that is not known to be sent again. That may be a copy.
-    Reverted,
+    /// It replaces the row, with the values that these fields had before another file corrected them. It may be of a copy, or a new export.
+    Reverted(Vec<String>),
     /// It is of a file that is sent again, and a record from elsewhere has replaced it.
     Superseded,
     /// The row has a later time of this kind.
@@ -32,7 +32,7 @@ pub(crate) enum Change {
 
 impl Change {
     pub(crate) fn replaces(&self) -> bool {
-        matches!(self, Change::New | Change::Replaced(_) | Change::Reverted)
+        matches!(self, Change::New | Change::Replaced(_) | Change::Reverted(_))
     }
 }
 
@@ -143,7 +143,8 @@ impl<'a> Versions<'a> {
             return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
         // A file that the current version is from has the last word.
-        let may_be_old = version.file != current.file && (version.may_repeat || self.is_replayed(id, new)?);
+        let may_be_old = version.file != current.file
+            && (version.may_repeat || self.is_replayed(id, new)? || self.was_compressed(id, version)?);
         if by == By::Time
             && may_be_old
             && (self.has(id, new)? || !row.agrees_with(before) && self.has_like(id, row)?)
@@ -151,11 +152,10 @@ impl<'a> Versions<'a> {
             return Ok(Change::Superseded);
         }
         if by == By::Time
-            && version.file.is_some()
             && version.file != current.file
-            && self.has_from_other_file(id, new)?
+            && let Some(fields) = self.undone(id, new, before)?
         {
-            return Ok(Change::Reverted);
+            return Ok(Change::Reverted(fields));
         }
         Ok(Change::Replaced(
             differences
@@ -275,23 +275,46 @@ impl<'a> Versions<'a> {
         ])?)
     }
 
-    fn has_from_other_file(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
-        let query = format!(
-            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file != ?3",
-            self.table
-        );
-        Ok(self.connection.prepare_cached(&query)?.exists(params![id, row.checksum(), version.file])?)
+    /// Returns whether a version is of a file that has had its ID before gzip gave it this name.
+    fn was_compressed(&self, id: &str, version: &Version) -> Result<bool> {
+        let Some(name) = version.file.as_deref().and_then(|file| file.strip_suffix(".gz")) else {
+            return Ok(false);
+        };
+        Ok(self.earlier(id)?.iter().any(|(_, file)| file.as_deref() == Some(name)))
+    }
+
+    /// The fields that the current version has corrected, if a new one has them all as an earlier one did. An unchanged row that is appended
+    /// to its own file is meant.
+    fn undone(&self, id: &str, (version, row): Parsed<'_>, current: &Row<'_>) -> Result<Option<Vec<String>>> {
+        Ok(self.earlier(id)?.iter().find_map(|(body, file)| {
+            let earlier = Row::parse(body.as_bytes()).ok()?;
+            let (changed, mut corrected) = (row.differences(&earlier), earlier.differences(current));
+            // A correction may be written with fewer fields.
+            corrected
+                .retain(|name| changed.is_empty() || current.field(name).and(earlier.field(name)).is_some());
+            let is_meant = changed.is_empty() && *file == version.file;
+            let is_changed = |name: &String| changed.iter().any(|other| is_same_name(name, other));
+            (file.is_some() && !is_meant && !corrected.is_empty() && !corrected.iter().any(is_changed))
+                .then_some(corrected)
+        }))
     }
 
     /// Returns whether `row` is an earlier version under another header, or with its numbers written in another way.
     fn has_like(&self, id: &str, row: &Row<'_>) -> Result<bool> {
-        let query =
-            format!("SELECT body FROM {} WHERE id = ?1 AND is_current = 0 LIMIT {MAX_COMPARED}", self.table);
-        let mut statement = self.connection.prepare_cached(&query)?;
-        let bodies = statement.query_map([id], |found| found.get(0))?.collect::<Result<Vec<String>, _>>()?;
-        Ok(bodies
+        Ok(self
+            .earlier(id)?
             .iter()
-            .any(|body| Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.agrees_with(row))))
+            .any(|(body, _)| Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.agrees_with(row))))
+    }
+
+    /// The body and the file of versions that are not the current one.
+    fn earlier(&self, id: &str) -> Result<Vec<(String, Option<String>)>> {
+        let query = format!(
+            "SELECT body, file FROM {} WHERE id = ?1 AND is_current = 0 LIMIT {MAX_COMPARED}",
+            self.table
+        );
+        let mut statement = self.connection.prepare_cached(&query)?;
+        Ok(statement.query_map([id], |found| found.try_into())?.collect::<Result<_, _>>()?)
     }
 
     /// Returns whether a version has these values.

@@ -10,12 +10,14 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position, Record, Start,
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Filter, Node, Offset, Position,
+    Record, Start,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::handover::Handover;
 use super::last::Bound;
+use super::losses;
 use super::source::Source;
 use super::writer::Writer;
 use crate::args;
@@ -112,6 +114,8 @@ pub(super) struct Receiving {
     bound: Option<Bound>,
     /// Advice for a filter that matches no record.
     filter_advice: Option<String>,
+    /// That of the command. The node has a [wider](losses::with_marked) one.
+    filter: Option<Filter>,
 }
 
 impl Receiving {
@@ -136,6 +140,7 @@ impl Receiving {
             } else {
                 source.positions()
             },
+            filter: args.filter.clone(),
             filter_advice: super::notices::filter_advice(args),
             bound: None,
             source,
@@ -227,6 +232,11 @@ impl Receiving {
             };
             if let Next::Record(Ok(Some(record))) = &next {
                 self.timeout.see_record(self.status);
+                if events::print_loss(record, || self.source.label(), self.status)
+                    && losses::is_unwanted(record, self.filter.as_ref())
+                {
+                    continue;
+                }
                 if self.received == 0 && self.batch.is_empty() {
                     self.save_start(record.offset)?;
                 }
@@ -300,7 +310,7 @@ impl Receiving {
     /// The receiver cannot be opened.
     pub(super) async fn reopen_source(&mut self, node: &Node, args: &args::Recv) -> Result<()> {
         let positions = self.cursor.is_none().then(|| self.source.positions());
-        self.source = Source::open(node, args, Start::Earliest, positions).await?;
+        self.source = Source::open(node, &losses::with_marked(args), Start::Earliest, positions).await?;
         Ok(())
     }
 

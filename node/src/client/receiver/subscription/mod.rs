@@ -357,11 +357,8 @@ impl ChannelSubscription {
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
                     "{}: the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
-                     {lost} of the records that this receiver has passed: those with epoch <= {} and offset >= {end}. Their sender may send \
-                     them again; \
-                     receiving continues at {end}",
-                    self.name(),
-                    epoch.0
+                     {lost} of the records that this receiver has passed. Their sender may send them again; receiving continues at {end}",
+                    self.name()
                 );
                 Some(Next::Error(Error::new(ErrorKind::Truncated { epoch, end }, text)))
             }

@@ -1,0 +1,20 @@
+//! Has the node also send the records that follow a sender's loss, whatever the filter: a search is not to seem complete.
+
+use netchan::{Filter, Record};
+
+use crate::args;
+use crate::input::AFTER_LOSS;
+
+/// The same command with a filter that lets these records pass too, unless that would be too large.
+pub(super) fn with_marked(args: &args::Recv) -> args::Recv {
+    let wider = |own: &Filter| Filter::parse(&format!("({}) or header.{AFTER_LOSS} exists", own.text())).ok();
+    args::Recv {
+        filter: args.filter.as_ref().and_then(wider).or_else(|| args.filter.clone()),
+        ..args.clone()
+    }
+}
+
+/// Returns whether a record with the mark has come only for that, and is to be left out.
+pub(super) fn is_unwanted(record: &Record, own: Option<&Filter>) -> bool {
+    own.is_some_and(|own| own.matches(&record.into()) == Ok(false))
+}

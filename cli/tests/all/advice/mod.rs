@@ -1,0 +1,15 @@
+//! What commands say when they did less than was asked, and that their advice works.
+
+mod filters;
+mod nodes;
+mod output;
+mod sending;
+mod starts;
+mod values;
+
+#[track_caller]
+fn assert_says(stderr: &str, texts: &[&str]) {
+    for text in texts {
+        assert!(stderr.contains(text), "{text:?} in: {stderr}");
+    }
+}

@@ -1,0 +1,101 @@
+//! `recv`: files and commands that it writes to.
+
+use std::fs;
+
+use super::assert_says;
+use crate::program::{TestDir, wait_until};
+
+#[test]
+fn after_a_failed_command_the_advice_repeats_or_skips_the_record() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\nb\nc\n").success();
+    for place in ["--position at", "--cursor w"] {
+        let run = |words: &str| {
+            let recv = format!("recv x --from earliest --no-follow {place} {words} --exec");
+            dir.spawn_with(&recv, "read n; echo $n; test $n != b").wait()
+        };
+        let failed = run("").code(5);
+        assert_eq!(failed.stdout, b"a\nb\n");
+        assert_says(&failed.stderr, &["run the same command again", "--on-failure skip --count 1"]);
+        assert_eq!(run("").code(5).stdout, b"b\n", "{place}");
+        assert_eq!(run("--on-failure skip --count 1").code(5).stdout, b"b\n", "{place}");
+        assert_eq!(run("").success().stdout, b"c\n", "{place}");
+    }
+}
+
+#[test]
+fn a_command_that_waits_for_a_newline_is_warned_of() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let receiver = dir.spawn_with("recv x --last 1 --no-follow --exec", "while read v; do echo $v; done");
+    assert_says(&receiver.wait().success().stderr, &["--format '%s\\n'"]);
+}
+
+#[test]
+fn an_output_with_content_but_no_position_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    for output in ["out", "files/"] {
+        let recv = format!("recv x --from earliest --no-follow --position at --output {output}");
+        assert_eq!([dir.run(&recv).success().stderr, dir.run(&recv).success().stderr], ["", ""]);
+        fs::remove_file(dir.path("at")).unwrap();
+        assert_says(&dir.run(&recv).success().stderr, &["is not empty, but no position is saved"]);
+        fs::remove_file(dir.path("at")).unwrap();
+    }
+}
+
+#[test]
+fn two_receivers_share_an_output_directory_but_no_file_in_it() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    dir.run_with_stdin("send y", b"b\n").success();
+    let _first = dir.spawn("recv x --from earliest --position first --output files/");
+    wait_until("the record", || fs::read(dir.path("files/x.log")).ok().filter(|text| text == b"a\n"));
+    let second = dir.run("recv x --from earliest --no-follow --position second --output files/").code(1);
+    assert_says(&second.stderr, &["files/x.log is in use"]);
+    dir.run("recv y --from earliest --no-follow --position third --output files/").success();
+    assert_eq!(fs::read(dir.path("files/x.log")).unwrap(), b"a\n");
+}
+
+#[test]
+fn an_output_that_was_deleted_without_its_position_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let recv = || dir.run("recv x --from earliest --no-follow --position at --output out").success().stderr;
+    recv();
+    fs::remove_file(dir.path("out")).unwrap();
+    assert_says(&recv(), &["out is new", "delete the position file"]);
+}
+
+#[test]
+fn a_position_file_that_is_misused_says_how() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s/x", b"a\n").success();
+    let recv = |words: &str| dir.run(&format!("recv {words} --from earliest --no-follow"));
+    assert_says(&recv("s/x --position f --output ./f").code(1).stderr, &["the same file"]);
+    recv("s/x --position one").success();
+    recv("s/* --position all").success();
+    assert_says(&recv("s/* --position one").code(1).stderr, &["in the channel s/x, not for the pattern"]);
+    assert_says(&recv("s/x --position all").code(1).stderr, &["for the pattern s/*, not for the channel"]);
+}
+
+#[test]
+fn a_command_that_succeeds_after_failures_is_reported() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"a\n").success();
+    let receiver = dir.spawn_with("recv x --last 1 --no-follow --on-failure retry --exec", "! mkdir tried");
+    assert_says(&receiver.wait().success().stderr, &["retrying", "succeeded after 1 failure"]);
+}
+
+#[test]
+fn a_position_file_that_is_deleted_under_a_receiver_is_named() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let mut receiver = dir.spawn("recv x --from earliest --position at");
+    wait_until("the position is saved", || {
+        fs::read_to_string(dir.path("at")).ok()?.contains("\"offset\":1").then_some(())
+    });
+    fs::remove_file(dir.path("at")).unwrap();
+    dir.run_with_stdin("send x", b"2\n").success();
+    receiver.wait_for_line("at was deleted, and is created again");
+}
