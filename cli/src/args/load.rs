@@ -23,14 +23,14 @@ and rejects a record with a text that is not a number, such as n/a; see --decima
 
 IDs that come again:
   IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
-  A record with the same values is a repeat, and changes nothing. The order of its fields does not matter, and the number 5 is the same as \"5.0\".
+  A record with the same values is a repeat, and changes nothing, even if you have deleted the row. The order of its fields does not matter, and the number 5 is the same as \"5.0\".
   A record with other values replaces the whole row, with a notice (after ten in a minute, they are only counted). Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
   When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. A row that has come from it before then undoes no correction that came from elsewhere: to change such a row back, append it. An edit of the file can be taken back by another edit. \
 A copy under another name is a new file. So is one that is renamed and edited at once, and an export with a new name that has all earlier rows again. Its rows replace the earlier ones, and so does a row that differs in any field, such as the date of its export. With --file-header file, a warning names those that undo a correction.
 
 Rejected records:
   A record that is no JSON object, has no ID (NULL, N/A, undefined and a rounded 4.00638E+12 are none) or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
-and loading goes on. Equal ones share a row there, which counts them. One with an ID, also before a damaged part, is removed when a later record changes that ID's row; delete the others yourself once they are repaired, also a line with parts of two records. Empty records are left out.
+and loading goes on. Equal ones share a row there, which counts them. One with an ID, also before a damaged part, is removed when a later record changes that ID's row; delete the others yourself once they are repaired, also a line with two IDs. Empty records are left out.
 
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \
@@ -87,7 +87,7 @@ pub(crate) struct Load {
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
     ///
-    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs need the option too.
+    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs keep the option, unless they have --from-start.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled

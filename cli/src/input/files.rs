@@ -45,6 +45,14 @@ enum Input {
 }
 
 impl Source {
+    /// The path of a regular file.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        match &self.input {
+            Input::Open(_) => None,
+            Input::Regular { path, .. } => Some(path),
+        }
+    }
+
     /// The bytes of a regular file.
     pub(crate) fn len(&self) -> Option<u64> {
         match &self.input {

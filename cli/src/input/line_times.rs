@@ -221,15 +221,15 @@ impl LineTimes {
                 ));
             }
             let is_in_text = matches!(self.place, Place::InText { .. });
-            if is_in_text
-                && self.first_line.is_none()
-                && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
+            if is_in_text && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
             {
                 self.warning.get_or_insert_with(|| {
-                    format!(
-                        "the event time goes back to {}. If the line only quotes that, --multiline keeps it with its entry",
-                        time::rfc3339(time)
-                    )
+                    let advice = if self.first_line.is_some() {
+                        ""
+                    } else {
+                        ". If the line only quotes that, --multiline keeps it with its entry"
+                    };
+                    format!("the event time goes back to {}{advice}", time::rfc3339(time))
                 });
             }
             // The lines of a stack trace stay with their entry, but one reading's wrong clock is not to spoil the next.
@@ -321,7 +321,7 @@ impl LineTimes {
                     let latest = time::now().plus_nanos(AHEAD);
                     last <= latest && (time < last.plus_nanos(-BEHIND) || time > latest)
                 };
-                if !line.first().is_some_and(u8::is_ascii_whitespace) {
+                if !line.first().is_some_and(u8::is_ascii_whitespace) && !line[..at].contains(&b'\n') {
                     *unindented = time;
                 } else if !line[..at].trim_ascii().is_empty() && time.zip(*unindented).is_some_and(is_far) {
                     return Ok(None);
@@ -393,6 +393,14 @@ mod tests {
         }
         assert_eq!(times.counts(), Counts { own: 2, before: 2, none: 1 });
         assert!(times.next(b"{\"at\":{\"s\":\"soon\"}}").is_err());
+    }
+
+    #[test]
+    fn an_entry_without_a_time_does_not_get_one_that_its_stack_trace_quotes() {
+        let mut times = times("%Y-%m-%d %H:%M:%S");
+        let first = times.next(b"2026-01-01 00:00:01 a").unwrap();
+        assert_eq!(times.next(b"2026-01-01T00:00:02 b\nError: expired 2025-11-01 09:00:00").unwrap(), first);
+        assert!(times.take_warning().is_some());
     }
 
     #[test]

@@ -32,12 +32,14 @@ pub(crate) const MAY_REPEAT: &str = "may-repeat";
 
 /// The header of the first record after lines that may be lost. Its value is the path of their file.
 pub(crate) const AFTER_LOSS: &str = "after-loss";
+/// Another header of that record: about when the last line before the lost ones was written.
+pub(crate) const LOST_SINCE: &str = "lost-since";
 
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
 pub(crate) enum Step {
     /// The next records are those of another file, after so many lines. Of CSV, the `table` has passed these, unless there are none.
-    File { name: String, lines: u64, table: Option<Table>, origin: Origin },
+    File { name: String, lines: u64, table: Option<Box<Table>>, origin: Origin },
     /// Save this durably before anything later is sent.
     Place { place: Place, when: PlaceWhen, rows: Rows },
     /// A file that is sent only once was read to its end.

@@ -2,9 +2,9 @@
 
 use netchan::{Durability, Error, ErrorKind, Event, Record, Timestamp};
 
-use crate::args::time::in_message;
+use crate::args::time::{self, in_message};
 use crate::exit::Exit;
-use crate::input::AFTER_LOSS;
+use crate::input::{AFTER_LOSS, LOST_SINCE};
 use crate::terminal::hints::at_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
@@ -103,13 +103,23 @@ pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Resul
 pub(crate) fn print_loss(record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
     let Some(file) = record.headers().get(AFTER_LOSS) else { return false };
     let (channel, file) = (channel(), String::from_utf8_lossy(file));
+    let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
+    let since =
+        record.headers().get(LOST_SINCE).and_then(|time| std::str::from_utf8(time).ok()?.parse().ok());
+    let since = since.and_then(time::from_jiff);
+    let until = record
+        .event_time()
+        .filter(|time| since < Some(*time) && *time < record.timestamp)
+        .unwrap_or(record.timestamp);
+    let since = since.map(|time| format!("after about {} and ", in_seconds(time))).unwrap_or_default();
     status.warn_often(
-            "loss",
-            format_args!(
-                "{channel}: its sender has warned that lines of {file} may be missing before offset {} (sent at {}), unless they were sent later",
-                record.offset,
-                in_message(Timestamp(record.timestamp.0 / SECOND * SECOND))
-            ),
-        );
+        "loss",
+        format_args!(
+            "{channel}: its sender has warned that lines of {file} may be missing before offset {} (written {since}before {}). \
+             This warning stays if they are added later",
+            record.offset,
+            in_seconds(until)
+        ),
+    );
     true
 }

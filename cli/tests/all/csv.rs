@@ -406,7 +406,7 @@ fn a_footer_is_invalid_and_a_name_without_values_is_not() {
     TestDir::new()
         .run_with_stdin(
             "send x --csv --key-field id",
-            b"id,a,b\nJohn Smith,,\nTotal Recall,1990,\nMilk 3.5%,1,\nAverage,1,2\n",
+            b"id,a,b\nJohn Smith,,\nTotal Recall,1990,\nMilk 3.5%,1,\nAverage,1,2\nAverage Joe,1,\n",
         )
         .success();
     let rows = b"id,item,n\n1,tea,2\n2,tea,2\nAverage,,2\nMax,,3\nVAT 19%,,1\nTotal EUR,,4\n";
@@ -433,4 +433,15 @@ fn exports_that_share_only_a_line_of_a_field_and_their_totals_are_different_ones
         dir.run("recv m --from earliest --no-follow --format %k").success().lines(),
         ["A1", "B1", "A2", "B2"]
     );
+}
+
+#[test]
+fn an_export_in_a_directory_that_is_sent_as_csv_is_not_sent_as_lines_by_mistake() {
+    let dir = TestDir::new();
+    std::fs::create_dir(dir.path("exports")).unwrap();
+    std::fs::write(dir.path("exports/a.csv"), "id\n1\n").unwrap();
+    dir.run("send x exports/ --resume --csv").success();
+    std::fs::write(dir.path("exports/b.csv"), "id\n2\n").unwrap();
+    assert!(dir.run("send x exports/b.csv --resume").code(1).stderr.contains("give that here too"));
+    dir.run("send y exports/b.csv --resume").success();
 }

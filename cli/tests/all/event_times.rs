@@ -112,7 +112,7 @@ fn a_format_that_ends_to_match_is_reported_with_the_line_and_the_number_of_lines
     assert_eq!(done.stderr.matches("no time in the format").count(), 1, "{}", done.stderr);
     assert!(done.stderr.contains("app.log, line 3: no time in the format '%Y-%m-%d"), "{}", done.stderr);
     assert!(
-        done.stderr.contains("2 lines without a valid time got that of the line before"),
+        done.stderr.contains("2 lines without a valid time got that of an earlier line"),
         "{}",
         done.stderr
     );

@@ -233,7 +233,11 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
     assert!(done.stderr.contains("lines may be lost"), "{}", done.stderr);
     let all = dir.run("recv app --from earliest --no-follow").success();
     assert_eq!(all.stdout, b"1\n3\n4\n");
-    assert!(all.stderr.contains("app.log may be missing before offset 1 ("), "{}", all.stderr);
+    assert!(
+        all.stderr.contains("app.log may be missing before offset 1 (written after about "),
+        "{}",
+        all.stderr
+    );
     assert_eq!(all.stderr.lines().count(), 1);
     assert_eq!(dir.run("recv app --no-follow --last 2 --filter payload!='3'").success().lines(), ["1", "4"]);
     for (options, said) in [

@@ -239,10 +239,12 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     send(&dir, "orders", &[r#"{"id":"y","n":"2.500"}"#]);
     let again = dir.run(&format!("{LOAD} --decimal-comma")).success();
     assert_says(&again, "\"2.500\", which has a point");
-    assert_says(&again, "\"1,234\" is loaded with 234 as its decimal places, not as 1234");
+    assert_says(&again, "\"1,234\" is loaded as 1.234, not as 1234");
     assert_says(&again, "Its row stays as it was loaded before");
     assert_eq!(numbers(), "2.5 1234.5 4.5 0.125 4.5 -1234.5 1.234");
-    assert_says(&dir.run(LOAD).code(1), "the last run had --decimal-comma");
+    send(&dir, "orders", &[r#"{"id":"z","n":"7,5"}"#]);
+    assert_says(&dir.run(LOAD).success(), "going on with --decimal-comma");
+    assert!(numbers().ends_with(" 7.5"));
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
 
@@ -692,4 +694,17 @@ fn a_damaged_record_leaves_the_rejects_when_it_is_repaired() {
     send(&dir, "orders", &[r#"{"id":1,"item":"te"#, r#"{"id":"x"}"#, r#"{"id":1,"item":"tea"}"#]);
     assert_says(&dir.run(LOAD).success(), "no field for these columns of the table orders: itme\n");
     assert_eq!(select(&dir, "SELECT id || substr(reason, 7, 13) FROM orders_rejects"), ["x is no number"]);
+}
+
+#[test]
+fn a_repeat_of_a_deleted_row_and_a_row_of_csv_are_explained() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":1}"#]);
+    dir.run(LOAD).success();
+    database(&dir).execute_batch("DELETE FROM orders").unwrap();
+    send(&dir, "orders", &[r#"{"id":1}"#, "2,tea"]);
+    let done = dir.run(LOAD).success();
+    assert_says(&done, "row 1 was loaded before and then deleted");
+    assert_says(&done, "send CSV files with --csv");
+    assert_eq!(states(&dir), "");
 }

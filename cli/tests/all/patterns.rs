@@ -314,7 +314,7 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     dir.run_with_stdin("send warm", br#"{"celsius":40}"#).success();
     let blank = dir.run("recv warm --current --no-follow --format %j{rh}").success().stderr;
     assert!(blank.contains("has nothing in the field rh"), "{blank}");
-    let quiet = dir.run("recv warm --current --no-follow -q --filter json.celcius>30").success().stderr;
+    let quiet = dir.run("recv warm --current --no-follow -q --filter json.celcius>30").code(3).stderr;
     assert!(quiet.contains("Did you mean celsius?") && quiet.lines().count() == 1, "{quiet}");
     assert!(dir.run("recv odd --current --no-follow").success().stdout.ends_with(b"}\n"));
     dir.run("recv hot --current --since 1h").code(2);

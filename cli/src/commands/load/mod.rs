@@ -27,7 +27,7 @@ use crate::exit::Exit;
 use crate::output::table::{BY_EVENT_TIME, DECIMAL_COMMA, Held, Saved, Source, Table, is_locked, may_repeat};
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
-use crate::terminal::status::Status;
+use crate::terminal::status::{self, Status};
 
 /// The most records of one transaction. Other programs may have to wait for it.
 const BATCH: usize = 4096;
@@ -40,8 +40,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long the node may take to close its connections.
 const SHUTDOWN: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(args: args::Load, status: Status) -> Result<Exit> {
+pub(crate) async fn run(mut args: args::Load, status: Status) -> Result<Exit> {
     let filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
+    if !args.decimal_comma && !args.from_start && table(&args, filter.as_ref())?.had_comma() {
+        status.tell(
+            "going on with --decimal-comma, as the last run; --from-start would read all records without it",
+        );
+        args.decimal_comma = true;
+    }
     let table = table(&args, filter.as_ref())?;
     if args.wait.is_none() && !args.follow {
         existing::require(&args.home, &args.target)?;
@@ -209,6 +215,7 @@ impl Loading<'_> {
         let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut checked, mut held, mut is_quiet) = (None, Held::default(), false);
+        let (mut is_behind, mut was_idle) = (true, false);
         loop {
             let next = tokio::select! {
                 biased;
@@ -220,6 +227,11 @@ impl Loading<'_> {
             // The files of held records are sent whole once nothing of such a file has come between two ticks.
             let is_whole =
                 matches!(next, Next::Tick) && std::mem::replace(&mut is_quiet, true) && limit.is_connected();
+            let is_tick = matches!(next, Next::Tick);
+            if std::mem::replace(&mut was_idle, is_tick) && is_tick && std::mem::take(&mut is_behind) {
+                // The notices about a backlog are not to use up those for new records.
+                status::finish();
+            }
             let (records, ended) = match next {
                 Next::Event(event) => {
                     limit.see(&event, Instant::now());

@@ -129,6 +129,13 @@ impl<'a> Report<'a> {
                 Outcome::Empty => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
                 Outcome::Held(_) | Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
+                Outcome::Taken(id, Change::Deleted) => {
+                    self.repeats += 1;
+                    status.tell_often("deleted row", format_args!(
+                        "{}: row {id} was loaded before and then deleted, and stays so, since its values are the same; --from-start brings back all deleted rows",
+                        place()
+                    ));
+                }
                 Outcome::Taken(id, Change::Replaced(fields)) => {
                     self.replaced += 1;
                     let changed = if fields.is_empty() {
@@ -220,7 +227,7 @@ impl<'a> Report<'a> {
     pub(super) fn filtered(&self) {
         if self.taken() == 0 {
             self.status.tell(format_args!(
-                "{}: no record matched the filter; netchan recv with that filter names mistyped fields",
+                "{}: no record matched the filter. To find a mistyped field, try the filter with netchan recv",
                 self.target
             ));
         }

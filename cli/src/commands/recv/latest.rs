@@ -30,27 +30,37 @@ const RECENT: u64 = 16;
 /// Records that the node searches for another key.
 const SEARCHED: u64 = 10_000;
 
-/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`. Returns true if the
-/// filter needs no general advice: it compares only numbers that the records have, or a misspelt field was named.
+/// What the latest records show about the fields of the filter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Fields {
+    #[default]
+    Unknown,
+    /// It compares only numbers, and the records have them.
+    Numbers,
+    /// A record has one of them in another spelling.
+    Misspelt,
+}
+
+/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`.
 pub(super) async fn mention(
     node: Node,
     args: args::Recv,
     mut end: oneshot::Receiver<()>,
     status: Status,
-) -> bool {
+) -> Fields {
     let names = Names::new(&args);
     // A check that cannot fire looks like one that finds all well.
     let is_check = args.current && args.filter.is_some();
     let is_terse = status.is_quiet() && !is_check;
     let is_alert = !args.no_follow && args.filter.is_some();
     if args.via.is_some() || is_terse && !is_alert {
-        return false;
+        return Fields::Unknown;
     }
     if names.is_empty() && !args.current {
         if timeout(FIRST_PAUSE, end).await.is_err() {
             mention_missing(&node, &args, status).await;
         }
-        return false;
+        return Fields::Unknown;
     }
     let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
     loop {
@@ -61,7 +71,7 @@ pub(super) async fn mention(
             break;
         }
         if timeout(pause, &mut end).await.is_ok() {
-            return false;
+            return Fields::Unknown;
         }
         if pause == FIRST_PAUSE {
             mention_missing(&node, &args, status).await;
@@ -75,8 +85,11 @@ pub(super) async fn mention(
             channels_of.entry(hint.to_owned()).or_default().push(channel);
         }
     }
-    let is_clear = latest.iter().all(|(_, record)| names.finds_numbers_in(record))
-        || latest.iter().any(|(_, record)| !names.misspelt(record).is_empty());
+    let fields = match &latest {
+        all if all.iter().any(|(_, record)| !names.misspelt(record).is_empty()) => Fields::Misspelt,
+        all if all.iter().all(|(_, record)| names.finds_numbers_in(record)) => Fields::Numbers,
+        _ => Fields::Unknown,
+    };
     let mut seen = BTreeSet::new();
     for (channel, record) in &latest {
         let mut hints = if is_terse { names.misspelt(record) } else { names.hints(record) };
@@ -123,7 +136,7 @@ pub(super) async fn mention(
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
         status.warn(format_args!("{}{more}: {hint}", named.join(", ")));
     }
-    is_clear
+    fields
 }
 
 /// Names the channel that may be meant, if the command waits for one that does not exist.

@@ -1,13 +1,18 @@
 //! Has the node also send the records that follow a sender's loss, whatever the filter: a search is not to seem complete.
 
-use netchan::{Filter, Record};
+use netchan::{Filter, Record, Timestamp};
 
 use crate::args;
 use crate::input::AFTER_LOSS;
 
 /// The same command with a filter that lets these records pass too, unless that would be too large.
 pub(super) fn with_marked(args: &args::Recv) -> args::Recv {
-    let wider = |own: &Filter| Filter::parse(&format!("({}) or header.{AFTER_LOSS} exists", own.text())).ok();
+    // With --by event-time the command reads all records, but lost lines are older than the record after them.
+    let since = args.wanted_from.filter(|since| args.start.last.is_none() && *since > Timestamp(0));
+    let since = since.map(|since| format!(" and time >= {since}")).unwrap_or_default();
+    let wider = |own: &Filter| {
+        Filter::parse(&format!("({}) or (header.{AFTER_LOSS} exists{since})", own.text())).ok()
+    };
     args::Recv {
         filter: args.filter.as_ref().and_then(wider).or_else(|| args.filter.clone()),
         ..args.clone()

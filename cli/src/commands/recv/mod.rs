@@ -321,14 +321,16 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         spelling.abort();
     }
     drop(is_receiving);
-    let has_fields = spelling.await.unwrap_or(false);
+    let fields = spelling.await.unwrap_or_default();
     if ended.is_ok() {
-        receiving.explain_nothing(has_fields);
+        receiving.explain_nothing(fields != latest::Fields::Unknown);
     }
     if ended.is_ok() && !is_explained && args.position.is_none() && args.cursor.is_none() {
         latest::mention_event_times(&node, args, receiving.is_empty(), status).await;
     }
-    // A check for silent sensors is not to pass over one that has never sent.
+    // A check is not to pass over a sensor that has never sent, nor over all for a typo.
+    let lacks_value =
+        lacks_value || args.current && receiving.is_empty() && fields == latest::Fields::Misspelt;
     let exit = receiving.exit().max(if lacks_value && args.no_follow { Exit::Gap } else { Exit::Done });
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();
     if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {

@@ -29,7 +29,7 @@ pub(super) fn mention_age(status: Status) {
     let Ok(age) = Regex::new(r"time\s*([<>])=?\s*(\d+[smhd])\s*($|\)|and|or)") else { return };
     for word in std::env::args_os() {
         if let Some(found) = age.captures(&word.to_string_lossy())
-            && !word.to_string_lossy().contains("contains")
+            && !word.to_string_lossy().contains(['\'', '"'])
         {
             let (age, which) = (&found[2], if &found[1] == "<" { "older" } else { "newer" });
             status.tell(format_args!("{age} in the filter means `{age} ago`, so that this comparison is true for {which} records. Write `{age} ago` to avoid this notice"));
@@ -227,9 +227,6 @@ pub(super) async fn mention_deleted(
 
 /// Names the channels that have no current value. Returns true if there is one, and a filter is to check the values.
 pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status: Status) -> bool {
-    if status.is_quiet() && args.filter.is_none() {
-        return false;
-    }
     let mut channels = channels(node, args).await.unwrap_or_default();
     channels.retain(|info| info.first == info.next);
     for LogInfo { name, next, .. } in &channels {

@@ -2,13 +2,15 @@
 //! Refuses a `--resume` once that lacks such an option of the log's `--follow`: it would be done before anybody could stop it.
 //! A run that lacks `--csv` is always refused.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
 use super::continuing::Begin;
-use super::logs::{command_place, saved_place};
+use super::logs::{MAX_TAILS, command_place, command_place_for, saved_place};
 use crate::args;
-use crate::input::follow::SavedPlace;
+use crate::input::follow::{SavedPlace, has_table_name};
 use crate::terminal::status::Status;
 
 /// The options of this run, while the file still has those of the last one.
@@ -43,14 +45,27 @@ pub(super) fn mention(args: &args::Send, target: &Target, status: Status) -> Opt
 /// Refuses a run that has forgotten `--csv`. Blocks.
 ///
 /// # Errors
-/// The last run had `--csv`, and this one would pass over the rows, or send them as they are.
+/// The last run for these files or their directory had `--csv`, and this one would pass over the rows, or send them as they are.
 pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
-    let lacks_csv = (args.follow || args.resume) && !args.csv && !args.from_start;
-    let Some(place) = lacks_csv.then(|| command_place(args, target)).flatten() else { return Ok(()) };
+    if args.csv || args.from_start || args.whole {
+        return Ok(());
+    }
+    let had_csv = |files: &[PathBuf]| {
+        command_place_for(files, args, target)
+            .is_some_and(|place| read(&place.beside("options")).ends_with("--csv"))
+    };
     ensure!(
-        !read(&place.beside("options")).ends_with("--csv"),
+        !(args.follow || args.resume) || !had_csv(&args.files),
         "the last run had --csv: give that again. Nothing was sent. To send the files as plain lines, run once with --from-start"
     );
+    for file in args.files.iter().filter(|file| has_table_name(file)).take(MAX_TAILS) {
+        let dir = file.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
+        ensure!(
+            !had_csv(&[dir.to_owned()]) && !had_csv(&[dir.join("")]),
+            "the directory of {} is sent to {target} with --csv: give that here too. Nothing was sent. A pipe sends it as plain lines",
+            file.display()
+        );
+    }
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, Unopened, followed};
-use super::logs::{TailInput, check_sent, mention_order, split, written};
+use super::logs::{TailInput, mention_order, mention_sent, split, written};
 use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
@@ -43,7 +43,6 @@ impl Input {
     pub(super) fn open(args: &args::Send, target: &Target, status: Status) -> Result<Input> {
         if !args.resume && !args.follow {
             let files = files::inputs(&args.files, &written(args), status)?;
-            check_sent(&files, args, target, status)?;
             mention_order(&files, status);
             return files::sources(&files).map(Input::Once);
         }
@@ -126,6 +125,9 @@ impl Input {
         let skips = args.skip_invalid.is_some();
         let (inputs, changes) = match self {
             Input::Once(sources) => {
+                let files: Vec<_> = sources.iter().filter_map(Source::path).collect();
+                super::followed::check(&files, channel, &senders[0]).await?;
+                mention_sent(&files, args, channel.target, status);
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
                     let read = files::read(sources, &reading, &mut |step| give(&out, 0, step));

@@ -12,7 +12,7 @@ use super::sender::producer;
 use crate::args;
 use crate::input::csv::{KeyColumn, Table};
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace, SentLog};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -124,37 +124,8 @@ impl TailInput {
 }
 
 /// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
-///
-/// # Errors
-/// One of them is followed, or was under any name.
-pub(super) fn check_sent(
-    files: &[PathBuf],
-    args: &args::Send,
-    target: &Target,
-    status: Status,
-) -> Result<()> {
-    let is_of_target = |list: &SentLog| {
-        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
-    };
-    let any = files.iter().find(|file| file.is_file()).and_then(|file| saved_place(file, args, target));
-    let followed: Vec<SentLog> = any
-        .iter()
-        .flat_map(SentLog::all)
-        .filter(|list| list.saved().was_followed() && is_of_target(list))
-        .collect();
-    for file in files.iter().take(MAX_TAILS).filter(|file| file.is_file()) {
-        // `--follow` knows a link by its own path.
-        for path in [file.canonicalize(), std::path::absolute(file)].into_iter().flatten() {
-            let is_followed =
-                saved_place(&path, args, target).is_some_and(|saved| saved.follower().is_some());
-            ensure!(
-                !is_followed && followed.iter().all(|list| list.start_of(&path, &split(args)).is_none()),
-                "the lines of {0} were sent to {target} with --follow, and would be there twice. If you want that, pipe them: zcat -f {0} | netchan send ...",
-                file.display()
-            );
-        }
-    }
-    let was_sent = |file: &&PathBuf| {
+pub(super) fn mention_sent(files: &[&Path], args: &args::Send, target: &Target, status: Status) {
+    let was_sent = |file: &&&Path| {
         let Ok(file) = file.canonicalize() else { return false };
         let log = Log::of_rotated(&file).unwrap_or(file);
         saved_place(&log, args, target).is_some_and(|saved| saved.load().is_some())
@@ -166,7 +137,6 @@ pub(super) fn check_sent(
             file.display()
         ));
     }
-    Ok(())
 }
 
 /// Says so if a log is given before one of its rotated files, as a shell's `app.log*` does it.
@@ -273,7 +243,12 @@ pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Opt
 
 /// A place that stands for the command: for its channel, its `--source` and all its FILEs.
 pub(super) fn command_place(args: &args::Send, target: &Target) -> Option<SavedPlace> {
-    let files: BTreeSet<_> = args.files.iter().filter_map(|file| std::path::absolute(file).ok()).collect();
+    command_place_for(&args.files, args, target)
+}
+
+/// The same for the command with other FILEs.
+pub(super) fn command_place_for(files: &[PathBuf], args: &args::Send, target: &Target) -> Option<SavedPlace> {
+    let files: BTreeSet<_> = files.iter().filter_map(|file| std::path::absolute(file).ok()).collect();
     let command = format!("{target} {:?} {files:?}", args.via);
     Some(SavedPlace::new(&args.home.data_dir().ok()?, &command, producer(args, target, files.first()?, 0)))
 }

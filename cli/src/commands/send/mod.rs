@@ -3,8 +3,8 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
-//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps. These also tell that the channel was [`restored`].
+//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not, as [`loss`] does to receivers; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
+//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps. These also tell that the channel was [`restored`], and which files were [`followed`].
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
 mod acks;
@@ -14,6 +14,7 @@ mod continuing;
 mod directories;
 mod earlier;
 mod failures;
+mod followed;
 mod forgotten;
 mod full;
 mod input;
@@ -21,6 +22,7 @@ mod invalid;
 mod lag;
 mod links;
 mod logs;
+mod loss;
 mod message;
 mod named_fields;
 mod namesake;

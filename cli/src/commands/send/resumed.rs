@@ -49,7 +49,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             !logs.is_empty() || !backlog.is_empty() || followed.iter().any(|log| !log.rotated.is_empty());
         ensure!(
             !args.seal && has_others,
-            "{text}. Nothing was sent. To send a file with other options, move it to a directory that is not followed"
+            "{text}. Nothing was sent. To send a file with other options, stop that process first"
         );
         let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
         match files_are(&others.cloned().collect::<Vec<_>>()) {

@@ -15,6 +15,7 @@ use super::full;
 use super::invalid::InvalidLines;
 use super::lag::Lag;
 use super::logs::{split, table};
+use super::loss::Loss;
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
 use super::rate::RateLimit;
@@ -29,7 +30,7 @@ use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
-use crate::input::{AFTER_LOSS, PlaceWhen, Step};
+use crate::input::{PlaceWhen, Step};
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -80,12 +81,7 @@ struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
     repeats: Option<Repeats>,
-    /// The path of its log, if it is sent over several runs.
-    log: String,
-    /// Lines may be lost, and no record has said so yet.
-    is_after_loss: bool,
-    /// Keeps that for the next run.
-    loss_mark: Option<SavedPlace>,
+    loss: Loss,
     /// Earlier runs have sent lines of it, perhaps under another name.
     was_sent: bool,
     /// With `--csv`.
@@ -178,14 +174,11 @@ impl Sending {
             (Some(name), Some(log)) => self.builder.clone().header(name, log),
             _ => self.builder.clone(),
         };
-        let loss_mark = begin.sent.as_ref().map(|list| list.saved().loss_mark());
         let source = Source {
             sender,
             repeats: Repeats::new(begin, &builder, self.table.is_some()),
             builder,
-            log: log.unwrap_or_default().into_owned(),
-            is_after_loss: loss_mark.as_ref().is_some_and(|mark| mark.read().is_some()) && begin.sequence > 0,
-            loss_mark,
+            loss: Loss::new(begin, log.unwrap_or_default().into_owned()),
             was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
             table: self.table.clone(),
             name: String::new(),
@@ -315,7 +308,7 @@ impl Sending {
                         let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
                         source.builder = self.builder.clone().header(header, &path.to_string_lossy());
                     }
-                    source.table = table.or_else(|| self.table.clone());
+                    source.table = table.map(|table| *table).or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
                     if lines == 0 && source.table.is_some() {
                         self.lag.mention_held(at, self.status);
@@ -345,7 +338,7 @@ impl Sending {
                 Step::Gap => self.files.add_gap(at),
                 Step::Lost(text) => {
                     self.has_lost = true;
-                    self.sources[at].set_after_loss(true);
+                    self.sources[at].loss.begin();
                     self.lag.set_lost(at);
                     self.files.add_gap(at);
                     self.status.warn(text);
@@ -387,14 +380,14 @@ impl Sending {
         // The first such line was named already.
         if own == 0 && none > 1 {
             self.status
-                .warn("no line has a time as --event-time describes it: all were sent without an event time");
+                .warn("no line has a time as --event-time describes it: all were sent without an event time. To repair that, send them to a new channel, or after `netchan rm` of this one");
         } else if before + none > 1 {
             let lines = counted(before + none, self.split.word());
             self.status.tell(match (before, none) {
-                (_, 0) => format!("{lines} without a valid time got that of the line before"),
+                (_, 0) => format!("{lines} without a valid time got that of an earlier line"),
                 (0, _) => format!("{lines} without a valid time got no event time"),
                 _ => format!(
-                    "{lines} without a valid time: {before} got that of the line before, {none} got none"
+                    "{lines} without a valid time: {before} got that of an earlier line, {none} got none"
                 ),
             });
         }
@@ -418,6 +411,7 @@ impl Sending {
         self.lag.set_place(at, &place);
         let source = &mut self.sources[at];
         source.lines = place.line();
+        source.loss.pass(&place);
         match when {
             PlaceWhen::NewFile if source.skip > 0 => {
                 let count = counted(std::mem::take(&mut source.skip), self.split.word());
@@ -469,7 +463,7 @@ impl Sending {
             let source = &mut self.sources[at];
             source.lines += 1;
             // Plain payloads, the most frequent input, are sent without building a record.
-            let sent = if is_plain && !piece.unterminated && !source.is_after_loss {
+            let sent = if is_plain && !piece.unterminated && !source.loss.is_untold() {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
                 let sent = source.send_built(piece, &mut self.fields).await;
@@ -517,7 +511,7 @@ impl Sending {
             };
             source.sequence += 1;
             source.has_moved = true;
-            source.set_after_loss(false);
+            source.loss.end();
             self.sent += 1;
             if let Some(rate) = &mut self.rate {
                 rate.wait(self.sent).await;
@@ -682,16 +676,6 @@ impl Sending {
 }
 
 impl Source {
-    #[inline]
-    fn set_after_loss(&mut self, is_after_loss: bool) {
-        match (std::mem::replace(&mut self.is_after_loss, is_after_loss), &self.loss_mark) {
-            // Without it, only a later run lacks the header.
-            (false, Some(mark)) if is_after_loss => drop(mark.write(b"1", false)),
-            (true, Some(mark)) if !is_after_loss => mark.clear(),
-            _ => {}
-        }
-    }
-
     /// Ready when the record is durable, which was the last one. It fails if one before was lost; in partitions it cannot tell.
     fn durable(&self, sent: &Sent) -> AckFuture {
         self.sender.durable().unwrap_or_else(|| sent.durable())
@@ -713,7 +697,7 @@ impl Source {
         let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
         let builder = self.repeats.as_ref().and_then(|repeats| repeats.builder(self.lines));
         let builder = builder.unwrap_or(&self.builder);
-        let marked = self.is_after_loss.then(|| builder.clone().header(AFTER_LOSS, &self.log));
+        let marked = self.loss.builder(builder);
         let Some(record) = marked.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())? else {
             return Ok(None);
         };

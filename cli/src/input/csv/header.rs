@@ -12,8 +12,9 @@ const MIN_HEX: usize = 8;
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 9] =
     ["total", "totals", "subtotal", "grand total", "sum", "summe", "gesamt", "gesamtsumme", "zwischensumme"];
-/// Words that the key of a footer begins with, if that has an empty field.
-const SUBTOTALS: [&str; 6] = ["subtotal", "zwischensumme", "average", "durchschnitt", "vat", "mwst"];
+const SUBTOTALS: [&str; 2] = ["subtotal", "zwischensumme"];
+const AVERAGES: [&str; 2] = ["average", "durchschnitt"];
+const TAXES: [&str; 3] = ["vat", "tax", "mwst"];
 /// Words that a footer begins with.
 const FOOTERS: [&str; 8] = ["exported", "export", "generated", "created", "printed", "report", "end", "page"];
 /// Words that a last row has beside a number, as in `(2 rows)`.
@@ -290,13 +291,15 @@ impl Columns {
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            // As in `Total EUR`.
+            let is_in = |words: &[&str], text: &str| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+            // As in `Total EUR` and `VAT 19%`.
             let has_unit = key.trim().rsplit_once(' ').is_some_and(|(words, unit)| {
                 is_total(words) && !unit.contains(|c: char| c.is_lowercase() || c.is_numeric())
+                    || is_in(&TAXES, words) && unit.ends_with('%')
             });
-            let is_subtotal = (has_unit
-                || SUBTOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word)))
-                && fields.iter().any(|field| field.trim().is_empty());
+            let is_subtotal =
+                (has_unit || is_in(&SUBTOTALS, first_word(key)) || is_in(&AVERAGES, key.trim()))
+                    && fields.iter().any(|field| field.trim().is_empty());
             is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };
         self.key.and_then(|at| fields.get(at)).is_some_and(is_it)

@@ -455,7 +455,7 @@ impl Current {
         out(Step::File {
             name: format!("{}{version}", self.path.display()),
             lines: self.line,
-            table: self.table.clone(),
+            table: self.table.clone().map(Box::new),
             origin: self.origin,
         })
     }

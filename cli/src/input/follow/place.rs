@@ -31,7 +31,7 @@ pub(crate) struct Place {
     /// Tells files of the same content apart, as long as they keep it.
     pub(super) file: Identity,
     /// When the file was last modified, in nanoseconds since 1970. Files that were rotated later are newer.
-    pub(super) modified: i64,
+    pub(crate) modified: i64,
     pub(super) offset: u64,
     /// Lines before it.
     pub(super) line: u64,

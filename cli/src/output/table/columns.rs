@@ -139,10 +139,10 @@ impl Columns {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
                 let advice = match number(&text.trim().replace([',', '.'], "")) {
                     Some(_) if column.has_decimal_comma => {
-                        "has a point that may be the decimal sign or not: write a comma in its place if it is, and otherwise leave it out"
+                        "has a point that may be the decimal sign or not, under --decimal-comma: write a comma in its place if it is, and otherwise leave it out"
                     }
                     Some(_) if text.contains(',') => {
-                        "has a comma: if that is the decimal sign, run again with --decimal-comma"
+                        "has a comma: if that is the decimal sign, run again with --decimal-comma, which then holds for the whole channel"
                     }
                     _ => "is no number",
                 };
@@ -161,8 +161,9 @@ impl Columns {
                 let (whole, rest) = text.trim().split_once(',').filter(|parts| is_thousands(*parts))?;
                 (!whole.contains('.')).then(|| {
                     format!(
-                        "{} {text:?} is loaded with {rest} as its decimal places, not as {whole}{rest}",
-                        column.name
+                        "{} {text:?} is loaded as {}, not as {whole}{rest}",
+                        column.name,
+                        format!("{whole}.{rest}").trim_end_matches('0').trim_end_matches('.')
                     )
                 })
             },

@@ -97,6 +97,13 @@ impl Table {
         Ok(saved)
     }
 
+    /// Returns whether the last run for these channels is known to have had `--decimal-comma`.
+    pub(crate) fn had_comma(&self) -> bool {
+        let saved =
+            self.connect(OpenFlags::empty()).and_then(|connection| self.source.read(&connection, &self.name));
+        saved.is_ok_and(|saved| saved.had_comma)
+    }
+
     /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
     fn check_key(&self, connection: &Connection, saved: &Saved) -> Result<()> {
         if let Some(key) = saved

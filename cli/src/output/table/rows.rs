@@ -4,12 +4,12 @@ use anyhow::{Result, ensure};
 use netchan::{Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode};
 
-use super::Loaded;
 use super::columns::Columns;
 use super::held::Held;
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
 use super::versions::{Change, Version, Versions};
+use super::{Loaded, may_repeat};
 use crate::args::field_path::FieldPath;
 
 /// What has become of a record.
@@ -56,6 +56,14 @@ impl Rows<'_> {
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => {
+                let is_row = !payload.starts_with(b"{")
+                    && !payload.starts_with(b"[")
+                    && payload.iter().any(|byte| b",;\t".contains(byte));
+                let why = if is_row && why.contains("not JSON") {
+                    why + "; send CSV files with --csv"
+                } else {
+                    why
+                };
                 let found = id_of_damaged(payload, self.key).map(|id| self.columns.find(self.connection, id));
                 let (id, has_row) = found.transpose()?.unzip();
                 Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) }
@@ -147,6 +155,7 @@ impl Rows<'_> {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,
             // Another program has written the row, or added a column.
             Change::New => Change::Replaced(Vec::new()),
+            Change::Repeat if !is_there && !may_repeat(&received.record) => Change::Deleted,
             Change::Repeat if has_changed => Change::Replaced(Vec::new()),
             // It differs in a field without a column, or in how a number is written.
             Change::Replaced(_) if !has_changed => Change::Repeat,

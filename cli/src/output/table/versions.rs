@@ -20,6 +20,8 @@ pub(crate) enum Change {
     New,
     /// The row has its values, or had them when it was read before.
     Repeat,
+    /// The same, but another program has deleted the row since.
+    Deleted,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
     /// It replaces the row, with the values that these fields had before another file corrected them. It may be of a copy, or a new export.

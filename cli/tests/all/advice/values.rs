@@ -132,3 +132,11 @@ fn a_live_check_of_event_times_and_a_stray_zone_get_warnings() {
     assert_says(&sent.stderr, &["line 2: the word after the time is read as its zone"]);
     dir.spawn_with("recv x --filter", "not header.event-time >= 10m ago").wait_for_line("stay as they were");
 }
+
+#[test]
+fn a_check_with_a_misspelt_field_does_not_pass() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"{\"celsius\":45}\n").success();
+    dir.run("recv x --current --no-follow --filter json.celcius>30").code(3);
+    dir.run("recv x --current --no-follow --filter json.celsius>50").success();
+}

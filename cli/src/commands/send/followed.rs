@@ -1,0 +1,44 @@
+//! Refuses a plain `send` of lines that `--follow` has sent to the same channel: a warning would come too late.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+
+use super::logs::{MAX_TAILS, saved_place, split};
+use super::sender::{Channel, ChannelSender};
+use crate::input::follow::SentLog;
+
+/// Waits for the node only if a file was followed.
+///
+/// # Errors
+/// One of the `files` is followed, or was under any name.
+pub(super) async fn check(files: &[&Path], channel: Channel<'_>, sender: &ChannelSender) -> Result<()> {
+    let Channel { args, target, .. } = channel;
+    let files = || files.iter().take(MAX_TAILS);
+    let Some(any) = files().next().and_then(|file| saved_place(file, args, target)) else { return Ok(()) };
+    let is_of_target = |list: &SentLog| {
+        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
+    };
+    let lists: Vec<SentLog> =
+        SentLog::all(&any).filter(|list| list.saved().was_followed() && is_of_target(list)).collect();
+    // `--follow` knows a link by its own path.
+    for path in files().flat_map(|file| [file.canonicalize(), std::path::absolute(file)]).flatten() {
+        if saved_place(&path, args, target).is_some_and(|saved| saved.follower().is_some()) {
+            return refuse(&path, channel);
+        }
+        for list in lists.iter().filter(|list| list.start_of(&path, &split(args)).is_some()) {
+            // The channel may have been deleted since.
+            if args.partitions.is_none() && channel.id(sender).await? == list.channel {
+                return refuse(&path, channel);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn refuse(file: &Path, Channel { target, .. }: Channel<'_>) -> Result<()> {
+    bail!(
+        "lines of {} were sent to {target} with --follow, and would be there twice. --follow or --resume sends only the rest; a pipe sends all again",
+        file.display()
+    )
+}
