@@ -170,6 +170,9 @@ pub(crate) struct Recv {
     /// The earliest time that --since or --until select, by whichever clock.
     #[arg(skip)]
     pub(crate) wanted_from: Option<netchan::Timestamp>,
+    /// With `--by event-time`, the time of --until.
+    #[arg(skip)]
+    pub(crate) events_until: Option<netchan::Timestamp>,
     /// With `--by event-time`, a filter for the records that it may misjudge.
     #[arg(skip)]
     pub(crate) without_event_time: Option<String>,

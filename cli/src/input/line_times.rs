@@ -7,8 +7,8 @@ use netchan_proto::{AsRecord, NewRecord, Timestamp};
 
 use crate::args::time::{self, Clock, TimeUnit};
 use crate::args::time_format::{Known, TimeFormat};
-use crate::input::json;
 use crate::input::split::{FirstLine, Split};
+use crate::input::{TIME_INHERITED, json};
 
 /// Nanoseconds by which the clock of a writer may be ahead.
 const AHEAD: i64 = 300_000_000_000;
@@ -243,11 +243,9 @@ impl LineTimes {
         self.run += 1;
         let (is_first, effect) = if self.last.is_some() {
             self.counts.before += 1;
-            let skips = matches!(self.place, Place::Field { .. }) && self.has_warned();
-            let effect = if skips {
-                "such lines get the last plausible time"
-            } else {
-                "such lines get the time of the line before"
+            let effect = match self.place {
+                Place::Field { .. } => "such lines get the last plausible time",
+                Place::InText { .. } => "such lines get the time of the line before",
             };
             (self.counts.before == 1, effect)
         } else {
@@ -259,6 +257,9 @@ impl LineTimes {
         } else if is_first || self.last.is_some() && self.run == MANY {
             let missing = match &self.place {
                 Place::InText { format, .. } => format!("no time in the format '{}'", format.text()),
+                Place::Field { path, .. } if self.has_columns => {
+                    format!("no time in the column '{}'", path.join("."))
+                }
                 Place::Field { path, .. } => format!("no field '{}' (or no valid JSON)", path.join(".")),
             };
             self.warning = Some(match is_first {
@@ -278,10 +279,20 @@ impl LineTimes {
     #[inline]
     pub(crate) fn next_headers<'a>(&'a mut self, line: &[u8], others: &'a [u8]) -> Result<&'a [u8], String> {
         let Some(time) = self.next(line)? else { return Ok(others) };
+        let marked = self
+            .is_inherited()
+            .then(|| [others, NewRecord::default().header(TIME_INHERITED, "").as_record().headers].concat());
+        let others = marked.as_deref().unwrap_or(others);
         if self.in_headers != Some(time) || self.headers[self.others_at..] != *others {
             self.set_headers(time, others);
         }
         Ok(&self.headers)
+    }
+
+    /// Returns whether the last line lacked the field, and got the time of an earlier one.
+    #[inline]
+    pub(crate) fn is_inherited(&self) -> bool {
+        self.run > 0 && self.last.is_some() && matches!(self.place, Place::Field { .. })
     }
 
     /// Returns whether a time has been called doubtful.

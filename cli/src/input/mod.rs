@@ -30,6 +30,9 @@ pub(crate) const UNTERMINATED: &str = "unterminated";
 /// The header of a record that a file of CSV or JSON Lines had when it took the place of an earlier version. Its value is the file's path.
 pub(crate) const MAY_REPEAT: &str = "may-repeat";
 
+/// The header of a JSON record whose event time is that of an earlier one. Its value is empty.
+pub(crate) const TIME_INHERITED: &str = "time-inherited";
+
 /// The header of the first record after lines that may be lost. Its value is the path of their file.
 pub(crate) const AFTER_LOSS: &str = "after-loss";
 /// Another header of that record: about when the last line before the lost ones was written.

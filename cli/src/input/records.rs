@@ -12,7 +12,7 @@ use crate::args::time::{self, EventTime, When};
 use crate::input::encoding::{not_utf8, trim};
 use crate::input::line_times::LineTimes;
 use crate::input::split::Piece;
-use crate::input::{UNTERMINATED, json};
+use crate::input::{TIME_INHERITED, UNTERMINATED, json};
 
 /// How a piece of the input is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -260,10 +260,15 @@ impl RecordBuilder {
         &self,
         record: NewRecord,
         text: &[u8],
-        times: Option<&mut LineTimes>,
+        mut times: Option<&mut LineTimes>,
     ) -> Result<NewRecord, String> {
-        let time = self.event_time_of(text, times)?;
-        Ok(time.into_iter().fold(record, NewRecord::event_time))
+        let time = self.event_time_of(text, times.as_deref_mut())?;
+        let record = time.into_iter().fold(record, NewRecord::event_time);
+        Ok(if times.is_some_and(|times| times.is_inherited()) {
+            record.header(TIME_INHERITED, "")
+        } else {
+            record
+        })
     }
 
     fn event_time_of(

@@ -239,6 +239,7 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
         all.stderr
     );
     assert_eq!(all.stderr.lines().count(), 1);
+    assert!(!dir.run("recv app --since 6h --until 2h --by event-time").success().stderr.contains("missing"));
     assert_eq!(dir.run("recv app --no-follow --last 2 --filter payload!='3'").success().lines(), ["1", "4"]);
     for (options, said) in [
         ("earliest --filter payload=='4'", &*all.stderr),

@@ -519,7 +519,13 @@ fn a_run_reads_all_records_again_after_one_with_another_clock() {
         "orders --event-time t",
         &[r#"{"id":1,"state":"new","t":1700000005}"#, r#"{"id":1,"state":"old","t":1700000001}"#],
     );
-    for (options, expected) in [("--by event-time", "1new"), ("", "1old"), ("--by event-time", "1new")] {
+    for (options, expected) in [
+        ("--by event-time", "1new"),
+        ("", "1new"),
+        ("--by time", "1old"),
+        ("", "1old"),
+        ("--by event-time", "1new"),
+    ] {
         dir.run(&format!("{LOAD} {options}")).success();
         assert_eq!(states(&dir), expected);
     }
@@ -707,4 +713,15 @@ fn a_repeat_of_a_deleted_row_and_a_row_of_csv_are_explained() {
     assert_says(&done, "row 1 was loaded before and then deleted");
     assert_says(&done, "send CSV files with --csv");
     assert_eq!(states(&dir), "");
+}
+
+#[test]
+fn the_time_of_another_order_does_not_make_a_correction_outdated() {
+    for options in ["", "--key-field id"] {
+        let dir = TestDir::new();
+        let lines = [r#"{"id":1,"t":1700000005}"#, r#"{"id":2,"t":1700000001}"#, r#"{"id":1,"state":"b"}"#];
+        send(&dir, &format!("orders --event-time t {options}"), &lines);
+        dir.run(&format!("{LOAD} --by event-time")).success();
+        assert_eq!(states(&dir), "1b 2");
+    }
 }

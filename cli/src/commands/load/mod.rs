@@ -42,7 +42,14 @@ const SHUTDOWN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(mut args: args::Load, status: Status) -> Result<Exit> {
     let filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
-    if !args.decimal_comma && !args.from_start && table(&args, filter.as_ref())?.had_comma() {
+    let last = table(&args, filter.as_ref())?.saved().unwrap_or_default();
+    if last.had_event_times && args.by.is_none() {
+        status.tell(
+            "going on with --by event-time, as the last run; --by time would read all records without it",
+        );
+        args.by = Some(args::By::EventTime);
+    }
+    if last.had_comma && !args.decimal_comma && !args.from_start {
         status.tell(
             "going on with --decimal-comma, as the last run; --from-start would read all records without it",
         );

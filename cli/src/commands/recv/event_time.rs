@@ -57,7 +57,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
     }
     args.without_event_time = Some(format!("not header.event-time exists{}", and(args.filter.as_ref())));
     args.filter = Some(filter(since, until, args.filter.as_ref())?);
-    args.by = Some(By::Time);
+    (args.by, args.events_until) = (Some(By::Time), until);
     Ok(args)
 }
 

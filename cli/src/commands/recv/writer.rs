@@ -85,7 +85,13 @@ impl Writer {
                 path.display()
             );
             ensure!(!args.current, "{text}: leave out --position");
-            status.warn(format_args!("{text}: from now on it is one for runs without --output"));
+            ensure!(
+                args.exec.is_none() && args.filter.is_none(),
+                "{text}: give each command a position file of its own"
+            );
+            status.warn(format_args!(
+                "{text}. This run takes it over, so that later ones with --output are refused"
+            ));
         }
         let begins_at_end = args.start.place().is_none() && args.until.is_none();
         let passed_over =

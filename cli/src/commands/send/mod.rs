@@ -279,7 +279,10 @@ async fn complete(
             bail!("{error:#}. {} durable, but the place for the next run may not be saved", sending.sent());
         }
     }
-    status.say(format_args!("{}: durable", sending.sent()));
+    match sending.is_backfill() {
+        true => status.tell(format_args!("{} added", sending.sent())),
+        false => status.say(format_args!("{}: durable", sending.sent())),
+    }
     if let Some(error) = sending.take_acks_error() {
         return Err(error);
     }

@@ -69,7 +69,7 @@ impl NamedFields {
         }
         if self.is_field && key.is_some_and(|key| key.trim_ascii() != key) && is_first("padded") {
             self.status.warn(format_args!(
-                "{file}, {} {line}: the {name} begins or ends with a space: it is sent so, and is another key than without it",
+                "{file}, {} {line}: the {name} begins or ends with a space: it is sent so, and is another key than without it (`netchan load` trims it)",
                 self.word
             ));
         }

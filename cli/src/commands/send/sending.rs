@@ -70,6 +70,8 @@ pub(super) struct Sending {
     status: Status,
     /// Records of the input are gone, and were not sent.
     has_lost: bool,
+    /// Some files were rotated before the first run of their log.
+    has_backlog: bool,
     /// Files are sent one after the other.
     is_in_order: bool,
     /// The senders whose records a later file has not waited for yet.
@@ -150,6 +152,7 @@ impl Sending {
             progress,
             status,
             has_lost: false,
+            has_backlog: begins.iter().any(|begin| begin.rotated_from.is_some()),
             is_in_order: !args.follow,
             unflushed: BTreeSet::new(),
         };
@@ -225,6 +228,11 @@ impl Sending {
     /// Returns true if this run has sent no record.
     pub(super) fn is_empty(&self) -> bool {
         self.sent == 0
+    }
+
+    /// Returns whether this run has sent records, and was given files that the first run of their log had left out.
+    pub(super) fn is_backfill(&self) -> bool {
+        self.has_backlog && self.sent > 0
     }
 
     /// `3 lines`: the records that were sent.

@@ -61,7 +61,7 @@ fn is_near(one: &str, other: &str) -> bool {
     let (own, others) = (words(one), words(other));
     let differing: Vec<_> = own.iter().zip(&others).filter(|(own, other)| own != other).collect();
     let is_slip = |one: &str, other: &str| {
-        one.len().min(other.len()) >= MIN_WORD
+        one.len().max(other.len()) >= MIN_WORD
             && !one.chars().chain(other.chars()).any(char::is_numeric)
             && strsim::osa_distance(one, other) == 1
     };
@@ -80,7 +80,9 @@ mod tests {
 
     #[test]
     fn names_of_a_series_are_no_misspellings() {
-        for (one, other) in [("orders", "ordres"), ("shop/orders", "shop/order"), ("a/b", "A.b")] {
+        for (one, other) in
+            [("orders", "ordres"), ("shop/orders", "shop/order"), ("a/b", "A.b"), ("tmp/a", "temp/a")]
+        {
             assert!(is_near(one, other), "{one} {other}");
         }
         for (one, other) in [("x", "x"), ("node1", "node2"), ("rack-a", "rack-b"), ("orders", "orders/new")] {

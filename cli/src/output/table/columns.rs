@@ -142,7 +142,7 @@ impl Columns {
                         "has a point that may be the decimal sign or not, under --decimal-comma: write a comma in its place if it is, and otherwise leave it out"
                     }
                     Some(_) if text.contains(',') => {
-                        "has a comma: if that is the decimal sign, run again with --decimal-comma, which then holds for the whole channel"
+                        "has a comma: if that is the decimal sign, end this command and run it again with --decimal-comma, which then holds for the whole channel"
                     }
                     _ => "is no number",
                 };

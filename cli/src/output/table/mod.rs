@@ -97,11 +97,9 @@ impl Table {
         Ok(saved)
     }
 
-    /// Returns whether the last run for these channels is known to have had `--decimal-comma`.
-    pub(crate) fn had_comma(&self) -> bool {
-        let saved =
-            self.connect(OpenFlags::empty()).and_then(|connection| self.source.read(&connection, &self.name));
-        saved.is_ok_and(|saved| saved.had_comma)
+    /// What earlier runs have saved, if the database can be read.
+    pub(crate) fn saved(&self) -> Option<Saved> {
+        self.source.read(&self.connect(OpenFlags::empty()).ok()?, &self.name).ok()
     }
 
     /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
@@ -114,7 +112,7 @@ impl Table {
         {
             ensure!(
                 !has_rows(connection, &self.name)?,
-                "the table {} was loaded with {key}: give that again, or choose another table with --table. --from-start would add rows by the new field",
+                "the table {} was loaded with {key}: give that again, or choose another table with --table. If that field was wrong, drop the table: it is then loaded anew",
                 self.name
             );
         }

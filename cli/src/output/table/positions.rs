@@ -34,7 +34,9 @@ pub(crate) struct Saved {
     /// A later run has had another clock or decimal sign, so that the records must be read again.
     pub(crate) is_outdated: bool,
     /// The last run had `--decimal-comma`.
-    pub(super) had_comma: bool,
+    pub(crate) had_comma: bool,
+    /// It had `--by event-time`.
+    pub(crate) had_event_times: bool,
     /// Somebody has deleted all rows that were loaded.
     pub(crate) is_emptied: bool,
 }
@@ -113,6 +115,7 @@ impl Source {
             let has_same_selection = selection(&options) == selection(&self.options);
             if has_same_selection {
                 saved.had_comma = options.ends_with(DECIMAL_COMMA);
+                saved.had_event_times = options.trim_end_matches(DECIMAL_COMMA).ends_with(BY_EVENT_TIME);
             }
             if options != self.options {
                 saved.is_outdated |= saved.own.get(&channel).is_some() && has_same_selection;

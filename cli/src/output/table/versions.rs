@@ -7,6 +7,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 use super::row::{Row, is_same_name};
 use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
+use crate::input::TIME_INHERITED;
 
 /// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;
@@ -70,7 +71,10 @@ impl Version {
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
             time: record.timestamp.0,
-            event_time: record.event_time().map(|time| time.0),
+            event_time: record
+                .event_time()
+                .filter(|_| record.headers().get(TIME_INHERITED).is_none())
+                .map(|time| time.0),
         }
     }
 

@@ -99,3 +99,13 @@ fn a_position_file_that_is_deleted_under_a_receiver_is_named() {
     dir.run_with_stdin("send x", b"2\n").success();
     receiver.wait_for_line("at was deleted, and is created again");
 }
+
+#[test]
+fn an_alert_does_not_take_over_the_position_of_an_output() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let history = "recv x --from earliest --no-follow --position at --output all";
+    dir.run(history).success();
+    assert_says(&dir.run("recv x --no-follow --position at --exec true").code(1).stderr, &["of its own"]);
+    dir.run(history).success();
+}
