@@ -49,7 +49,8 @@ Examples:
   netchan load sales shop.db --key-field id --table berlin --filter \"json.shop == 'Berlin'\"
   netchan load sales shop.db --key-field id --by event-time   # the newest event of an ID wins
   netchan load sales shop.db --key-field id --from-start      # brings back deleted rows
-  netchan load sales shop.db --key-field id --decimal-comma";
+  netchan load sales shop.db --key-field id --decimal-comma
+  netchan load sales shop.db --key-field id --decimal-point";
 
 /// Load a channel's JSON records into a SQLite table, one row for each ID
 ///
@@ -82,14 +83,17 @@ pub(crate) struct Load {
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
     ///
-    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without a time of its own replaces those that were sent before it, and takes over their time. Later runs keep the option, unless they have `--by time`.
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without a time of its own, or with one over a day in the future, replaces those that were sent before it, and takes over their time. Later runs keep the option, unless they have `--by time`.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
     ///
-    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs keep the option, unless they have --from-start.
+    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs keep the option, unless they have --decimal-point.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
+    /// Drop the --decimal-comma of earlier runs
+    #[arg(long, conflicts_with = "decimal_comma", hide_short_help = true)]
+    pub(crate) decimal_point: bool,
     /// Begin with the first record again, so that deleted rows come back and new columns are filled
     ///
     /// Each field of a record is written again, also where you have edited its column. Such rows are named, and count as changed.

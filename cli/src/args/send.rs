@@ -243,10 +243,10 @@ pub(crate) struct Send {
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
     /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
-    /// field, has null or "" there, or is no JSON, gets the time of the line before (if that is in 1970 or the future, the last plausible one) and the header time-inherited; one with another value there is invalid, unless --allow-bad-time is given.
+    /// field, has null or "" there, or is no JSON, gets the time of the line before (the last one that is neither in 1970 nor in the future, if there is any) and the header time-inherited; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,
-    /// +0200, CET, Europe/Berlin), or else as local time. A date without a year is the latest one that is not in the future. A line without a time, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
+    /// +0200, CET, Europe/Berlin), or else as local time; always so if FORMAT ends with a space. A date without a year is the latest one that is not in the future. A line without a time, as in a stack trace, gets the time of the line before. So does an indented line that quotes a time in the future, or from over two hours before. The command names the
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,

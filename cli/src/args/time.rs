@@ -58,9 +58,11 @@ impl TimeUnit {
         if let Some(time) = self.number(&value) {
             return Ok(Timestamp(time));
         }
+        let has_year = value.trim_start().bytes().take_while(u8::is_ascii_digit).count() >= 4;
         match parse(&value) {
             // A number has the unit that the user named.
-            Ok(When::At(time)) if !value.bytes().all(|byte| byte.is_ascii_digit()) => Ok(time),
+            // `10:30` and `today` would get the day of sending.
+            Ok(When::At(time)) if has_year && !value.bytes().all(|byte| byte.is_ascii_digit()) => Ok(time),
             _ => Err(match self.better_unit(&value) {
                 Some((unit, suffix)) => {
                     format!("{field}: {value} looks like {unit}: use `--event-time '{field}{{{suffix}}}'`")

@@ -26,6 +26,8 @@ pub(crate) struct TimeFormat {
     fraction: Option<Fraction>,
     /// A zone is last. It may have more forms than jiff reads.
     has_zone: bool,
+    /// It ends with a space, after which comes the message, and no zone.
+    is_local: bool,
     shape: Vec<Part>,
 }
 
@@ -76,7 +78,7 @@ impl TimeFormat {
     /// # Errors
     /// Says what is wrong.
     pub(crate) fn new(text: &str) -> Result<TimeFormat, String> {
-        let text = text.trim();
+        let (text, is_local) = (text.trim(), text.ends_with(' '));
         // People write a Z for that of the text, which is not local time.
         let zone = ["%z", "%:z", "%Z", "Z"].into_iter().find_map(|zone| text.strip_suffix(zone));
         let whole = zone.unwrap_or(text).trim_end();
@@ -84,7 +86,7 @@ impl TimeFormat {
         let mut shape = Vec::new();
         add_parts(&mut shape, format.as_bytes());
         let (text, format) = (text.to_owned(), format.to_owned());
-        let format = TimeFormat { text, format, fraction, has_zone: zone.is_some(), shape };
+        let format = TimeFormat { text, format, fraction, has_zone: zone.is_some(), is_local, shape };
         if format.shape.is_empty() {
             return Err(
                 "a format of times begins with a number, a name or a text, as '%Y-%m-%d %H:%M:%S' does"
@@ -195,6 +197,7 @@ impl TimeFormat {
             }
         }
         if !self.has_zone {
+            let text = if self.is_local { &[] } else { text };
             return Some((Zone::after(text, local), nanos));
         }
         Some((Zone::at_start(text.trim_ascii_start(), local)?, nanos))

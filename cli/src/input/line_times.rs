@@ -150,7 +150,7 @@ impl LineTimes {
         self.first_line.iter_mut().for_each(|(_, has_matched)| *has_matched = false);
         self.last = before.split(|byte| *byte == b'\n').fold(None, |last, line| match self.is_rest(line) {
             true if last.is_some() => last,
-            _ => self.find(line).ok().flatten().or(last),
+            _ => self.find(line).ok().flatten().filter(|time| self.is_handed_on(*time)).or(last),
         });
         self.run = 0;
     }
@@ -205,7 +205,7 @@ impl LineTimes {
                 if known.has_zone() && self.has_lacked_zone && !std::mem::replace(&mut self.has_doubted, true)
                 {
                     self.warning = Some(format!(
-                        "the word after the time is read as its zone, though earlier lines had none: the event time is {}",
+                        "the word after the time is read as its zone, though earlier lines had none: the event time is {}. Later such lines are not named. A space at the end of the format prevents this",
                         time::rfc3339(time)
                     ));
                 }
@@ -220,8 +220,8 @@ impl LineTimes {
                      a variable such as TZ=America/Chicago"
                 ));
             }
-            let is_in_text = matches!(self.place, Place::InText { .. });
-            if is_in_text && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
+            if matches!(self.place, Place::InText { .. })
+                && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
             {
                 self.warning.get_or_insert_with(|| {
                     let advice = if self.first_line.is_some() {
@@ -232,9 +232,7 @@ impl LineTimes {
                     format!("the event time goes back to {}{advice}", time::rfc3339(time))
                 });
             }
-            // The lines of a stack trace stay with their entry, but one reading's wrong clock is not to spoil the next.
-            if is_in_text || !self.has_warned() || is_plausible(time) || !self.last.is_some_and(is_plausible)
-            {
+            if self.is_handed_on(time) {
                 self.last = Some(time);
             }
             self.run = 0;
@@ -295,9 +293,14 @@ impl LineTimes {
         self.run > 0 && self.last.is_some() && matches!(self.place, Place::Field { .. })
     }
 
-    /// Returns whether a time has been called doubtful.
-    fn has_warned(&self) -> bool {
-        self.has_doubted || self.latest == Timestamp(i64::MAX)
+    /// Returns whether later lines without a time get this one. The lines of a stack trace stay with their entry, but one reading's wrong clock is not
+    /// to spoil the next.
+    #[inline]
+    fn is_handed_on(&self, time: Timestamp) -> bool {
+        // `latest` spares a look at the clock, until a time was in the future.
+        let is_known =
+            time <= self.latest && self.latest != Timestamp(i64::MAX) && !YEAR_1970.contains(&time.0);
+        matches!(self.place, Place::InText { .. }) || is_known || is_plausible(time)
     }
 
     fn set_headers(&mut self, time: Timestamp, others: &[u8]) {
@@ -336,6 +339,11 @@ impl LineTimes {
                     *unindented = time;
                 } else if !line[..at].trim_ascii().is_empty() && time.zip(*unindented).is_some_and(is_far) {
                     return Ok(None);
+                } else if unindented.is_none()
+                    && line[..at].contains(&b'\n')
+                    && !std::mem::replace(&mut self.has_doubted, true)
+                {
+                    self.warning = Some("its first line has no time in this format, so that of a later line is taken, which may only be quoted".into());
                 }
                 return Ok(time);
             }
@@ -394,16 +402,18 @@ mod tests {
         let mut times = LineTimes::in_field(path, unit);
         for (line, second) in [
             ("starting", None),
-            ("{\"at\":{\"s\":1}}", Some(1)),
+            ("{\"at\":{\"s\":1767225601}}", Some(1)),
             ("panicked at main.rs:7", Some(1)),
             ("{\"level\":\"info\"}", Some(1)),
-            ("{\"at\":{\"s\":\"1970-01-01T00:00:02Z\"}}", Some(2)),
+            ("{\"at\":{\"s\":\"2026-01-01T00:00:02Z\"}}", Some(2)),
         ] {
-            let expected = second.map(|second| Timestamp(second * 1_000_000_000));
+            let expected = second.map(|second| Timestamp((1_767_225_600 + second) * 1_000_000_000));
             assert_eq!(times.next(line.as_bytes()).unwrap(), expected, "{line}");
         }
         assert_eq!(times.counts(), Counts { own: 2, before: 2, none: 1 });
-        assert!(times.next(b"{\"at\":{\"s\":\"soon\"}}").is_err());
+        for time in ["soon", "today", "10:30"] {
+            assert!(times.next(format!(r#"{{"at":{{"s":"{time}"}}}}"#).as_bytes()).is_err(), "{time}");
+        }
     }
 
     #[test]
@@ -415,9 +425,30 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_after_nul_bytes_has_its_own_time() {
+        let split = Split::Before(regex::bytes::Regex::new("^2").unwrap().into());
+        let mut times = times("%Y-%m-%d %H:%M:%S").split_by(&split);
+        assert!(
+            times.next(b"2026-01-01 00:00:01 a").unwrap()
+                < times.next(b"\0\x002026-01-01 00:00:02 b").unwrap()
+        );
+    }
+
+    #[test]
+    fn no_zone_follows_a_format_that_ends_with_a_space() {
+        let mut times = times("%Y-%m-%d %H:%M:%S ");
+        for rest in ["a", "EST b", "-1000 EUR"] {
+            let time = times.next(format!("2026-01-01 00:00:00 {rest}").as_bytes()).unwrap();
+            assert_eq!(time, Some(Timestamp(1_767_225_600_000_000_000)), "{rest}");
+        }
+    }
+
+    #[test]
     fn a_reading_without_a_time_gets_none_from_a_wrong_clock() {
         let Ok(EventTime::Field(path, unit)) = "t".parse() else { panic!() };
         let mut times = LineTimes::in_field(path, unit);
+        times.next(br#"{"t":5}"#).unwrap();
+        assert_eq!(times.next(b"{}").unwrap(), None);
         let good = times.next(br#"{"t":1767225600}"#).unwrap();
         for wrong in [r#"{"t":5}"#, r#"{"t":4102444800}"#] {
             assert_ne!(times.next(wrong.as_bytes()).unwrap(), good);

@@ -151,7 +151,12 @@ impl FirstLine {
     /// Returns whether the first line of a record matches.
     pub(crate) fn begins(&self, record: &[u8]) -> bool {
         let line = &record[..memchr::memchr(b'\n', record).unwrap_or(record.len())];
-        self.0.is_match(line.strip_suffix(b"\r").unwrap_or(line))
+        self.is_first(line.strip_suffix(b"\r").unwrap_or(line))
+    }
+
+    /// A crash may leave NUL bytes before a line.
+    fn is_first(&self, line: &[u8]) -> bool {
+        self.0.is_match(after_nuls(line))
     }
 
     /// Returns whether a line that matches may cease to when it grows.
@@ -408,8 +413,7 @@ impl<R: Read> Splitter<R> {
     /// Whether the line is the first of another record than the one that began at `record`.
     fn begins_record(&self, record: usize, line: usize, line_end: usize) -> bool {
         let Split::Before(first) = &self.split else { return false };
-        let text = after_nuls(&self.buffer[line..line_end]);
-        line > record && (line_end - record > MAX_MULTILINE || first.0.is_match(text))
+        line > record && (line_end - record > MAX_MULTILINE || first.is_first(&self.buffer[line..line_end]))
     }
 
     /// Searches the buffer from its start again.

@@ -1,15 +1,11 @@
 //! Status lines for the events of a connection, and for missing records.
 
-use netchan::{Durability, Error, ErrorKind, Event, Record, Timestamp};
+use netchan::{Durability, Error, ErrorKind, Event};
 
-use crate::args::time::{self, in_message};
 use crate::exit::Exit;
-use crate::input::{AFTER_LOSS, LOST_SINCE};
 use crate::terminal::hints::at_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
-
-const SECOND: i64 = 1_000_000_000;
 
 /// Prints an event of the connection to `target`, as the user named it.
 pub(crate) fn print(event: &Event, target: &str, status: Status) {
@@ -96,30 +92,4 @@ pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Resul
     };
     status.warn_often(kind, at_node(error.to_string(), target));
     Ok(exit)
-}
-
-/// Says so if the sender of a record in `channel` has reported a loss before it, and returns whether it has.
-#[inline]
-pub(crate) fn print_loss(record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
-    let Some(file) = record.headers().get(AFTER_LOSS) else { return false };
-    let (channel, file) = (channel(), String::from_utf8_lossy(file));
-    let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
-    let since =
-        record.headers().get(LOST_SINCE).and_then(|time| std::str::from_utf8(time).ok()?.parse().ok());
-    let since = since.and_then(time::from_jiff);
-    let until = record
-        .event_time()
-        .filter(|time| since < Some(*time) && *time < record.timestamp)
-        .unwrap_or(record.timestamp);
-    let since = since.map(|time| format!("after about {} and ", in_seconds(time))).unwrap_or_default();
-    status.warn_often(
-        "loss",
-        format_args!(
-            "{channel}: its sender has warned that lines of {file} may be missing before offset {} (written {since}before {}). \
-             This warning stays if they are added later",
-            record.offset,
-            in_seconds(until)
-        ),
-    );
-    true
 }

@@ -245,6 +245,9 @@ fn a_decimal_comma_is_read_only_if_it_is_announced() {
     send(&dir, "orders", &[r#"{"id":"z","n":"7,5"}"#]);
     assert_says(&dir.run(LOAD).success(), "going on with --decimal-comma");
     assert!(numbers().ends_with(" 7.5"));
+    assert_says(&dir.run(&format!("{LOAD} --from-start")).success(), "going on with --decimal-comma");
+    send(&dir, "orders", &[r#"{"id":"zz","n":"8,5"}"#]);
+    assert_says(&dir.run(&format!("{LOAD} --decimal-point")).success(), "has a comma");
     assert_says(&dir.run(&format!("{LOAD} --filter json.m>0")).success(), "no record matched");
 }
 
@@ -724,4 +727,27 @@ fn the_time_of_another_order_does_not_make_a_correction_outdated() {
         dir.run(&format!("{LOAD} --by event-time")).success();
         assert_eq!(states(&dir), "1b 2");
     }
+}
+
+#[test]
+fn a_version_with_a_time_in_the_future_or_none_can_be_corrected_for_good() {
+    let dir = TestDir::new();
+    let old = [r#"{"id":1}"#, r#"{"id":2,"t":4102444800}"#];
+    let new = [r#"{"id":1,"state":"b","t":1700000000}"#, r#"{"id":2,"state":"b","t":1700000000}"#];
+    for lines in [old, new, old] {
+        send(&dir, "orders --event-time t", &lines);
+    }
+    dir.run(&format!("{LOAD} --by event-time")).success();
+    assert_eq!(states(&dir), "1b 2b");
+}
+
+#[test]
+fn a_pattern_gets_no_decimal_comma_from_one_of_its_channels() {
+    let dir = TestDir::new();
+    let load = |words: &str| dir.run(&format!("load {words} shop.db --key-field id --table orders"));
+    for (channel, options) in [("k/us", ""), ("k/de", "--decimal-comma")] {
+        send(&dir, channel, &[r#"{"id":1}"#]);
+        load(&format!("{channel} {options}")).success();
+    }
+    assert_says(&load("k/*").code(1), "only some of these channels");
 }

@@ -42,26 +42,18 @@ const SHUTDOWN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(mut args: args::Load, status: Status) -> Result<Exit> {
     let filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
-    let last = table(&args, filter.as_ref())?.saved().unwrap_or_default();
-    if last.had_event_times && args.by.is_none() {
-        status.tell(
-            "going on with --by event-time, as the last run; --by time would read all records without it",
-        );
-        args.by = Some(args::By::EventTime);
-    }
-    if last.had_comma && !args.decimal_comma && !args.from_start {
-        status.tell(
-            "going on with --decimal-comma, as the last run; --from-start would read all records without it",
-        );
-        args.decimal_comma = true;
-    }
-    let table = table(&args, filter.as_ref())?;
     if args.wait.is_none() && !args.follow {
         existing::require(&args.home, &args.target)?;
     }
+    let (given, mut stop) = (table(&args, filter.as_ref())?, Stop::listen()?);
+    match unlocked(&given, &mut stop, status, || given.saved()).await {
+        Ok(last) => keep_options(&mut args, &last, status)?,
+        Err(error) => return error.downcast().map(|Stopped(exit)| exit),
+    }
+    let table = table(&args, filter.as_ref())?;
     let mut loading = Loading {
         report: Report::new(&args.target, &table, status),
-        stop: Stop::listen()?,
+        stop,
         exit: Exit::Done,
         args: &args,
         table: &table,
@@ -77,6 +69,23 @@ pub(crate) async fn run(mut args: args::Load, status: Status) -> Result<Exit> {
         Err(error) => error.downcast().map(|Stopped(exit)| exit),
         Ok(()) => Ok(loading.exit),
     }
+}
+
+/// Adds the options of the `last` run without which rows would be rewritten or rejected.
+fn keep_options(args: &mut args::Load, last: &Saved, status: Status) -> Result<()> {
+    if args.by.is_none() && last.had(BY_EVENT_TIME)? {
+        status.tell(
+            "going on with --by event-time, as the last run; --by time would read all records without it",
+        );
+        args.by = Some(args::By::EventTime);
+    }
+    if !args.decimal_comma && !args.decimal_point && last.had(DECIMAL_COMMA)? {
+        status.tell(
+            "going on with --decimal-comma, as the last run; --decimal-point would read all records without it",
+        );
+        args.decimal_comma = true;
+    }
+    Ok(())
 }
 
 fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
@@ -188,7 +197,7 @@ impl Loading<'_> {
                 Err(error)
                     if may_wait && error.downcast_ref().map(Error::kind) == Some(ErrorKind::NoChannel) =>
                 {
-                    self.pause().await?
+                    pause(&mut self.stop).await?
                 }
                 Err(error) => return Err(error),
             }
@@ -371,32 +380,41 @@ impl Loading<'_> {
         })
     }
 
-    /// Repeats an attempt for as long as another program has the database locked.
-    async fn unlocked<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-        let path = self.table.database.display();
-        let (mut report_at, mut was_reported) = (Instant::now() + SLOW_LOCK, false);
-        loop {
-            match attempt() {
-                Err(error) if is_locked(&error) => self.pause().await?,
-                done => {
-                    if was_reported && done.is_ok() {
-                        self.status.tell(format_args!("{path} is no longer locked"));
-                    }
-                    return done.map_err(without_code).with_context(|| format!("cannot load into {path}"));
+    async fn unlocked<T>(&mut self, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        unlocked(self.table, &mut self.stop, self.status, attempt).await
+    }
+}
+
+/// Repeats an attempt for as long as another program has the database locked.
+async fn unlocked<T>(
+    table: &Table,
+    stop: &mut Stop,
+    status: Status,
+    mut attempt: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    let path = table.database.display();
+    let (mut report_at, mut was_reported) = (Instant::now() + SLOW_LOCK, false);
+    loop {
+        match attempt() {
+            Err(error) if is_locked(&error) => pause(stop).await?,
+            done => {
+                if was_reported && done.is_ok() {
+                    status.tell(format_args!("{path} is no longer locked"));
                 }
+                return done.map_err(without_code).with_context(|| format!("cannot load into {path}"));
             }
-            if Instant::now() >= report_at {
-                self.status.warn(format_args!("another program has {path} locked: waiting for it"));
-                (report_at, was_reported) = (Instant::now() + REPORT_INTERVAL, true);
-            }
+        }
+        if Instant::now() >= report_at {
+            status.warn(format_args!("another program has {path} locked: waiting for it"));
+            (report_at, was_reported) = (Instant::now() + REPORT_INTERVAL, true);
         }
     }
+}
 
-    async fn pause(&mut self) -> Result<()> {
-        tokio::select! {
-            exit = self.stop.wait() => bail!(Stopped(exit)),
-            () = sleep(PAUSE) => Ok(()),
-        }
+async fn pause(stop: &mut Stop) -> Result<()> {
+    tokio::select! {
+        exit = stop.wait() => bail!(Stopped(exit)),
+        () = sleep(PAUSE) => Ok(()),
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use netchan::{ChannelName, Received};
 
 use crate::args::By;
-use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
-use crate::terminal::events::print_loss;
+use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat, own_time};
 use crate::terminal::hints::at_node;
+use crate::terminal::loss::Loss;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
@@ -109,7 +109,7 @@ impl<'a> Report<'a> {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
-            print_loss(record, || channel.to_string(), status);
+            Loss::before(record).inspect(|loss| loss.print(channel.as_str(), status));
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && record.event_time().is_none() {
                 self.expects_times = false;
                 status.warn(format_args!(
@@ -143,7 +143,11 @@ impl<'a> Report<'a> {
                     } else {
                         format!("; changed: {}", fields.join(", "))
                     };
-                    status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
+                    let text = format!("{}: row {id} is replaced{changed}", place());
+                    match self.table.by == By::EventTime && own_time(record).is_none() {
+                        true => status.warn_often("untimed", format_args!("{text}. The record has no time of its own, or one in the future, and counts as newer since it was sent later")),
+                        false => status.tell_often("replaced", text),
+                    }
                 }
                 Outcome::Taken(id, Change::Reverted(fields)) => {
                     self.replaced += 1;
@@ -164,7 +168,11 @@ impl<'a> Report<'a> {
                     ));
                 }
                 Outcome::Taken(id, Change::Older(by)) => {
-                    let clock = if by == By::EventTime { "has a later event time" } else { "was sent later" };
+                    let clock = if by == By::EventTime {
+                        "has a later event time (a correction needs a later one still)"
+                    } else {
+                        "was sent later"
+                    };
                     self.outdated += 1;
                     status.tell_often(
                         "outdated",

@@ -37,8 +37,8 @@ pub(super) enum Fields {
     Unknown,
     /// It compares only numbers, and the records have them.
     Numbers,
-    /// A record has one of them in another spelling.
-    Misspelt,
+    /// It compares nothing in any of them, for a reason that was named.
+    Unfit,
 }
 
 /// Says what the command line expects and the latest records lack. Waits for a first record until the `end`.
@@ -86,7 +86,7 @@ pub(super) async fn mention(
         }
     }
     let fields = match &latest {
-        all if all.iter().any(|(_, record)| !names.misspelt(record).is_empty()) => Fields::Misspelt,
+        all if all.iter().all(|(_, record)| names.cannot_compare(record)) => Fields::Unfit,
         all if all.iter().all(|(_, record)| names.finds_numbers_in(record)) => Fields::Numbers,
         _ => Fields::Unknown,
     };

@@ -96,6 +96,13 @@ impl Names {
         self.terms.iter().filter_map(hint).collect()
     }
 
+    /// Returns whether the filter only compares with limits, and each of them has a [hint](Self::hints) for this record.
+    pub(super) fn cannot_compare(&self, record: &Record) -> bool {
+        let json = json_of(record);
+        let is_unfit = |term: &Term| term.test.bound().is_some() && self.hint(term, record, &json).is_some();
+        !self.terms.is_empty() && self.terms.iter().all(is_unfit)
+    }
+
     /// The hints about fields of the filter that the record has in another spelling.
     pub(super) fn misspelt(&self, record: &Record) -> Vec<String> {
         let json = json_of(record);

@@ -329,8 +329,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         latest::mention_event_times(&node, args, receiving.is_empty(), status).await;
     }
     // A check is not to pass over a sensor that has never sent, nor over all for a typo.
-    let lacks_value =
-        lacks_value || args.current && receiving.is_empty() && fields == latest::Fields::Misspelt;
+    let lacks_value = lacks_value || args.current && receiving.is_empty() && fields == latest::Fields::Unfit;
     let exit = receiving.exit().max(if lacks_value && args.no_follow { Exit::Gap } else { Exit::Done });
     let is_sealed = args.until.is_none() && receiving.is_after_last_record();
     if receiving.is_empty() && ended.is_ok() && is_first_run && (args.no_follow || is_sealed) {

@@ -141,7 +141,9 @@ pub(super) async fn restored(senders: OpenLogs) -> Option<&'static str> {
     for sender in senders.now().iter().filter(|sender| sender.is_closed()) {
         match sender.close().await.map_err(|error| error.kind()) {
             Err(ErrorKind::Config) => {
-                return Some("its node was restored from a backup or lost power: starting again");
+                return Some(
+                    "its node was restored from a backup or lost power: looking for the lines that it lacks",
+                );
             }
             Err(ErrorKind::OtherLog) => {
                 return Some(

@@ -1,12 +1,17 @@
 //! Refuses a plain `send` of lines that `--follow` has sent to the same channel: a warning would come too late.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
+use tokio::time::timeout;
 
 use super::logs::{MAX_TAILS, saved_place, split};
 use super::sender::{Channel, ChannelSender};
 use crate::input::follow::SentLog;
+
+/// How long the node has to say that the channel is another one.
+const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// Waits for the node only if a file was followed.
 ///
@@ -28,7 +33,12 @@ pub(super) async fn check(files: &[&Path], channel: Channel<'_>, sender: &Channe
         }
         for list in lists.iter().filter(|list| list.start_of(&path, &split(args)).is_some()) {
             // The channel may have been deleted since.
-            if args.partitions.is_none() && channel.id(sender).await? == list.channel {
+            let is_it = async || {
+                timeout(ANSWER_TIME, channel.id(sender))
+                    .await
+                    .map_or(Ok(true), |id| id.map(|id| id == list.channel))
+            };
+            if args.partitions.is_none() && is_it().await? {
                 return refuse(&path, channel);
             }
         }

@@ -292,14 +292,15 @@ impl Columns {
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
                 && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
             let is_in = |words: &[&str], text: &str| words.iter().any(|word| text.eq_ignore_ascii_case(word));
-            // As in `Total EUR` and `VAT 19%`.
+            // As in `Total EUR`.
             let has_unit = key.trim().rsplit_once(' ').is_some_and(|(words, unit)| {
                 is_total(words) && !unit.contains(|c: char| c.is_lowercase() || c.is_numeric())
-                    || is_in(&TAXES, words) && unit.ends_with('%')
             });
-            let is_subtotal =
-                (has_unit || is_in(&SUBTOTALS, first_word(key)) || is_in(&AVERAGES, key.trim()))
-                    && fields.iter().any(|field| field.trim().is_empty());
+            let is_subtotal = (has_unit
+                || is_in(&TAXES, first_word(key)) && key.contains('%')
+                || is_in(&SUBTOTALS, first_word(key))
+                || is_in(&AVERAGES, key.trim().trim_end_matches(':')))
+                && fields.iter().any(|field| field.trim().is_empty());
             is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };
         self.key.and_then(|at| fields.get(at)).is_some_and(is_it)

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use netchan::{ChannelPositions, Offset, Position, Received};
+use netchan::{ChannelPositions, Offset, Position, Received, Timestamp};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
@@ -35,10 +35,13 @@ pub(crate) use self::versions::Change;
 use self::versions::Versions;
 use crate::args::By;
 use crate::args::field_path::FieldPath;
-use crate::input::MAY_REPEAT;
+use crate::input::{MAY_REPEAT, TIME_INHERITED};
 
 /// How long one attempt waits for a lock on the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Nanoseconds by which the time of a change may be after that of its sending: a day, for wrong time zones.
+const MAX_AHEAD: i64 = 86_400_000_000_000;
 
 /// The header that names the file of a record.
 const FILE: &str = "file";
@@ -87,19 +90,23 @@ impl Table {
             && has_rows(&transaction, &self.versions())?
             && !has_rows(&transaction, &self.name)?;
         self.check_key(&transaction, &saved)?;
-        ensure!(
-            self.has_decimal_comma || self.rewrites || !saved.had_comma,
-            "the last run had --decimal-comma: give that again. To read all records without it, so that 2.500 is 2.5, add --from-start"
-        );
         if is_sure {
             transaction.commit()?;
         }
         Ok(saved)
     }
 
-    /// What earlier runs have saved, if the database can be read.
-    pub(crate) fn saved(&self) -> Option<Saved> {
-        self.source.read(&self.connect(OpenFlags::empty()).ok()?, &self.name).ok()
+    /// What earlier runs have saved. Creates nothing.
+    ///
+    /// # Errors
+    /// The database cannot be read, or [is locked](is_locked).
+    pub(crate) fn saved(&self) -> Result<Saved> {
+        match self.database.exists().then(|| self.connect(OpenFlags::empty())).transpose()? {
+            Some(connection) if connection.table_exists(None::<&str>, positions::TABLE)? => {
+                self.source.read(&connection, &self.name)
+            }
+            _ => Ok(Saved::default()),
+        }
     }
 
     /// Refuses another field than the one that rows of these channels were loaded by: the table would have them twice.
@@ -313,6 +320,12 @@ fn header(record: &netchan::Record, name: &str) -> Option<String> {
 /// Returns whether a record is of a file that is sent again.
 pub(crate) fn may_repeat(record: &netchan::Record) -> bool {
     record.headers().any(|(name, _)| name == MAY_REPEAT)
+}
+
+/// The event time of a record, unless it is only that of an earlier line, or far ahead: no correction could replace that.
+pub(crate) fn own_time(record: &netchan::Record) -> Option<Timestamp> {
+    let latest = record.timestamp.plus_nanos(MAX_AHEAD);
+    record.event_time().filter(|time| *time <= latest && record.headers().get(TIME_INHERITED).is_none())
 }
 
 /// The file that a record was read from, if its sender has said so.

@@ -1,6 +1,8 @@
 //! The table `netchan_positions`: how far each channel is loaded into each table.
 
-use anyhow::{Context, Result};
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
 use netchan::{ChannelName, ChannelPositions, Pattern, Position};
 use rusqlite::Connection;
 
@@ -33,15 +35,27 @@ pub(crate) struct Saved {
     pub(crate) other_options: Vec<String>,
     /// A later run has had another clock or decimal sign, so that the records must be read again.
     pub(crate) is_outdated: bool,
-    /// The last run had `--decimal-comma`.
-    pub(crate) had_comma: bool,
-    /// It had `--by event-time`.
-    pub(crate) had_event_times: bool,
+    /// For each channel, the options of its last run with the same selection.
+    last_options: BTreeMap<ChannelName, String>,
     /// Somebody has deleted all rows that were loaded.
     pub(crate) is_emptied: bool,
 }
 
 impl Saved {
+    /// Returns whether the last runs had [`DECIMAL_COMMA`] or [`BY_EVENT_TIME`].
+    ///
+    /// # Errors
+    /// Only those of some channels had.
+    pub(crate) fn had(&self, option: &str) -> Result<bool> {
+        let has = |options: &&String| options[selection(options).len()..].contains(option);
+        let count = self.last_options.values().filter(has).count();
+        ensure!(
+            count == 0 || count == self.last_options.len(),
+            "only some of these channels were loaded with{option}: load them by separate commands"
+        );
+        Ok(count > 0)
+    }
+
     /// Returns whether receiving that began at `earlier` is still at the right place. Once it has saved a position, others may move theirs.
     pub(super) fn is_as(&self, earlier: &Saved) -> bool {
         self.own == earlier.own && (!self.own.is_empty() || self.start == earlier.start)
@@ -114,8 +128,7 @@ impl Source {
             let options: String = row.get(3)?;
             let has_same_selection = selection(&options) == selection(&self.options);
             if has_same_selection {
-                saved.had_comma = options.ends_with(DECIMAL_COMMA);
-                saved.had_event_times = options.trim_end_matches(DECIMAL_COMMA).ends_with(BY_EVENT_TIME);
+                saved.last_options.insert(channel.clone(), options.clone());
             }
             if options != self.options {
                 saved.is_outdated |= saved.own.get(&channel).is_some() && has_same_selection;

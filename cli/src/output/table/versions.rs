@@ -5,9 +5,8 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 
 use super::row::{Row, is_same_name};
-use super::{file_of, integer, may_repeat, quoted};
+use super::{file_of, integer, may_repeat, own_time, quoted};
 use crate::args::By;
-use crate::input::TIME_INHERITED;
 
 /// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;
@@ -71,10 +70,7 @@ impl Version {
             log: position.map(|position| position.log.to_string()).unwrap_or_default(),
             offset: integer(record.offset),
             time: record.timestamp.0,
-            event_time: record
-                .event_time()
-                .filter(|_| record.headers().get(TIME_INHERITED).is_none())
-                .map(|time| time.0),
+            event_time: own_time(record).map(|time| time.0),
         }
     }
 
@@ -148,6 +144,14 @@ impl<'a> Versions<'a> {
         if is_older {
             return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
+        if self.by == By::EventTime
+            && version.event_time.is_none()
+            && current.event_time.is_some()
+            && self.has(id, new)?
+        {
+            // Only its sending is new.
+            return Ok(Change::Older(By::EventTime));
+        }
         // A file that the current version is from has the last word.
         let may_be_old = version.file != current.file
             && (version.may_repeat || self.is_replayed(id, new)? || self.was_compressed(id, version)?);
@@ -166,7 +170,7 @@ impl<'a> Versions<'a> {
         Ok(Change::Replaced(
             differences
                 .into_iter()
-                .map(|name| if row.field(&name).is_none() { name + " (now empty)" } else { name })
+                .map(|name| if row.field(&name).is_none() { name + " (no longer there)" } else { name })
                 .collect(),
         ))
     }

@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Filter, Node, Offset, Position,
-    Record, Start,
+    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position, Record, Start,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::handover::Handover;
 use super::last::Bound;
-use super::losses;
+use super::losses::{self, Wanted};
 use super::source::Source;
 use super::writer::Writer;
 use crate::args;
@@ -114,8 +113,7 @@ pub(super) struct Receiving {
     bound: Option<Bound>,
     /// Advice for a filter that matches no record.
     filter_advice: Option<String>,
-    /// That of the command. The node has a [wider](losses::with_marked) one.
-    filter: Option<Filter>,
+    wanted: Wanted,
 }
 
 impl Receiving {
@@ -140,7 +138,7 @@ impl Receiving {
             } else {
                 source.positions()
             },
-            filter: args.filter.clone(),
+            wanted: Wanted::new(args),
             filter_advice: super::notices::filter_advice(args),
             bound: None,
             source,
@@ -232,9 +230,7 @@ impl Receiving {
             };
             if let Next::Record(Ok(Some(record))) = &next {
                 self.timeout.see_record(self.status);
-                if events::print_loss(record, || self.source.label(), self.status)
-                    && losses::is_unwanted(record, self.filter.as_ref())
-                {
+                if !self.wanted.see(record, || self.source.label(), self.status) {
                     continue;
                 }
                 if self.received == 0 && self.batch.is_empty() {

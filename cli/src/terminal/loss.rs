@@ -1,0 +1,60 @@
+//! The warning for a record that says that its sender may have missed lines before it.
+
+use netchan::{Record, Timestamp};
+
+use crate::args::time::{self, in_message};
+use crate::input::{AFTER_LOSS, LOST_SINCE};
+use crate::terminal::status::Status;
+
+const SECOND: i64 = 1_000_000_000;
+/// Nanoseconds by which lost lines may be older than their mark says.
+const MARGIN: i64 = 3_600 * SECOND;
+
+/// What such a record tells.
+pub(crate) struct Loss<'a> {
+    record: &'a Record,
+    file: &'a [u8],
+    /// About when the last line before them was written.
+    since: Option<Timestamp>,
+}
+
+impl<'a> Loss<'a> {
+    /// `None` for any other record.
+    #[inline]
+    pub(crate) fn before(record: &'a Record) -> Option<Loss<'a>> {
+        let file = record.headers().get(AFTER_LOSS)?;
+        let since =
+            record.headers().get(LOST_SINCE).and_then(|time| std::str::from_utf8(time).ok()?.parse().ok());
+        // It is the time of a file, and says nothing about a log that was copied or is written late.
+        let is_live =
+            |since: &Timestamp| record.event_time().is_none_or(|time| time >= since.plus_nanos(-2 * SECOND));
+        Some(Loss { record, file, since: since.and_then(time::from_jiff).filter(is_live) })
+    }
+
+    /// Returns whether lost lines may have been written in this range of time.
+    pub(crate) fn may_be_in(&self, from: Option<Timestamp>, until: Option<Timestamp>) -> bool {
+        from.is_none_or(|from| from <= self.record.timestamp)
+            && self.since.zip(until).is_none_or(|(since, until)| since.plus_nanos(-MARGIN) <= until)
+    }
+
+    pub(crate) fn print(&self, channel: &str, status: Status) {
+        let Loss { record, file, since } = self;
+        let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
+        let until = record
+            .event_time()
+            .filter(|time| *since <= Some(*time))
+            .unwrap_or(record.timestamp)
+            .min(record.timestamp);
+        let since = since.map(|time| format!("after about {} and ", in_seconds(time))).unwrap_or_default();
+        status.warn_often(
+            "loss",
+            format_args!(
+                "{channel}: its sender has warned that lines of {} may be missing before offset {} (written {since}before {}). \
+                 This warning stays if they are added later",
+                String::from_utf8_lossy(file),
+                record.offset,
+                in_seconds(until)
+            ),
+        );
+    }
+}
