@@ -3,10 +3,11 @@
 //! Other programs rotate these files. One that was renamed is written on until it is [opened again](OutputFile::reopen), and one
 //! that was deleted is created again.
 
+use std::ffi::OsString;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -74,6 +75,13 @@ impl OutputFile {
         }
     }
 
+    /// Returns whether another run has [locked](Self::lock) the file.
+    pub(crate) fn is_in_use(&self) -> bool {
+        let tried =
+            self.file.try_lock_shared().and_then(|()| self.file.unlock().map_err(TryLockError::Error));
+        matches!(tried, Err(TryLockError::WouldBlock))
+    }
+
     /// Truncates the file as [`truncate_to`] to the length that was saved, and returns whether it ends there.
     ///
     /// # Errors
@@ -81,7 +89,14 @@ impl OutputFile {
     pub(crate) fn truncate(&mut self, saved: Option<u64>, is_closed: bool, status: Status) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(true) };
         let expected = saved_length(path, saved)?;
+        let kept = (!is_closed && self.length > expected).then(|| keep_end(path, expected).ok()).flatten();
         self.length = truncate_to(&self.file, path, expected, is_closed, status)?;
+        if let Some(kept) = kept {
+            status.tell(format_args!(
+                "if another program had added some of those bytes, they are in {}, until the next kill",
+                kept.display()
+            ));
+        }
         Ok(self.length == expected)
     }
 
@@ -327,13 +342,25 @@ pub(crate) fn truncate_to(
     status.tell_often(
         "truncated output",
         format_args!(
-            "{}: the last run was killed after it had written {} bytes beyond its saved position. They are removed, and \
-             those records are received again",
+            "{}: the last run was killed, and there are {} bytes beyond its saved position. They are removed, and \
+             its records among them are received again",
             path.display(),
             length - expected
         ),
     );
     Ok(expected)
+}
+
+/// Copies what a file has after `length` into a hidden one beside it, and returns the path of that.
+fn keep_end(path: &Path, length: u64) -> io::Result<PathBuf> {
+    let mut name = OsString::from(".");
+    name.extend([path.file_name().unwrap_or_default(), ".removed".as_ref()]);
+    let (kept, mut file) = (path.with_file_name(name), File::open(path)?);
+    file.seek(SeekFrom::Start(length))?;
+    // It may be a link that somebody else has put there.
+    let _ = std::fs::remove_file(&kept);
+    io::copy(&mut file, &mut OpenOptions::new().write(true).create_new(true).mode(0o600).open(&kept)?)?;
+    Ok(kept)
 }
 
 /// Makes the name of a new file survive a power failure.

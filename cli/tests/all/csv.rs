@@ -97,7 +97,7 @@ fn a_file_in_utf16_waits_in_a_followed_directory_until_it_is_converted() {
     let dir = TestDir::new();
     shell(&dir, r"mkdir d; printf '\377\376a\000\n\000' >d/a.csv; printf 'id\n1\n' >d/b.csv").success();
     let mut sender = dir.spawn("send x --follow d --csv --listen none");
-    sender.wait_for_line("a.csv is left out as it is now: it is UTF-16");
+    sender.wait_for_line("a.csv is left out until it changes: it is UTF-16");
     shell(&dir, r"printf 'id\n2\n' >new; mv new d/a.csv").success();
     assert_eq!(dir.run("recv x --from earliest --count 2 --format %j{id}").success().lines(), ["1", "2"]);
 }

@@ -243,7 +243,7 @@ fn a_complete_file_that_is_overwritten_keeps_its_last_row_and_a_spreadsheet_is_l
     let (dir, _node, _) = with_node();
     run(&dir, r"mkdir d; printf 'PK\003\004\n' >d/a.xlsx; printf 'id\n1\n2' >d/e.csv");
     let mut sender = follow(&dir, "d --complete");
-    sender.wait_for_line("a.xlsx is left out as it is now: it is not text");
+    sender.wait_for_line("a.xlsx is left out until it changes: it is not text");
     wait_for(&dir, "id 1");
     run(&dir, r"printf 'id\n3\n' >d/e.csv");
     wait_for(&dir, "id 1 2 id 3");

@@ -110,11 +110,11 @@ impl<'a> Report<'a> {
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
             Loss::before(record).inspect(|loss| loss.print(channel.as_str(), status));
-            if self.expects_times && matches!(outcome, Outcome::Taken(..)) && record.event_time().is_none() {
+            if self.expects_times && matches!(outcome, Outcome::Taken(..)) && own_time(record).is_none() {
                 self.expects_times = false;
                 status.warn(format_args!(
-                    "{}: the record has no event time, so that the order of sending decides for it, and for later such records. Give each sender --event-time",
-                    place()
+                    "{}: the record has no event time of its own, so that the order of sending decides for it, and for later such records{}",
+ place(), if record.event_time().is_none() { ". Give each sender --event-time" } else { "" }
                 ));
             }
             if let (Outcome::Taken(id, change), Some(doubt)) = (&outcome, doubts.get(&at))

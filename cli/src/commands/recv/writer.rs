@@ -439,6 +439,11 @@ fn open(
             let mut file = OutputFile::open(path)?;
             if args.position.is_some() {
                 file.lock()?;
+            } else if file.is_in_use() {
+                status.warn(format_args!(
+                    "another `netchan recv --position` writes {}, and may remove these records after a kill: use another file",
+                    path.display()
+                ));
             }
             let was_written = saved.is_some_and(|saved| saved.is_closed && saved.length > Some(0));
             if was_written && is_missing && args.start.place().is_some() {

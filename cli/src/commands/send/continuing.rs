@@ -263,7 +263,7 @@ impl Continuing<'_> {
         Ok(())
     }
 
-    /// Says if a file that is new to a channel of this machine was sent to another channel: the address may have been forgotten.
+    /// Says if a file that is new to the channel was sent to another one: the name may be wrong, or the address forgotten.
     fn mention_other_channel(&self, own: &SentLog) {
         let Channel { args, target, .. } = self.channel;
         let is_other = |list: SentLog| {
@@ -273,13 +273,13 @@ impl Continuing<'_> {
         };
         // The lists are read once, though a directory may have many new files.
         let is_first = self.options.files.first() == Some(&own.path);
-        if is_first
-            && target.remote.is_none()
-            && args.via.is_none()
-            && SentLog::all(&own.saved()).any(is_other)
-        {
+        if is_first && SentLog::all(&own.saved()).any(is_other) {
+            let advice = match target.remote.is_none() && args.via.is_none() {
+                true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
+                false => String::new(),
+            };
             self.options.status.tell(format_args!(
-                "{} was sent to another channel before, and is new to {target} on this machine. For another machine, write HOST:PORT/{target}",
+                "{} was sent to another channel before, and is new to {target}{advice}",
                 own.path.display()
             ));
         }

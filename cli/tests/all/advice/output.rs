@@ -109,3 +109,24 @@ fn an_alert_does_not_take_over_the_position_of_an_output() {
     assert_says(&dir.run("recv x --no-follow --position at --exec true").code(1).stderr, &["of its own"]);
     dir.run(history).success();
 }
+
+#[test]
+fn what_others_added_to_the_output_of_a_killed_run_is_kept() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let history = "recv x --from earliest --position at --output all";
+    let running = dir.spawn(history);
+    wait_until("the position", || {
+        fs::read_to_string(dir.path("at")).ok().filter(|at| at.contains(r#""offset":1"#))
+    });
+    assert_says(
+        &dir.run("recv x --last 1 --no-follow --output all --format other").success().stderr,
+        &["use another file"],
+    );
+    running.kill();
+    assert_says(&dir.run(&format!("{history} --no-follow")).success().stderr, &[".all.removed"]);
+    assert_eq!(
+        ["all", ".all.removed"].map(|name| fs::read_to_string(dir.path(name)).unwrap()),
+        ["1\n", "other\n"]
+    );
+}

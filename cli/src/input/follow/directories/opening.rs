@@ -80,7 +80,7 @@ impl Directories {
             Some(Obstacle::Other(why)) => Some(why.clone()),
         };
         if let Some(why) = why.filter(|_| obstacle != reported) {
-            self.status.warn(format_args!("{} is left out as it is now: {why}", log.display()));
+            self.status.warn(format_args!("{} is left out until it changes: {why}", log.display()));
         }
         self.waiting.insert(log.to_owned(), Waiting { file, version, obstacle });
         false
