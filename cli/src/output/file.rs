@@ -11,9 +11,13 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use sha2::{Digest, Sha256};
 
 use crate::terminal::blocking::Blocking;
 use crate::terminal::status::{self, Status};
+
+/// Bytes at each end of an output by which an edit is noticed.
+const CHECKED: u64 = 256;
 
 /// The file of `--output FILE`, or stdout.
 #[derive(Debug)]
@@ -124,12 +128,13 @@ impl OutputFile {
     pub(crate) fn see_changes(&mut self) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(false) };
         if is_deleted(&self.file)? {
-            if !path.exists() {
-                status::warn(format_args!(
-                    "{} was deleted, and is created again: it gets only the records from now on",
-                    path.display()
-                ));
-            }
+            let what = match path.exists() {
+                true => {
+                    "was replaced, and may lack the records of that moment: stop this command before an edit, and send SIGHUP after a rotation"
+                }
+                false => "was deleted, and is created again: it gets only the records from now on",
+            };
+            status::warn(format_args!("{} {what}", path.display()));
             self.replace()?;
             return Ok(true);
         }
@@ -252,6 +257,17 @@ pub(crate) fn is_cut_off(path: &Path, delimiter: &[u8]) -> bool {
         Some(len > 0 && end != delimiter)
     };
     is_cut_off().unwrap_or(false)
+}
+
+/// A checksum of the first bytes and the last ones before `end` in the regular file at `path`, if it has them.
+pub(crate) fn checksum_before(path: &Path, end: u64) -> Option<u32> {
+    let (file, len) = (path.is_file().then(|| File::open(path).ok())??, end.min(CHECKED));
+    let (mut hash, mut bytes) = (Sha256::new(), vec![0; usize::try_from(len).ok()?]);
+    for start in [0, end - len] {
+        file.read_exact_at(&mut bytes, start).ok()?;
+        hash.update(&bytes);
+    }
+    hash.finalize().first_chunk().copied().map(u32::from_le_bytes)
 }
 
 /// Opens a file to append, and says whether it was created.

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::hex::hex;
-use crate::output::file::lock;
+use crate::output::file::{checksum_before, lock};
+use crate::terminal::status;
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -70,6 +71,8 @@ pub(crate) struct PositionFile {
     filter: Option<String>,
     /// When this run began, if its command line names no other machine.
     began_here: Option<Timestamp>,
+    /// The file of `--output`.
+    output: Option<PathBuf>,
 }
 
 impl PositionFile {
@@ -88,6 +91,7 @@ impl PositionFile {
             began_at_end: false,
             filter: None,
             began_here: None,
+            output: None,
         }
     }
 
@@ -95,6 +99,26 @@ impl PositionFile {
     /// run with an address begins at that time, and not with the first record.
     pub(crate) fn here(self, began_here: Option<Timestamp>) -> PositionFile {
         PositionFile { began_here, ..self }
+    }
+
+    /// For a run that writes this file. A length is saved with a checksum of the bytes before it: after an edit, it would cut a record in two.
+    pub(crate) fn of_output(self, output: Option<PathBuf>) -> PositionFile {
+        PositionFile { output, ..self }
+    }
+
+    fn checksum(&self, saved: &Saved) -> Option<u32> {
+        checksum_before(self.output.as_deref()?, saved.length.filter(|_| !saved.is_closed)?)
+    }
+
+    /// Keeps an output whole that was edited after a kill.
+    fn unless_edited(&self, saved: Saved, checksum: Option<u64>) -> Saved {
+        let is_edited = checksum.zip(self.checksum(&saved)).is_some_and(|(then, now)| then != u64::from(now));
+        let Some(output) = self.output.as_ref().filter(|_| is_edited) else { return saved };
+        status::warn(format_args!(
+            "{} was edited, and stays as it is, though the last run was killed: the last records that it has may come twice",
+            output.display()
+        ));
+        Saved { is_closed: true, ..saved }
     }
 
     /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
@@ -190,9 +214,13 @@ impl PositionFile {
                 },
             },
         };
-        saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
-            format!("{path} is not a position file; name another file, and choose where to start with --from")
-        })
+        saved
+            .map(|saved| Some(self.unless_edited(Saved { is_closed, ..saved }, value["checksum"].as_u64())))
+            .with_context(|| {
+                format!(
+                    "{path} is not a position file; name another file, and choose where to start with --from"
+                )
+            })
     }
 
     /// Its path, if there is no such file.
@@ -210,6 +238,9 @@ impl PositionFile {
         let Some(mut value) = self.to_json(saved) else { return Ok(false) };
         if saved.is_closed {
             value["closed"] = true.into();
+        }
+        if let Some(checksum) = self.checksum(saved) {
+            value["checksum"] = checksum.into();
         }
         if self.began_at_end {
             value["began_at_end"] = true.into();

@@ -53,7 +53,7 @@ impl<'a> Loss<'a> {
                  This warning stays if they are added later",
                 String::from_utf8_lossy(file),
                 record.offset,
-                in_seconds(until)
+                in_seconds(until.plus_nanos(SECOND))
             ),
         );
     }

@@ -773,3 +773,20 @@ fn a_first_run_takes_a_later_file_last_unless_names_are_numbered() {
         sender.kill();
     }
 }
+
+#[test]
+fn rotated_files_can_be_added_to_a_channel_that_was_deleted() {
+    let dir = with_directory();
+    append(&dir, "a.log", "1\n");
+    let sender = follow(&dir, "logs/*.log");
+    wait_for(&dir, "x", "1");
+    rename(&dir, "a.log", "a.log.1");
+    append(&dir, "a.log", "2\n");
+    wait_for(&dir, "x", "1 2");
+    sender.kill();
+    dir.run("rm x --yes").success();
+    let mut sender = follow(&dir, "logs/*.log");
+    sender.wait_for_line("a.log.1 is older than this first run");
+    dir.run("send x --resume logs/a.log logs/a.log.1").success();
+    wait_for(&dir, "x", "1 2");
+}

@@ -724,7 +724,10 @@ fn the_time_of_another_order_does_not_make_a_correction_outdated() {
         let dir = TestDir::new();
         let lines = [r#"{"id":1,"t":1700000005}"#, r#"{"id":2,"t":1700000001}"#, r#"{"id":1,"state":"b"}"#];
         send(&dir, &format!("orders --event-time t {options}"), &lines);
-        dir.run(&format!("{LOAD} --by event-time")).success();
+        assert_says(
+            &dir.run(&format!("{LOAD} --by event-time")).success(),
+            "row 1 is replaced by the order of sending",
+        );
         assert_eq!(states(&dir), "1b 2");
     }
 }

@@ -143,11 +143,15 @@ impl<'a> Report<'a> {
                     } else {
                         format!("; changed: {}", fields.join(", "))
                     };
-                    let text = format!("{}: row {id} is replaced{changed}", place());
-                    match self.table.by == By::EventTime && own_time(record).is_none() {
-                        true => status.warn_often("untimed", format_args!("{text}. The record has no time of its own, or one in the future, and counts as newer since it was sent later")),
-                        false => status.tell_often("replaced", text),
-                    }
+                    status.tell_often("replaced", format_args!("{}: row {id} is replaced{changed}", place()));
+                }
+                Outcome::Taken(id, Change::Untimed(fields)) => {
+                    self.replaced += 1;
+                    status.warn_often("untimed", format_args!(
+                        "{}: row {id} is replaced by the order of sending, since it or this record came without a valid event time; changed: {}",
+                        place(),
+                        fields.join(", ")
+                    ));
                 }
                 Outcome::Taken(id, Change::Reverted(fields)) => {
                     self.replaced += 1;

@@ -37,7 +37,7 @@ pub(super) enum Fields {
     Unknown,
     /// It compares only numbers, and the records have them.
     Numbers,
-    /// It compares nothing in any of them, for a reason that was named.
+    /// It cannot judge any of them, for a reason that was named.
     Unfit,
 }
 

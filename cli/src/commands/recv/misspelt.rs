@@ -96,11 +96,20 @@ impl Names {
         self.terms.iter().filter_map(hint).collect()
     }
 
-    /// Returns whether the filter only compares with limits, and each of them has a [hint](Self::hints) for this record.
+    /// Returns whether the filter compares a field that this record spells otherwise, or only limits that each have a [hint](Self::hints).
     pub(super) fn cannot_compare(&self, record: &Record) -> bool {
         let json = json_of(record);
+        let is_named = |name: &String| {
+            self.terms.iter().any(|term| matches!(&term.field, Field::Json(path) if path.join(".") == *name))
+        };
+        let is_misspelt = |term: &Term| match &term.field {
+            Field::Json(path) => {
+                term.test != Test::Other && similar(&json, path).is_some_and(|meant| !is_named(&meant))
+            }
+            _ => false,
+        };
         let is_unfit = |term: &Term| term.test.bound().is_some() && self.hint(term, record, &json).is_some();
-        !self.terms.is_empty() && self.terms.iter().all(is_unfit)
+        self.terms.iter().any(is_misspelt) || !self.terms.is_empty() && self.terms.iter().all(is_unfit)
     }
 
     /// The hints about fields of the filter that the record has in another spelling.

@@ -14,6 +14,7 @@ use rustix::fs::{Access, access};
 use tokio::time::timeout;
 
 use crate::args::{self, From, time};
+use crate::input::AFTER_LOSS;
 use crate::output::position::BEFORE_FIRST;
 use crate::terminal::status::Status;
 
@@ -148,6 +149,9 @@ pub(super) fn filter_advice(args: &args::Recv) -> Option<String> {
     }
     if text.contains("matches") && !text.is_ascii() && (text.contains(r"\w") || text.contains(r"\b")) {
         return Some(r"\w and \b know only the letters of ASCII; \S matches any other too".to_owned());
+    }
+    if text == format!("header.{AFTER_LOSS} exists") {
+        return Some("no sender has reported a loss".to_owned());
     }
     if Regex::new("header.file == '[^/]").is_ok_and(|it| it.is_match(&text)) {
         return Some("--file-header gives the absolute path: $= '/NAME' compares its end".to_owned());

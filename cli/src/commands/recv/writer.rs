@@ -71,10 +71,11 @@ impl Writer {
             args.position.is_none() || absolute(&args.position) != absolute(&args.output),
             "--position and --output name the same file, and the position would replace the records: use two files"
         );
-        let mut file = args
-            .position
-            .as_deref()
-            .map(|path| PositionFile::new(path, scope.clone()).here(args.is_here.then(args::time::now)));
+        let mut file = args.position.as_deref().map(|path| {
+            PositionFile::new(path, scope.clone())
+                .here(args.is_here.then(args::time::now))
+                .of_output(args.output.clone())
+        });
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         if let (Some(path), None, Some(saved)) = (&args.position, &args.output, &saved)

@@ -266,14 +266,15 @@ impl Continuing<'_> {
     /// Says if a file that is new to the channel was sent to another one: the name may be wrong, or the address forgotten.
     fn mention_other_channel(&self, own: &SentLog) {
         let Channel { args, target, .. } = self.channel;
-        let is_other = |list: SentLog| {
+        let is_of_file = |list: &SentLog| {
             (list.path == own.path || Log::of_rotated(&own.path).as_ref() == Some(&list.path))
                 && list.saved() != own.saved()
-                && list.channel != own.channel
         };
         // The lists are read once, though a directory may have many new files.
         let is_first = self.options.files.first() == Some(&own.path);
-        if is_first && SentLog::all(&own.saved()).any(is_other) {
+        let lists = is_first.then(|| SentLog::all(&own.saved())).into_iter().flatten();
+        let channels: Vec<_> = lists.filter(is_of_file).map(|list| list.channel).collect();
+        if !channels.is_empty() && !channels.contains(&own.channel) {
             let advice = match target.remote.is_none() && args.via.is_none() {
                 true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
                 false => String::new(),

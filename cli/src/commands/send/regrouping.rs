@@ -135,8 +135,8 @@ impl Continuing<'_> {
             };
             let is_sent_alone =
                 |file: &Path| sent.others().iter().any(|list| list.has_all_of(file, &self.options));
-            if let Some(file) = log.rotated.iter().filter(is_left_out).find(|file| !is_sent_alone(file)) {
-                self.options.status.tell(format_args!(
+            for file in log.rotated.iter().filter(is_left_out).filter(|file| !is_sent_alone(file)) {
+                self.options.status.tell_often("passed", format_args!(
                     "{} is not sent: it has the name of a rotation of {}, but earlier runs have gone past it. To add its lines, give it alone with --resume",
                     file.display(),
                     log.path.display()

@@ -342,6 +342,9 @@ impl Sending {
                     self.sources[at].lines += 1;
                     // The message has the number.
                     self.refuse(at, &error.to_string(), &[])?;
+                    if self.has_tails && self.sources[at].skip == 0 {
+                        self.sources[at].loss.begin();
+                    }
                 }
                 Step::Gap => self.files.add_gap(at),
                 Step::Lost(text) => {

@@ -16,7 +16,19 @@ const SUBTOTALS: [&str; 2] = ["subtotal", "zwischensumme"];
 const AVERAGES: [&str; 2] = ["average", "durchschnitt"];
 const TAXES: [&str; 3] = ["vat", "tax", "mwst"];
 /// Words that a footer begins with.
-const FOOTERS: [&str; 8] = ["exported", "export", "generated", "created", "printed", "report", "end", "page"];
+const FOOTERS: [&str; 11] = [
+    "exported",
+    "export",
+    "generated",
+    "created",
+    "printed",
+    "report",
+    "end",
+    "page",
+    "erstellt",
+    "exportiert",
+    "seite",
+];
 /// Words that a last row has beside a number, as in `(2 rows)`.
 const COUNTS: [&str; 8] = ["row", "rows", "records", "lines", "orders", "items", "count", "total"];
 

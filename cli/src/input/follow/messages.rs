@@ -61,7 +61,7 @@ pub(super) fn unfinished(path: &Path, current: &Current) -> String {
     let (is_log, path) = (path.extension().is_some_and(|ending| ending == "log"), path.display());
     if current.is_in_quotes {
         format!(
-            "row {} of {path} has an open quote: it and the lines after it wait for the closing one, with --complete for a minute",
+            "row {} of {path} has an open quote: it and the lines after it wait for the closing one (with --complete, at most a minute)",
             current.line + 1
         )
     } else {

@@ -51,7 +51,7 @@ impl Saved {
         let count = self.last_options.values().filter(has).count();
         ensure!(
             count == 0 || count == self.last_options.len(),
-            "only some of these channels were loaded with{option}: load them by separate commands"
+            "only some of these channels were loaded with{option}: load them by separate commands, or choose for all by --decimal-comma or --decimal-point, and by --by"
         );
         Ok(count > 0)
     }

@@ -158,7 +158,7 @@ impl Rows<'_> {
             Change::Repeat if !is_there && !may_repeat(&received.record) => Change::Deleted,
             Change::Repeat if has_changed => Change::Replaced(Vec::new()),
             // It differs in a field without a column, or in how a number is written.
-            Change::Replaced(_) if !has_changed => Change::Repeat,
+            Change::Replaced(_) | Change::Untimed(_) if !has_changed => Change::Repeat,
             change => change,
         };
         Ok(Outcome::Taken(id, change))

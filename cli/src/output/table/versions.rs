@@ -24,6 +24,8 @@ pub(crate) enum Change {
     Deleted,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
+    /// The same if event times should have decided, and one of the two versions has none.
+    Untimed(Vec<String>),
     /// It replaces the row, with the values that these fields had before another file corrected them. It may be of a copy, or a new export.
     Reverted(Vec<String>),
     /// It is of a file that is sent again, and a record from elsewhere has replaced it.
@@ -34,7 +36,7 @@ pub(crate) enum Change {
 
 impl Change {
     pub(crate) fn replaces(&self) -> bool {
-        matches!(self, Change::New | Change::Replaced(_) | Change::Reverted(_))
+        matches!(self, Change::New | Change::Replaced(_) | Change::Untimed(_) | Change::Reverted(_))
     }
 }
 
@@ -167,7 +169,9 @@ impl<'a> Versions<'a> {
         {
             return Ok(Change::Reverted(fields));
         }
-        Ok(Change::Replaced(
+        let is_untimed = self.by == By::EventTime && version.event_time.and(current.event_time).is_none();
+        let replaced = if is_untimed { Change::Untimed } else { Change::Replaced };
+        Ok(replaced(
             differences
                 .into_iter()
                 .map(|name| if row.field(&name).is_none() { name + " (no longer there)" } else { name })

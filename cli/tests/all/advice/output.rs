@@ -130,3 +130,18 @@ fn what_others_added_to_the_output_of_a_killed_run_is_kept() {
         ["1\n", "other\n"]
     );
 }
+
+#[test]
+fn an_output_that_was_edited_after_a_kill_is_not_cut() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    let history = "recv x --from earliest --position at --output all";
+    let running = dir.spawn(history);
+    wait_until("the position", || {
+        fs::read_to_string(dir.path("at")).ok().filter(|at| at.contains(r#""offset":1"#))
+    });
+    running.kill();
+    fs::write(dir.path("all"), "n\n1\n").unwrap();
+    assert_says(&dir.run(&format!("{history} --no-follow")).success().stderr, &["stays as it is"]);
+    assert_eq!(fs::read_to_string(dir.path("all")).unwrap(), "n\n1\n");
+}

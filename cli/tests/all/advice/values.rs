@@ -139,6 +139,7 @@ fn a_check_with_a_misspelt_field_does_not_pass() {
     dir.run_with_stdin("send x", b"{\"celsius\":45}\n").success();
     dir.run("recv x --current --no-follow --filter json.celcius>30").code(3);
     dir.run("recv x --current --no-follow --filter json.celsius>'30'").code(3);
+    dir.run("recv x --current --no-follow --filter json.Celsius==45 --filter size>1").code(3);
     dir.spawn_with("recv x --current --no-follow --filter", "json.celsius > 50 or json.Celsius > 50")
         .wait()
         .success();

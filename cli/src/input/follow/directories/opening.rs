@@ -129,7 +129,11 @@ impl Directories {
         let known_as = self.known_as(&log.path);
         if let Some(known) = self.logs.get_mut(&log.path) {
             known.is_open = true;
-            return Change::New { log, known_as, skipped: Vec::new() };
+            // The channel may have been deleted, so that this is a first run again.
+            let beside = self.is_first_scan.then(|| log.clone().with_all_rotated(&self.logs()).rotated);
+            let mut skipped = beside.unwrap_or_default();
+            skipped.retain(|file| !log.rotated.contains(file) && log.has_usual_name(file));
+            return Change::New { log, known_as, skipped };
         }
         let appeared = if self.is_first_scan { Vec::new() } else { log.rotated.clone() };
         let mut log = log.with_all_rotated(&self.logs());
