@@ -242,7 +242,7 @@ pub(crate) struct Send {
     pub(crate) file_header: Option<Box<str>>,
     /// Time at which the event of a record happened: `now`, a time, a field of JSON records, or a format of times in lines
     ///
-    /// FIELD holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
+    /// FIELD, in any case, holds RFC 3339 (local time if it has no zone) or a number of seconds since 1970. For other units write 'FIELD{ms}', 'FIELD{us}' or 'FIELD{ns}'. A line that lacks the
     /// field, has null or "" there, or is no JSON, gets the time of the line before (the last one that is neither in 1970 nor in the future, if there is any) and the header time-inherited; one with another value there is invalid, unless --allow-bad-time is given.
     ///
     /// FORMAT is one of strptime, such as '%Y-%m-%d %H:%M:%S'. The first such time in a line counts, with the fraction of a second and the zone that follow it (Z, UTC,

@@ -29,7 +29,7 @@ pub(crate) struct LineTimes {
     place: Place,
     /// A field with another value than a time counts as missing.
     allows_bad: bool,
-    /// The fields are columns of CSV, whose case does not matter.
+    /// The fields are columns of CSV.
     has_columns: bool,
     /// With `--multiline`: the pattern, and whether it has matched yet.
     first_line: Option<(FirstLine, bool)>,
@@ -319,7 +319,7 @@ impl LineTimes {
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
                 let in_other_case = || {
-                    let name = self.has_columns.then(|| json::name_in_any_case(line, path))??;
+                    let name = json::name_in_any_case(line, path)?;
                     json::at_path(line, &[name]).ok().flatten()
                 };
                 let text = json::at_path(line, path).ok().and_then(|text| text.or_else(in_other_case));

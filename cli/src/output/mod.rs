@@ -10,6 +10,7 @@ pub(crate) mod commit_schedule;
 pub(crate) mod encoder;
 pub(crate) mod exec;
 pub(crate) mod file;
+pub(crate) mod loss;
 pub(crate) mod position;
 pub(crate) mod record_files;
 pub(crate) mod stream;

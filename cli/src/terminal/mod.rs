@@ -6,7 +6,6 @@ pub(crate) mod escape;
 pub(crate) mod events;
 pub(crate) mod hints;
 pub(crate) mod log;
-pub(crate) mod loss;
 pub(crate) mod progress;
 pub(crate) mod prompt;
 pub(crate) mod rate_limit;

@@ -754,3 +754,18 @@ fn a_pattern_gets_no_decimal_comma_from_one_of_its_channels() {
     }
     assert_says(&load("k/*").code(1), "only some of these channels");
 }
+
+#[test]
+fn an_older_version_leaves_a_newer_one_in_the_rejects_also_of_an_earlier_release() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id PRIMARY KEY, n REAL)").unwrap();
+    let rejects = |lines: &[&str]| {
+        send(&dir, "orders --event-time t", lines);
+        dir.run(&format!("{LOAD} --by event-time")).success();
+        select(&dir, "SELECT id FROM orders_rejects").len()
+    };
+    assert_eq!(rejects(&[r#"{"id":2,"t":1700000000}"#]), 0);
+    database(&dir).execute_batch("ALTER TABLE orders_rejects DROP event_time").unwrap();
+    assert_eq!(rejects(&[r#"{"id":1,"n":"x","t":1700000005}"#, r#"{"id":1,"n":1,"T":1700000001}"#]), 1);
+    assert_eq!(rejects(&[r#"{"id":1,"n":2,"t":1700000005}"#]), 0);
+}

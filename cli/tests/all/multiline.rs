@@ -219,3 +219,11 @@ fn the_late_rest_of_a_stack_trace_has_the_event_time_of_its_entry() {
     let times = dir.run("recv x --from earliest --no-follow --format %e{%H:%M}").success();
     assert_eq!(times.lines(), ["10:00", "10:00"]);
 }
+
+#[test]
+fn resume_ends_though_a_record_grows_for_ever() {
+    let dir = TestDir::new();
+    let script = "echo 0 >a.log; while sleep 0.05; do echo line >>a.log; done >/dev/null 2>&1 &
+        $NC send x a.log --resume --multiline '^[0-9]'; code=$?; kill $!; exit $code";
+    crate::disks::shell(&dir, script).success();
+}

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use netchan::{ChannelName, Received};
 
 use crate::args::By;
+use crate::output::loss::Loss;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat, own_time};
 use crate::terminal::hints::at_node;
-use crate::terminal::loss::Loss;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 

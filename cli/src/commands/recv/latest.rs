@@ -114,7 +114,7 @@ pub(super) async fn mention(
             let has_json_term =
                 names.terms().iter().any(|term| matches!(term.field, Field::Json(_)) && !term.is_negated);
             if hints.is_empty() && has_json_term && !latest.iter().any(|(_, record)| is_json(record)) {
-                hints.push("the latest records are no JSON, so that they have no json.FIELD: `payload contains` searches lines".into());
+                hints.push("the latest records are not JSON, so that they have no json.FIELD: `payload contains` searches lines".into());
             }
         }
         let is_earlier = !seen.insert(channel);

@@ -4,7 +4,7 @@ use netchan::{Filter, Record, Timestamp};
 
 use crate::args;
 use crate::input::AFTER_LOSS;
-use crate::terminal::loss::Loss;
+use crate::output::loss::Loss;
 use crate::terminal::status::Status;
 
 /// The same command with a filter that lets these records pass too, unless that would be too large.

@@ -229,7 +229,7 @@ pub(super) async fn mention_deleted(
     false
 }
 
-/// Names the channels that have no current value. Returns true if there is one, and a filter is to check the values.
+/// Names the channels that have no current value. Returns true if there is one, and it is the only channel, or a filter is to check the values.
 pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status: Status) -> bool {
     let mut channels = channels(node, args).await.unwrap_or_default();
     channels.retain(|info| info.first == info.next);
@@ -243,7 +243,7 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
         };
         status.warn(format_args!("{name} has no current value: {why}"));
     }
-    args.filter.is_some() && !channels.is_empty()
+    (args.filter.is_some() || !Pattern::is_meant(&args.target)) && !channels.is_empty()
 }
 
 /// The channels that the command receives, if their node answers in time.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc as thread_channel;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use netchan::Target;
@@ -25,6 +26,9 @@ use crate::terminal::units::files_are;
 
 /// Steps that the reading thread may be ahead of the sender.
 const READ_AHEAD: usize = 8;
+
+/// How long `--resume` waits for the end of a record of several lines.
+const MAX_OPEN: Duration = Duration::from_secs(5);
 
 /// Where the records come from.
 #[derive(Debug)]
@@ -331,12 +335,16 @@ fn follow_all(
 /// Reads one file after the other to its end.
 fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> {
     for (sender, mut tail) in tails {
-        let mut open = None;
+        let (mut open, mut open_since) = (None, None);
         loop {
             match tail.read(&mut |step| give(out, sender, step))? {
                 Reached::End => break,
                 // A busy log always has an open record. The one that was the last at first is sent, and the next run goes on.
                 Reached::OpenRecord if open.is_some() && open != tail.reached() => break,
+                Reached::OpenRecord if open_since.get_or_insert_with(Instant::now).elapsed() > MAX_OPEN => {
+                    status.warn("the last record of a file still grows, and is left to a later run: check --multiline");
+                    break;
+                }
                 Reached::OpenRecord => open = tail.reached(),
                 Reached::Rotation => {}
             }

@@ -53,8 +53,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         );
         let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
         match files_are(&others.cloned().collect::<Vec<_>>()) {
-            Some(files) => status
-                .tell(format_args!("{text}. {files} not followed: sending what is new there, if anything")),
+            Some(files) => status.tell(format_args!("{text}. {files} checked for unsent lines")),
             None => status.tell(format_args!("{text}. There is nothing else to send")),
         }
         let is_newer =

@@ -186,7 +186,7 @@ impl Table {
             has_decimal_comma: self.has_decimal_comma,
             columns,
             versions: Versions::new(&transaction, &self.versions(), self.by),
-            rejects: Rejects::new(&transaction, &self.rejects()),
+            rejects: Rejects::new(&transaction, &self.rejects(), self.by),
         };
         let mut loaded = Loaded::default();
         for received in records {
@@ -234,6 +234,7 @@ impl Table {
         }
         self.schema.replace(Schema::read(&transaction, &self.name)?);
         Versions::upgrade(&transaction, &self.versions())?;
+        Rejects::upgrade(&transaction, &self.rejects())?;
         let columns = Columns::read(&transaction, self)?;
         let saved = self.source.read(&transaction, &self.name)?;
         Ok((transaction, columns, saved))

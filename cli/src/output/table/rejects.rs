@@ -5,20 +5,30 @@ use netchan::{Offset, Received};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
-use super::{file_of, integer, quoted};
+use super::{file_of, integer, own_time, quoted};
+use crate::args::By;
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {
     connection: &'a Connection,
     table: String,
+    by: By,
 }
 
 impl<'a> Rejects<'a> {
-    pub(super) const COLUMNS: &'static str = "body, reason TEXT, id TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, UNIQUE (body, channel)";
+    pub(super) const COLUMNS: &'static str = "body, reason TEXT, id TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, event_time INTEGER, UNIQUE (body, channel)";
     pub(super) const INDEX: &'static str = "id";
 
-    pub(super) fn new(connection: &'a Connection, name: &str) -> Rejects<'a> {
-        Rejects { connection, table: quoted(name) }
+    pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Rejects<'a> {
+        Rejects { connection, table: quoted(name), by }
+    }
+
+    /// Gives a table of an earlier release the columns of this one.
+    pub(super) fn upgrade(connection: &Connection, name: &str) -> Result<()> {
+        if !connection.column_exists(None::<&str>, name, "event_time")? {
+            connection.execute(&format!("ALTER TABLE {} ADD event_time INTEGER", quoted(name)), [])?;
+        }
+        Ok(())
     }
 
     /// Keeps a record. One that is read again does not count again.
@@ -29,8 +39,8 @@ impl<'a> Rejects<'a> {
         reason: &str,
     ) -> Result<()> {
         let insert = format!(
-            "INSERT INTO {} (body, reason, times, file, channel, \"offset\", id) VALUES (?1, ?2, 1, ?3, ?4, ?5, ?6) ON CONFLICT (body, channel)
-            DO UPDATE SET reason = ?2, id = ?6, times = times + (\"offset\" < ?5), file = ?3, \"offset\" = max(\"offset\", ?5)",
+            "INSERT INTO {} (body, reason, times, file, channel, \"offset\", id, event_time) VALUES (?1, ?2, 1, ?3, ?4, ?5, ?6, ?7) ON CONFLICT (body, channel)
+            DO UPDATE SET reason = ?2, id = ?6, event_time = ?7, times = times + (\"offset\" < ?5), file = ?3, \"offset\" = max(\"offset\", ?5)",
             self.table
         );
         let values = params![
@@ -39,13 +49,14 @@ impl<'a> Rejects<'a> {
             file_of(record),
             channel.as_str(),
             integer(record.offset),
-            id
+            id,
+            own_time(record).map(|time| time.0)
         ];
         self.connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())
     }
 
-    /// Removes a record that was rejected before and is not now, and those of an ID that are `corrected` up to an offset. Returns the
+    /// Removes a record that was rejected before and is not now, and those of an ID that are `corrected` up to an offset, unless these are newer by their event times. Returns the
     /// payloads and the files of these.
     pub(super) fn remove(
         &self,
@@ -53,13 +64,14 @@ impl<'a> Rejects<'a> {
         corrected: Option<(&str, Offset)>,
     ) -> Result<Vec<(String, Option<String>)>> {
         let delete = format!(
-            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4
+            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4 AND (event_time > ?5) IS NOT TRUE
             RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL), file",
             self.table
         );
         let (id, until) = corrected.unzip();
         let mut statement = self.connection.prepare_cached(&delete)?;
-        let values = params![body(&record.payload), channel.as_str(), id, until.map(integer)];
+        let time = own_time(record).filter(|_| self.by == By::EventTime).map(|time| time.0);
+        let values = params![body(&record.payload), channel.as_str(), id, until.map(integer), time];
         let removed =
             statement.query_map(values, |row| Ok((row.get::<_, Option<String>>(0)?, row.get(1)?)))?;
         let removed = removed.collect::<Result<Vec<_>, _>>()?;

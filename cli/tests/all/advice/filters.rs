@@ -162,5 +162,5 @@ fn a_filter_for_json_fields_says_that_a_log_is_plain_text() {
     let dir = TestDir::new();
     dir.run_with_stdin("send x", b"ERROR one\n").success();
     let search = dir.run("recv x --from earliest --no-follow --filter json.level=='ERROR'").success();
-    assert_says(&search.stderr, &["the latest records are no JSON"]);
+    assert_says(&search.stderr, &["the latest records are not JSON"]);
 }
