@@ -85,7 +85,7 @@ async fn change(node: &Node, target: &Target, changes: &Settings, status: Status
         let has_least = retention.keep_records.or(retention.keep_bytes).is_some();
         let or = if has_least { ", or one that --least-records or --least-size keeps" } else { "" };
         status.tell(format_args!(
-            "{target} had records older than {0}. They are deleted in segments: within seconds, unless their segment has newer records{or}. \
+            "{target} has records older than {0}. They are deleted in segments: within seconds, unless their segment has newer records{or}. \
              netchan truncate --before deletes all of them now",
             age(limit)
         ));

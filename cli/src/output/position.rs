@@ -176,7 +176,7 @@ impl PositionFile {
             value["pattern"].as_str().filter(|_| value["channels"].as_array().is_some_and(Vec::is_empty));
         let unused = |name: &str| {
             format!(
-                "{path} is for {name}, which did not exist: delete the file if that name was a mistake, or use one file for each"
+                "{path} is for {name}, which did not exist: delete the file if that name was a mistake, or use another file"
             )
         };
         let saved = match &self.scope {

@@ -615,6 +615,7 @@ fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
     fs::rename(dir.path("a.log"), dir.path("a.log.1")).unwrap();
     append(&dir, "a.log", b"2\n");
     assert!(dir.run("send x a.log.1").code(1).stderr.contains("would be there twice"));
+    dir.run("send x a.log.1 --multiline ^1").code(1);
     dir.run("send x a.log").success();
     dir.run("rm x --yes").success();
     dir.run("send x a.log.1").success();

@@ -59,7 +59,7 @@ impl<'a> Report<'a> {
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
-                "{}: reading from the first record, since the options have changed from `{}`; the rows of earlier runs stay",
+                "{}: reading from the first record, since the last run had other options (`{}`); the rows of earlier runs stay",
                 self.target,
                 saved.other_options.last().map_or("", String::as_str)
             ));

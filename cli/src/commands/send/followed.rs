@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tokio::time::timeout;
 
-use super::logs::{MAX_TAILS, saved_place, split};
+use super::logs::{MAX_TAILS, saved_place};
 use super::sender::{Channel, ChannelSender};
 use crate::input::follow::SentLog;
 
@@ -31,7 +31,7 @@ pub(super) async fn check(files: &[&Path], channel: Channel<'_>, sender: &Channe
         if saved_place(&path, args, target).is_some_and(|saved| saved.follower().is_some()) {
             return refuse(&path, channel);
         }
-        for list in lists.iter().filter(|list| list.start_of(&path, &split(args)).is_some()) {
+        for list in lists.iter().filter(|list| list.has_lines_of(&path)) {
             // The channel may have been deleted since.
             let is_it = async || {
                 timeout(ANSWER_TIME, channel.id(sender))

@@ -93,7 +93,16 @@ impl SentLog {
 
     /// The number of its file with which `file` begins, the longest one. Blocks.
     pub(crate) fn start_of(&self, file: &Path, split: &Split) -> Option<(usize, Content)> {
-        let content = Content::open(file, *split != Split::Whole).ok()?;
+        self.start_by(file, Some(split))
+    }
+
+    /// Returns whether `file` begins with one of its files, however that was split into records. Blocks.
+    pub(crate) fn has_lines_of(&self, file: &Path) -> bool {
+        self.start_by(file, None).is_some()
+    }
+
+    fn start_by(&self, file: &Path, split: Option<&Split>) -> Option<(usize, Content)> {
+        let content = Content::open(file, split != Some(&Split::Whole)).ok()?;
         let (log, modified) = (self.resolved(), content.version().ok()?.modified);
         let is_rotated = rotation::is_rotated(file, &log)
             && (!rotation::may_be_another(file, &log) || Log::alone(log.clone()).has_usual_name(file));
@@ -103,7 +112,7 @@ impl SentLog {
             is_rotated || is_of_same_log || rotation::unpacked(file).is_some_and(|plain| plain == log);
         let is_it = |(_, sent): &(usize, &SentFile)| {
             let has_moved = self.has_moved(sent, &content);
-            sent.place.split == Hash::of_split(split)
+            split.is_none_or(|split| sent.place.split == Hash::of_split(split))
                 && (has_moved || is_named && sent.place.may_have_time(modified))
                 && sent.is_start_of(&content)
                 && (has_moved || !sent.is_in_file_before(modified, &log))
