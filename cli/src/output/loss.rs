@@ -10,7 +10,7 @@ const SECOND: i64 = 1_000_000_000;
 /// Nanoseconds by which lost lines may be older than their mark says.
 const MARGIN: i64 = 3_600 * SECOND;
 
-/// What such a record tells.
+/// A loss, as the headers of the record after it describe it.
 pub(crate) struct Loss<'a> {
     record: &'a Record,
     file: &'a [u8],

@@ -112,9 +112,11 @@ impl<'a> Report<'a> {
             Loss::before(record).inspect(|loss| loss.print(channel.as_str(), status));
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && own_time(record).is_none() {
                 self.expects_times = false;
+                let advice =
+                    if record.event_time().is_none() { ". Give each sender --event-time" } else { "" };
                 status.warn(format_args!(
-                    "{}: the record has no event time of its own, so that the order of sending decides for it, and for later such records{}",
- place(), if record.event_time().is_none() { ". Give each sender --event-time" } else { "" }
+                    "{}: the record has no event time of its own, so that the order of sending decides for it, and for later such records{advice}",
+                    place()
                 ));
             }
             if let (Outcome::Taken(id, change), Some(doubt)) = (&outcome, doubts.get(&at))

@@ -30,7 +30,7 @@ const RECENT: u64 = 16;
 /// Records that the node searches for another key.
 const SEARCHED: u64 = 10_000;
 
-/// What the latest records show about the fields of the filter.
+/// The result of comparing the filter's fields with the latest records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Fields {
     #[default]

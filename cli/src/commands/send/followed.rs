@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tokio::time::timeout;
 
-use super::logs::{MAX_TAILS, saved_place};
+use super::logs::{MAX_TAILS, is_of_target, saved_place};
 use super::sender::{Channel, ChannelSender};
 use crate::input::follow::SentLog;
 
@@ -21,13 +21,14 @@ pub(super) async fn check(files: &[&Path], channel: Channel<'_>, sender: &Channe
     let Channel { args, target, .. } = channel;
     let files = || files.iter().take(MAX_TAILS);
     let Some(any) = files().next().and_then(|file| saved_place(file, args, target)) else { return Ok(()) };
-    let is_of_target = |list: &SentLog| {
-        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
-    };
-    let lists: Vec<SentLog> =
-        SentLog::all(&any).filter(|list| list.saved().was_followed() && is_of_target(list)).collect();
+    let lists: Vec<SentLog> = SentLog::all(&any)
+        .filter(|list| list.saved().was_followed() && is_of_target(list, args, target))
+        .collect();
     // `--follow` knows a link by its own path.
-    for path in files().flat_map(|file| [file.canonicalize(), std::path::absolute(file)]).flatten() {
+    let mut paths: Vec<_> =
+        files().flat_map(|file| [file.canonicalize(), std::path::absolute(file)]).flatten().collect();
+    paths.dedup();
+    for path in paths {
         if saved_place(&path, args, target).is_some_and(|saved| saved.follower().is_some()) {
             return refuse(&path, channel);
         }

@@ -12,7 +12,7 @@ use super::sender::producer;
 use crate::args;
 use crate::input::csv::{KeyColumn, Table};
 use crate::input::files;
-use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace};
+use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace, SentLog};
 use crate::input::split::Split;
 use crate::terminal::status::Status;
 
@@ -239,6 +239,11 @@ pub(super) fn written(args: &args::Send) -> Vec<(PathBuf, &'static str)> {
 pub(super) fn saved_place(log: &Path, args: &args::Send, target: &Target) -> Option<SavedPlace> {
     let channel = format!("{target} {}", args.via.as_deref().unwrap_or_default());
     Some(SavedPlace::new(&args.home.data_dir().ok()?, &channel, producer(args, target, log, 0)))
+}
+
+/// Returns whether a list was made under this address of the channel.
+pub(super) fn is_of_target(list: &SentLog, args: &args::Send, target: &Target) -> bool {
+    saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
 }
 
 /// A place that stands for the command: for its channel, its `--source` and all its FILEs.

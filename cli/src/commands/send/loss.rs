@@ -7,7 +7,7 @@ use crate::input::follow::{Place, SavedPlace, SentLog};
 use crate::input::records::RecordBuilder;
 use crate::input::{AFTER_LOSS, LOST_SINCE};
 
-/// Whether the next record of one source gets the header.
+/// The loss of one source that its next record has to report, if there is one.
 pub(super) struct Loss {
     log: String,
     /// When the file was modified that was sent last.

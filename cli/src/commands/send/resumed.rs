@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
-use super::logs::{Given, TailInput, check_count, group, registered_as, registry, saved_place, split};
+use super::logs::{
+    Given, TailInput, check_count, group, is_of_target, registered_as, registry, saved_place, split,
+};
 use crate::args;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered, SavedPlace, SentLog, modified};
@@ -209,10 +211,8 @@ fn take_backlog(
 /// This machine's lists for the channel. If none was made under this address of it, those of all channels: it may have had another.
 fn lists_of(saved: &SavedPlace, args: &args::Send, target: &Target) -> Vec<SentLog> {
     let mut lists: Vec<SentLog> = SentLog::all(saved).collect();
-    let is_own = |list: &&SentLog| {
-        saved_place(&list.path, args, target).is_some_and(|own| own.is_beside(&list.saved()))
-    };
-    let channels: Vec<_> = lists.iter().filter(is_own).map(|list| list.channel).collect();
+    let channels: Vec<_> =
+        lists.iter().filter(|list| is_of_target(list, args, target)).map(|list| list.channel).collect();
     lists.retain(|list| channels.is_empty() || channels.contains(&list.channel));
     lists
 }

@@ -149,6 +149,10 @@ pub(super) fn has_digits_as(name: &str, field: &str) -> bool {
     runs(name).contains(&'0') && runs(name) == runs(field)
 }
 
+fn is_one_of(words: &[&str], text: &str) -> bool {
+    words.iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
 fn first_word(text: &str) -> &str {
     text.trim().split([' ', ':']).next().unwrap_or_default()
 }
@@ -274,7 +278,7 @@ impl Columns {
     pub(super) fn may_be_footer(&self, fields: &[String], are_numbered: bool) -> bool {
         let is_sum = |key: &String| {
             are_numbered && !key.trim().is_empty() && !self.has_numbered_key(fields)
-                || TOTALS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word))
+                || is_one_of(&TOTALS, first_word(key))
         };
         self.has_only_words(fields)
             || self.key.and_then(|at| fields.get(at)).is_some_and(is_sum)
@@ -291,27 +295,24 @@ impl Columns {
 
     /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or the words of a footer.
     pub(super) fn has_totals(&self, fields: &[String]) -> bool {
-        let is_total =
-            |text: &str| TOTALS.iter().any(|word| text.trim_end_matches(':').eq_ignore_ascii_case(word));
+        let is_total = |text: &str| is_one_of(&TOTALS, text.trim_end_matches(':'));
         let is_footer = |key: &str| {
             self.has_only_words(fields)
-                && (key.starts_with(['#', '*', '-', '='])
-                    || FOOTERS.iter().any(|word| first_word(key).eq_ignore_ascii_case(word)))
+                && (key.starts_with(['#', '*', '-', '=']) || is_one_of(&FOOTERS, first_word(key)))
         };
         let is_it = |key: &String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
             let is_count = key.contains(' ')
                 && (key.contains(':') || !key.starts_with(char::is_alphabetic))
-                && COUNTS.iter().any(|word| words.eq_ignore_ascii_case(word));
-            let is_in = |words: &[&str], text: &str| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+                && is_one_of(&COUNTS, words);
             // As in `Total EUR`.
             let has_unit = key.trim().rsplit_once(' ').is_some_and(|(words, unit)| {
                 is_total(words) && !unit.contains(|c: char| c.is_lowercase() || c.is_numeric())
             });
             let is_subtotal = (has_unit
-                || is_in(&TAXES, first_word(key)) && key.contains('%')
-                || is_in(&SUBTOTALS, first_word(key))
-                || is_in(&AVERAGES, key.trim().trim_end_matches(':')))
+                || is_one_of(&TAXES, first_word(key)) && key.contains('%')
+                || is_one_of(&SUBTOTALS, first_word(key))
+                || is_one_of(&AVERAGES, key.trim().trim_end_matches(':')))
                 && fields.iter().any(|field| field.trim().is_empty());
             is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
         };

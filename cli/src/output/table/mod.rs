@@ -96,7 +96,7 @@ impl Table {
         Ok(saved)
     }
 
-    /// What earlier runs have saved. Creates nothing.
+    /// Reads the positions and options of earlier runs. Creates nothing.
     ///
     /// # Errors
     /// The database cannot be read, or [is locked](is_locked).

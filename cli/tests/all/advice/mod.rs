@@ -1,4 +1,4 @@
-//! What commands say when they did less than was asked, and that their advice works.
+//! Commands say so when they did less than was asked, and their advice works.
 
 mod filters;
 mod nodes;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::assert_says;
-use crate::program::{TestDir, wait_until};
+use crate::program::{Process, TestDir, wait_until};
 
 #[test]
 fn after_a_failed_command_the_advice_repeats_or_skips_the_record() {
@@ -110,21 +110,28 @@ fn an_alert_does_not_take_over_the_position_of_an_output() {
     dir.run(history).success();
 }
 
-#[test]
-fn what_others_added_to_the_output_of_a_killed_run_is_kept() {
-    let dir = TestDir::new();
+const HISTORY: &str = "recv x --from earliest --position at --output all";
+
+/// Returns when the command has written one record, and saved its position.
+fn start_history(dir: &TestDir) -> Process {
     dir.run_with_stdin("send x", b"1\n").success();
-    let history = "recv x --from earliest --position at --output all";
-    let running = dir.spawn(history);
+    let running = dir.spawn(HISTORY);
     wait_until("the position", || {
         fs::read_to_string(dir.path("at")).ok().filter(|at| at.contains(r#""offset":1"#))
     });
+    running
+}
+
+#[test]
+fn what_others_added_to_the_output_of_a_killed_run_is_kept() {
+    let dir = TestDir::new();
+    let running = start_history(&dir);
     assert_says(
         &dir.run("recv x --last 1 --no-follow --output all --format other").success().stderr,
         &["use another file"],
     );
     running.kill();
-    assert_says(&dir.run(&format!("{history} --no-follow")).success().stderr, &[".all.removed"]);
+    assert_says(&dir.run(&format!("{HISTORY} --no-follow")).success().stderr, &[".all.removed"]);
     assert_eq!(
         ["all", ".all.removed"].map(|name| fs::read_to_string(dir.path(name)).unwrap()),
         ["1\n", "other\n"]
@@ -134,14 +141,9 @@ fn what_others_added_to_the_output_of_a_killed_run_is_kept() {
 #[test]
 fn an_output_that_was_edited_after_a_kill_is_not_cut() {
     let dir = TestDir::new();
-    dir.run_with_stdin("send x", b"1\n").success();
-    let history = "recv x --from earliest --position at --output all";
-    let running = dir.spawn(history);
-    wait_until("the position", || {
-        fs::read_to_string(dir.path("at")).ok().filter(|at| at.contains(r#""offset":1"#))
-    });
+    let running = start_history(&dir);
     running.kill();
     fs::write(dir.path("all"), "n\n1\n").unwrap();
-    assert_says(&dir.run(&format!("{history} --no-follow")).success().stderr, &["stays as it is"]);
+    assert_says(&dir.run(&format!("{HISTORY} --no-follow")).success().stderr, &["stays as it is"]);
     assert_eq!(fs::read_to_string(dir.path("all")).unwrap(), "n\n1\n");
 }
