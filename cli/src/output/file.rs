@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
+use crate::output::position::Length;
 use crate::terminal::blocking::Blocking;
 use crate::terminal::status::{self, Status};
 
@@ -90,18 +91,16 @@ impl OutputFile {
     ///
     /// # Errors
     /// A part of it is lost, or no length was saved.
-    pub(crate) fn truncate(&mut self, saved: Option<u64>, is_closed: bool, status: Status) -> Result<bool> {
+    pub(crate) fn truncate(
+        &mut self,
+        saved: Option<Length>,
+        is_closed: bool,
+        status: Status,
+    ) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(true) };
         let expected = saved_length(path, saved)?;
-        let kept = (!is_closed && self.length > expected).then(|| keep_end(path, expected).ok()).flatten();
         self.length = truncate_to(&self.file, path, expected, is_closed, status)?;
-        if let Some(kept) = kept {
-            status.tell(format_args!(
-                "if another program had added some of those bytes, they are in {}, until the next kill",
-                kept.display()
-            ));
-        }
-        Ok(self.length == expected)
+        Ok(self.length == expected.bytes)
     }
 
     /// Opens the path again: the file was renamed, and records continue in a new one.
@@ -179,9 +178,14 @@ impl OutputFile {
         })
     }
 
-    /// The length of `--output FILE` in bytes, as it is known; `None` for stdout.
-    pub(crate) fn length(&self) -> Option<u64> {
-        self.path.as_ref().map(|_| self.length)
+    /// Returns whether it is stdout, or a file without bytes.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.length == 0
+    }
+
+    /// The length of `--output FILE`, as it is known; `None` for stdout.
+    pub(crate) fn length(&self) -> Option<Length> {
+        self.path.as_ref().map(|path| with_checksum(path, self.length))
     }
 }
 
@@ -259,8 +263,13 @@ pub(crate) fn is_cut_off(path: &Path, delimiter: &[u8]) -> bool {
     is_cut_off().unwrap_or(false)
 }
 
+/// The length to save for the output at `path`.
+pub(crate) fn with_checksum(path: &Path, bytes: u64) -> Length {
+    Length { bytes, checksum: checksum_before(path, bytes) }
+}
+
 /// A checksum of the first bytes and the last ones before `end` in the regular file at `path`, if it has them.
-pub(crate) fn checksum_before(path: &Path, end: u64) -> Option<u32> {
+fn checksum_before(path: &Path, end: u64) -> Option<u32> {
     let (file, len) = (path.is_file().then(|| File::open(path).ok())??, end.min(CHECKED));
     let (mut hash, mut bytes) = (Sha256::new(), vec![0; usize::try_from(len).ok()?]);
     for start in [0, end - len] {
@@ -287,7 +296,7 @@ fn open_to_append(path: &Path) -> Result<(File, bool)> {
 ///
 /// # Errors
 /// There is none: the run before had no `--output`.
-pub(crate) fn saved_length(path: &Path, length: Option<u64>) -> Result<u64> {
+pub(crate) fn saved_length(path: &Path, length: Option<Length>) -> Result<Length> {
     let Some(length) = length else {
         bail!(
             "the position was saved by a run without --output, so that it does not say how much of {} to keep: use a new \
@@ -317,14 +326,14 @@ pub(crate) fn is_deleted(file: &File) -> io::Result<bool> {
 }
 
 /// Truncates an output file to the length that a saved position belongs to, and returns its length. An empty file is a new one,
-/// after a rotation. If nothing was written after that position (`is_closed`), a longer one stays as it is.
+/// after a rotation. A longer one stays as it is if nothing was written after that position (`is_closed`), or if it was edited.
 ///
 /// # Errors
 /// A part of it is lost, or it cannot be truncated.
 pub(crate) fn truncate_to(
     file: &File,
     path: &Path,
-    expected: u64,
+    Length { bytes: expected, checksum }: Length,
     is_closed: bool,
     status: Status,
 ) -> Result<u64> {
@@ -352,6 +361,16 @@ pub(crate) fn truncate_to(
     if length == expected || is_closed {
         return Ok(length);
     }
+    if checksum.zip(checksum_before(path, expected)).is_some_and(|(then, now)| then != now) {
+        status.warn(format_args!(
+            "{} was edited, and stays as it is, though the last run was killed: the last records that it has may come twice",
+            path.display()
+        ));
+        return Ok(length);
+    }
+    let kept = keep_end(path, expected).map_or(String::new(), |kept| {
+        format!(". If another program had added some, they are in {}, until the next kill", kept.display())
+    });
     file.set_len(expected)
         .and_then(|()| file.sync_data())
         .with_context(|| format!("{} cannot be truncated", path.display()))?;
@@ -359,7 +378,7 @@ pub(crate) fn truncate_to(
         "truncated output",
         format_args!(
             "{}: the last run was killed, and there are {} bytes beyond its saved position. They are removed, and \
-             its records among them are received again",
+             its records among them are received again{kept}",
             path.display(),
             length - expected
         ),
@@ -422,7 +441,11 @@ mod tests {
     fn open(path: &Path, saved: Option<Option<u64>>) -> Result<OutputFile> {
         let mut file = OutputFile::open(path)?;
         if let Some(length) = saved {
-            file.truncate(length, false, Status::new(false, true))?;
+            file.truncate(
+                length.map(|bytes| Length { bytes, checksum: None }),
+                false,
+                Status::new(false, true),
+            )?;
         }
         Ok(file)
     }
@@ -432,15 +455,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("out");
         fs::write(&path, "0123456789").unwrap();
-        assert_eq!(open(&path, None).unwrap().length(), Some(10));
+        assert_eq!(open(&path, None).unwrap().length, 10);
         let mut file = open(&path, Some(Some(4))).unwrap();
-        assert_eq!(file.length(), Some(4));
+        assert_eq!(file.length, 4);
         file.write_all(b"x").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"0123x");
         assert!(open(&path, Some(Some(6))).is_err(), "shorter than the position says");
         assert!(open(&path, Some(None)).is_err(), "saved without --output");
         fs::write(&path, "").unwrap();
-        assert_eq!(open(&path, Some(Some(6))).unwrap().length(), Some(0), "after a rotation");
+        assert_eq!(open(&path, Some(Some(6))).unwrap().length, 0, "after a rotation");
     }
 
     #[test]

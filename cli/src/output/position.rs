@@ -17,8 +17,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::hex::hex;
-use crate::output::file::{checksum_before, lock};
-use crate::terminal::status;
+use crate::output::file::lock;
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -39,19 +38,26 @@ pub(crate) struct Saved {
     pub(crate) positions: ChannelPositions,
     /// Whether the last record was written to stdout, or to the output file, without a delimiter.
     pub(crate) unterminated: bool,
-    /// With `--output FILE`: the length of the file at these positions, in bytes.
-    pub(crate) length: Option<u64>,
+    /// With `--output FILE`: the length of the file at these positions.
+    pub(crate) length: Option<Length>,
     /// With `--output DIR/`: the same of each channel's file.
     pub(crate) files: BTreeMap<ChannelName, FileEnd>,
     /// Nothing was written to the output files after these positions: what is behind these lengths is from others, and stays.
     pub(crate) is_closed: bool,
 }
 
+/// The length of an output file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Length {
+    pub(crate) bytes: u64,
+    /// Of some of these bytes. After an edit, the length would cut a record in two.
+    pub(crate) checksum: Option<u32>,
+}
+
 /// How a channel's own output file ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileEnd {
-    /// The file's length, in bytes.
-    pub(crate) length: u64,
+    pub(crate) length: Length,
     /// Whether the last record was written without a delimiter.
     pub(crate) unterminated: bool,
 }
@@ -71,8 +77,6 @@ pub(crate) struct PositionFile {
     filter: Option<String>,
     /// When this run began, if its command line names no other machine.
     began_here: Option<Timestamp>,
-    /// The file of `--output`.
-    output: Option<PathBuf>,
 }
 
 impl PositionFile {
@@ -91,7 +95,6 @@ impl PositionFile {
             began_at_end: false,
             filter: None,
             began_here: None,
-            output: None,
         }
     }
 
@@ -99,26 +102,6 @@ impl PositionFile {
     /// run with an address begins at that time, and not with the first record.
     pub(crate) fn here(self, began_here: Option<Timestamp>) -> PositionFile {
         PositionFile { began_here, ..self }
-    }
-
-    /// For a run that writes this file. A length is saved with a checksum of the bytes before it: after an edit, it would cut a record in two.
-    pub(crate) fn of_output(self, output: Option<PathBuf>) -> PositionFile {
-        PositionFile { output, ..self }
-    }
-
-    fn checksum(&self, saved: &Saved) -> Option<u32> {
-        checksum_before(self.output.as_deref()?, saved.length.filter(|_| !saved.is_closed)?)
-    }
-
-    /// Keeps an output whole that was edited after a kill.
-    fn unless_edited(&self, saved: Saved, checksum: Option<u64>) -> Saved {
-        let is_edited = checksum.zip(self.checksum(&saved)).is_some_and(|(then, now)| then != u64::from(now));
-        let Some(output) = self.output.as_ref().filter(|_| is_edited) else { return saved };
-        status::warn(format_args!(
-            "{} was edited, and stays as it is, though the last run was killed: the last records that it has may come twice",
-            output.display()
-        ));
-        Saved { is_closed: true, ..saved }
     }
 
     /// Notes how this run selects records. Returns why earlier runs may have passed over records that it would get from the start.
@@ -214,13 +197,9 @@ impl PositionFile {
                 },
             },
         };
-        saved
-            .map(|saved| Some(self.unless_edited(Saved { is_closed, ..saved }, value["checksum"].as_u64())))
-            .with_context(|| {
-                format!(
-                    "{path} is not a position file; name another file, and choose where to start with --from"
-                )
-            })
+        saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
+            format!("{path} is not a position file; name another file, and choose where to start with --from")
+        })
     }
 
     /// Its path, if there is no such file.
@@ -238,9 +217,6 @@ impl PositionFile {
         let Some(mut value) = self.to_json(saved) else { return Ok(false) };
         if saved.is_closed {
             value["closed"] = true.into();
-        }
-        if let Some(checksum) = self.checksum(saved) {
-            value["checksum"] = checksum.into();
         }
         if self.began_at_end {
             value["began_at_end"] = true.into();
@@ -324,7 +300,7 @@ struct Entry {
     channel: ChannelName,
     position: Position,
     unterminated: bool,
-    length: Option<u64>,
+    length: Option<Length>,
 }
 
 impl Entry {
@@ -387,23 +363,29 @@ fn before_partitions(value: &Value, pattern: &str) -> Option<Saved> {
     (is_same && position == BEFORE_FIRST).then(|| Saved { unterminated, length, ..Saved::default() })
 }
 
-fn push_end(value: &mut Value, unterminated: bool, length: Option<u64>) {
+fn push_end(value: &mut Value, unterminated: bool, length: Option<Length>) {
     if unterminated {
         value["unterminated"] = true.into();
     }
-    if let Some(length) = length {
-        value["length"] = length.into();
+    if let Some(Length { bytes, checksum }) = length {
+        value["length"] = bytes.into();
+        if let Some(checksum) = checksum {
+            value["checksum"] = checksum.into();
+        }
     }
 }
 
-fn end_from_json(value: &Value) -> Option<(bool, Option<u64>)> {
+fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
     let unterminated = match &value["unterminated"] {
         Value::Null => false,
         unterminated => unterminated.as_bool()?,
     };
     let length = match &value["length"] {
         Value::Null => None,
-        length => Some(length.as_u64()?),
+        length => Some(Length {
+            bytes: length.as_u64()?,
+            checksum: value["checksum"].as_u64().and_then(|checksum| checksum.try_into().ok()),
+        }),
     };
     Some((unterminated, length))
 }
@@ -441,13 +423,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
-        let end = FileEnd { length: 1 << 60, unterminated: false };
+        let length = Length { bytes: 1 << 60, checksum: Some(7) };
+        let end = FileEnd { length, unterminated: false };
         let files = BTreeMap::from([(channel("a/b"), end)]);
         for saved in [
             saved(0),
             saved(u64::MAX),
             Saved { unterminated: true, ..saved(1) },
-            Saved { length: Some(1 << 60), files, is_closed: true, ..saved(2) },
+            Saved { length: Some(length), files, is_closed: true, ..saved(2) },
         ] {
             file.save(&saved, false).unwrap();
             assert_eq!(file.load().unwrap(), Some(saved));
@@ -493,14 +476,15 @@ mod tests {
         let file = of_pattern(&path, "a/*");
         assert_eq!(file.load().unwrap(), None);
         let positions = ["a/b", "a/c"].map(|name| (channel(name), position(7)));
+        let length = |bytes| Length { bytes, checksum: None };
         let many = Saved {
             positions: positions.into_iter().collect(),
             unterminated: true,
-            length: Some(9),
+            length: Some(length(9)),
             files: BTreeMap::new(),
             is_closed: true,
         };
-        let files = BTreeMap::from([(channel("a/c"), FileEnd { length: 3, unterminated: true })]);
+        let files = BTreeMap::from([(channel("a/c"), FileEnd { length: length(3), unterminated: true })]);
         for many in [
             Saved { unterminated: false, length: None, ..many.clone() },
             Saved { unterminated: false, length: None, files, ..many.clone() },

@@ -107,7 +107,7 @@ impl OutputStream {
     /// As [`OutputFile::reopen`].
     pub(crate) fn reopen(&mut self) -> Result<()> {
         self.file.reopen()?;
-        self.written_unterminated &= self.file.length() != Some(0);
+        self.written_unterminated &= !self.file.is_empty();
         Ok(())
     }
 

@@ -179,7 +179,11 @@ fn with_a_position_each_file_is_truncated_to_it() {
     send(&dir, "logs/web", &["w1"]);
     send(&dir, "logs/db", &["d0"]);
     kept(&dir, "logs/*", "copy/");
-    let expected = files(&[("logs/db.log", "was there\nd0\n"), ("logs/web.log", "w0\nw1\n")]);
+    let expected = files(&[
+        ("logs/db.log", "was there\nd0\n"),
+        ("logs/web.log", "w0\nw1\n"),
+        ("logs/.web.log.removed", "w1\nhalf"),
+    ]);
     assert_eq!(below(&dir.path("copy")), expected);
     kept(&dir, "logs/*", "copy/");
     assert_eq!(below(&dir.path("copy")), expected, "nothing twice");
@@ -197,7 +201,7 @@ fn with_a_position_the_file_of_a_single_channel_is_truncated_too() {
     fs::write(dir.path("copy/web.log"), "w0\nw1\nhalf").unwrap();
     send(&dir, "web", &["w1"]);
     kept(&dir, "web", "copy/");
-    assert_eq!(below(&dir.path("copy")), files(&[("web.log", "w0\nw1\n")]));
+    assert_eq!(below(&dir.path("copy")), files(&[("web.log", "w0\nw1\n"), (".web.log.removed", "w1\nhalf")]));
 }
 
 /// Kills several runs at random moments. Then each file has its old content, and each record of its channel once, in order.
@@ -227,7 +231,9 @@ fn after_sigkill_no_record_is_missing_or_duplicated() {
     let expected = lines.join("\n") + "\n";
     let behind = format!("was there\n{expected}");
     let expected = [("many/a.log", &*behind), ("many/b.log", &*expected), ("many/c.log", &*expected)];
-    assert!(below(&dir.path("copy")) == files(&expected));
+    let mut written = below(&dir.path("copy"));
+    written.retain(|name, _| !name.ends_with(".log.removed"));
+    assert!(written == files(&expected));
 }
 
 #[test]

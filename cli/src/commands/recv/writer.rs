@@ -71,11 +71,10 @@ impl Writer {
             args.position.is_none() || absolute(&args.position) != absolute(&args.output),
             "--position and --output name the same file, and the position would replace the records: use two files"
         );
-        let mut file = args.position.as_deref().map(|path| {
-            PositionFile::new(path, scope.clone())
-                .here(args.is_here.then(args::time::now))
-                .of_output(args.output.clone())
-        });
+        let mut file = args
+            .position
+            .as_deref()
+            .map(|path| PositionFile::new(path, scope.clone()).here(args.is_here.then(args::time::now)));
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         if let (Some(path), None, Some(saved)) = (&args.position, &args.output, &saved)
@@ -446,14 +445,15 @@ fn open(
                     path.display()
                 ));
             }
-            let was_written = saved.is_some_and(|saved| saved.is_closed && saved.length > Some(0));
+            let was_written = saved
+                .is_some_and(|saved| saved.is_closed && saved.length.is_some_and(|length| length.bytes > 0));
             if was_written && is_missing && args.start.place().is_some() {
                 status.tell(format_args!(
                     "{} is new: it gets only the records after the saved position. To have all in it, delete the position file too",
                     path.display()
                 ));
             }
-            if may_repeat && file.length() > Some(0) {
+            if may_repeat && !file.is_empty() {
                 status.warn(has_earlier_content(path));
             }
             let encoder = encoder(Escape::Off);

@@ -16,9 +16,9 @@ use self::confined_dir::ConfinedDir;
 use crate::output::encoder::Encoder;
 use crate::output::file::{
     Syncs, append, has_earlier_content, is_cut_off, is_deleted, length_of, lock_output, sync_file_system,
-    truncate_to,
+    truncate_to, with_checksum,
 };
-use crate::output::position::{FileEnd, Saved};
+use crate::output::position::{FileEnd, Length, Saved};
 use crate::output::stream::MAX_WRITE;
 use crate::terminal::status::Status;
 
@@ -52,7 +52,7 @@ pub(crate) struct ChannelFiles {
 struct ChannelFile {
     file: Option<(File, PathBuf)>,
     /// The length without the buffer, once it is known.
-    length: Option<u64>,
+    length: Option<Length>,
     buffer: Vec<u8>,
     /// Records are buffered. Their bytes may be none.
     is_buffered: bool,
@@ -96,10 +96,10 @@ impl ChannelFiles {
             let Some(state) = self.files.get_mut(channel) else { continue };
             let Some((file, path)) = &state.file else { continue };
             let length = truncate_to(file, path, end.length, saved.is_closed, status)?;
-            if length <= end.length {
+            if length <= end.length.bytes {
                 state.written_unterminated = end.unterminated && length > 0;
             }
-            state.length = Some(length);
+            state.length = Some(with_checksum(path, length));
         }
         Ok(())
     }
@@ -182,13 +182,13 @@ impl ChannelFiles {
         let Some(state) = self.files.get_mut(channel) else { return Ok(false) };
         let Some((file, path)) = &state.file else { return Ok(false) };
         let length = length_of(file, path)?;
-        let is_new = state.length != Some(length);
+        let is_new = state.length.is_none_or(|known| known.bytes != length);
         if is_new {
             if let Some(status) = self.expects_empty.take_if(|_| length > 0 && state.length.is_none()) {
                 status.warn(has_earlier_content(path));
             }
             self.has_new |= length == 0;
-            state.length = Some(length);
+            state.length = Some(with_checksum(path, length));
             state.written_unterminated = is_cut_off(path, self.encoder.ending());
         }
         Ok(is_new)
@@ -214,7 +214,7 @@ impl ChannelFiles {
             state.is_unsynced = true;
             append(file, &state.buffer)
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
-            state.length = Some(length_of(file, path)?);
+            state.length = Some(with_checksum(path, length_of(file, path)?));
             state.written_unterminated = state.unterminated;
             state.is_buffered = false;
             state.buffer.clear();
@@ -312,7 +312,8 @@ mod tests {
         assert!(output.ends()[&channel("a/b")].unterminated, "while the next record is only buffered");
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a/b.log")).unwrap(), b"two\nfour\n");
-        assert_eq!(output.ends()[&channel("a/b")], FileEnd { length: 9, unterminated: false });
+        let length = with_checksum(&dir.path().join("a/b.log"), 9);
+        assert_eq!(output.ends()[&channel("a/b")], FileEnd { length, unterminated: false });
         for expected in ["two\nfour\nend", "two\nfour\nend\nend"] {
             output.reopen().unwrap();
             let open_end = received(&[NewRecord::new("end").header(UNTERMINATED, "")]);
@@ -327,7 +328,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("a.log"), "one\ntwo\nthr").unwrap();
         fs::write(dir.path().join("b.log"), "from elsewhere\n").unwrap();
-        let saved = |length| BTreeMap::from([(channel("a"), FileEnd { length, unterminated: false })]);
+        let end = |bytes| FileEnd { length: Length { bytes, checksum: None }, unterminated: false };
+        let saved = |bytes| BTreeMap::from([(channel("a"), end(bytes))]);
         let mut output = open(dir.path(), &saved(4)).unwrap();
         for name in ["a", "b"] {
             output.push(&channel(name), || BEFORE_FIRST, &received(&[NewRecord::new("more")])[0], || None);

@@ -147,3 +147,24 @@ fn an_output_that_was_edited_after_a_kill_is_not_cut() {
     assert_says(&dir.run(&format!("{HISTORY} --no-follow")).success().stderr, &["stays as it is"]);
     assert_eq!(fs::read_to_string(dir.path("all")).unwrap(), "n\n1\n");
 }
+
+#[test]
+fn the_files_of_an_output_directory_are_treated_alike_after_a_kill() {
+    let (dir, command) = (TestDir::new(), "recv * --from earliest --position at --output all/");
+    for channel in ["x", "y"] {
+        dir.run_with_stdin(&format!("send {channel}"), b"1\n").success();
+    }
+    let running = dir.spawn(command);
+    wait_until("the positions", || {
+        fs::read_to_string(dir.path("at")).ok().filter(|at| at.matches(r#""offset":1"#).count() == 2)
+    });
+    running.kill();
+    fs::write(dir.path("all/x.log"), "title\n1\n").unwrap();
+    fs::write(dir.path("all/y.log"), "1\nother\n").unwrap();
+    assert_says(&dir.run(&format!("{command} --no-follow")).success().stderr, &["x.log was edited"]);
+    assert_eq!(
+        ["all/x.log", "all/y.log", "all/.y.log.removed"]
+            .map(|name| fs::read_to_string(dir.path(name)).unwrap()),
+        ["title\n1\n", "1\n", "other\n"]
+    );
+}
