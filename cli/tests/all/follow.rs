@@ -363,10 +363,14 @@ fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
     send().success();
     fs::write(dir.path("new"), "").unwrap();
     fs::rename(dir.path("new"), dir.path("app.log")).unwrap();
-    let mut sender = dir.spawn("send app app.log --follow");
-    sender.wait_for_line("may be lost");
-    sender.signal("TERM");
-    sender.wait();
+    // The warning comes before the place in the new file is saved. A run that is stopped between the two leaves that to the next.
+    wait_until("a place in the new file", || {
+        let mut sender = dir.spawn("send app app.log --follow");
+        sender.wait_for_line("may be lost");
+        sender.signal("TERM");
+        sender.wait();
+        send().status.success().then_some(())
+    });
     for lines in ["2\n", "2\n3\n"] {
         fs::write(dir.path("app.log"), lines).unwrap();
         send().success();
