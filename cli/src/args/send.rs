@@ -59,6 +59,7 @@ Examples:
   netchan send app app.log --event-time '%d/%b/%Y:%H:%M:%S %z'   # the times in its lines
   netchan recv orders --from earliest --no-follow --json | netchan send copy --json
   netchan send orders orders.jsonl --json --skip-invalid=bad.jsonl
+  netchan send orders orders.jsonl --key-field id --mark-invalid   # for the rejects of `load`
   netchan send app app.log --rate 1000 --acks | tail -1   # the number of durable records
   netchan send app app.log --durability os --keep-age 7d --keep-size 20G
   netchan send new app.log --keep-records 100 --keep-free 1M --least-size 1M --least-records 10
@@ -215,9 +216,16 @@ pub(crate) struct Send {
     pub(crate) columns: Option<Box<str>>,
     /// Skip invalid lines; with =BAD, append them to that file
     ///
-    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, put the corrected lines into a new FILE (with --csv, below the header), or append them to theirs if that ends with a newline. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the whole file is sent again, as by --from-start, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only. A line above 16 MiB, the most that a record can have, is invalid too.
+    /// BAD gets them unchanged, and BAD.why a line for each with its file, number and reason. To have them sent, put the corrected lines into a new FILE (with --csv, below the header), or append them to theirs if that ends with a newline. stderr names the first of each file, up to ten more a minute, and how many there were. --follow and --resume do not read them again, unless the whole file is sent again, as by --from-start, or all of it was skipped with other options. A whole file that cannot be read, as one in UTF-16 under --follow, is named on stderr only, unless --mark-invalid is given. A line above 16 MiB, the most that a record can have, is invalid too.
     #[arg(long, help_heading = INPUT, value_name = "BAD", num_args = 0..=1, require_equals = true, hide_short_help = true)]
     pub(crate) skip_invalid: Option<Option<PathBuf>>,
+    /// Send invalid lines too, with a header that says why they are invalid
+    ///
+    /// `netchan load` puts them into its table of rejects, so that one place has all that is not loaded. Other receivers get each line unchanged, unless they have --filter 'not (header.invalid exists)'. After a kill, some may come twice.
+    ///
+    /// A file that cannot be read, or lacks the header of --csv, is one such record, with its path as the payload. Titles and totals of --csv are left out, with a notice. The rest is as for --skip-invalid.
+    #[arg(long, help_heading = INPUT, hide_short_help = true)]
+    pub(crate) mark_invalid: bool,
     /// Key of all records that have no other
     #[arg(short, long, help_heading = RECORDS, value_name = "KEY", allow_hyphen_values = true)]
     pub(crate) key: Option<String>,

@@ -33,6 +33,9 @@ pub(crate) const MAY_REPEAT: &str = "may-repeat";
 /// The header of a JSON record whose event time is that of an earlier one. Its value is empty.
 pub(crate) const TIME_INHERITED: &str = "time-inherited";
 
+/// The header of a line that is no record as the options describe them, or of the path of a file that has none. Its value says why.
+pub(crate) const INVALID: &str = "invalid";
+
 /// The header of the first record after lines that may be lost. Its value is the path of their file.
 pub(crate) const AFTER_LOSS: &str = "after-loss";
 /// Another header of that record: about when the last line before the lost ones was written.

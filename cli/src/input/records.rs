@@ -121,6 +121,11 @@ impl RecordBuilder {
         self
     }
 
+    /// A record with this payload, and only the headers that all have.
+    pub(crate) fn bare(&self, payload: &[u8]) -> NewRecord {
+        self.with_headers(NewRecord::new(payload.to_vec()), false)
+    }
+
     /// Whether fields or times are read from lines of text, which have to be UTF-8 for that.
     pub(crate) fn needs_utf8(&self) -> bool {
         self.needs_utf8

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 use crate::program::{Output, Random, TestDir, wait_until};
 use crate::sigkill::{assert_interrupted, free_port, kills};
 
-const LOAD: &str = "load orders shop.db --key-field id";
+pub(crate) const LOAD: &str = "load orders shop.db --key-field id";
 
 fn send(dir: &TestDir, words: &str, lines: &[&str]) {
     dir.run_with_stdin(&format!("send {words} --listen none"), (lines.join("\n") + "\n").as_bytes())
@@ -21,7 +21,7 @@ fn database(dir: &TestDir) -> Connection {
 }
 
 /// The rows of a query for one text. None while the table is missing.
-fn select(dir: &TestDir, query: &str) -> Vec<String> {
+pub(crate) fn select(dir: &TestDir, query: &str) -> Vec<String> {
     let connection = database(dir);
     let Ok(mut statement) = connection.prepare(query) else { return Vec::new() };
     statement.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect()
@@ -768,4 +768,21 @@ fn an_older_version_leaves_a_newer_one_in_the_rejects_also_of_an_earlier_release
     database(&dir).execute_batch("ALTER TABLE orders_rejects DROP event_time").unwrap();
     assert_eq!(rejects(&[r#"{"id":1,"n":"x","t":1700000005}"#, r#"{"id":1,"n":1,"T":1700000001}"#]), 1);
     assert_eq!(rejects(&[r#"{"id":1,"n":2,"t":1700000005}"#]), 0);
+}
+
+#[test]
+fn a_running_command_takes_the_decimal_comma_of_a_run_beside_it() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, n REAL)").unwrap();
+    let wait_for = |expected: &str| {
+        wait_until(expected, || {
+            (select(&dir, "SELECT '' || n FROM orders").join(" ") == expected).then_some(())
+        });
+    };
+    send(&dir, "orders", &[r#"{"id":1,"n":"1.5"}"#]);
+    let _running = dir.spawn(&format!("{LOAD} --follow"));
+    wait_for("1.5");
+    dir.run(&format!("{LOAD} --decimal-comma")).success();
+    send(&dir, "orders", &[r#"{"id":2,"n":"2,5"}"#]);
+    wait_for("1.5 2.5");
 }

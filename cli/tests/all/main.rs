@@ -31,6 +31,7 @@ mod inputs;
 mod listening;
 mod load;
 mod logging;
+mod marked_invalid;
 mod members;
 mod metrics;
 mod multiline;

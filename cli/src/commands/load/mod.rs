@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use netchan::{
     ChannelPositions, Error, ErrorKind, Event, Filter, Node, Pattern, PatternReceiver, Received, Start,
     Tokio, parse_pattern,
@@ -40,34 +40,43 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long the node may take to close its connections.
 const SHUTDOWN: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(mut args: args::Load, status: Status) -> Result<Exit> {
-    let filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
+pub(crate) async fn run(args: args::Load, status: Status) -> Result<Exit> {
     if args.wait.is_none() && !args.follow {
         existing::require(&args.home, &args.target)?;
     }
-    let (given, mut stop) = (table(&args, filter.as_ref())?, Stop::listen()?);
-    match unlocked(&given, &mut stop, status, || given.saved()).await {
-        Ok(last) => keep_options(&mut args, &last, status)?,
-        Err(error) => return error.downcast().map(|Stopped(exit)| exit),
-    }
-    let table = table(&args, filter.as_ref())?;
-    let mut loading = Loading {
-        report: Report::new(&args.target, &table, status),
-        stop,
-        exit: Exit::Done,
-        args: &args,
-        table: &table,
-        filter,
-        channels: args.target.clone(),
-        follows: args.follow,
-        is_from_start: args.from_start,
-        status,
-    };
-    let loaded = loading.run().await;
-    loading.report.finish(loaded.is_ok());
-    match loaded {
-        Err(error) => error.downcast().map(|Stopped(exit)| exit),
-        Ok(()) => Ok(loading.exit),
+    load(args, &mut Stop::listen()?, status).await.or_else(|error| error.downcast().map(|Stopped(exit)| exit))
+}
+
+/// Loads with the options of the last run, and again if a run beside this one changes them.
+async fn load(mut given: args::Load, stop: &mut Stop, status: Status) -> Result<Exit> {
+    let filter = args::filter::all_of(&given.filters).map_err(anyhow::Error::msg)?;
+    let (mut exit, mut options) = (Exit::Done, None);
+    loop {
+        let (mut args, plain) = (given.clone(), table(&given, filter.as_ref())?);
+        keep_options(&mut args, &unlocked(&plain, stop, status, || plain.saved()).await?, status)?;
+        let table = table(&args, filter.as_ref())?;
+        ensure!(options.as_ref() != Some(&table.source.options), OtherOptions);
+        let mut loading = Loading {
+            report: Report::new(&args.target, &table, status),
+            stop,
+            exit,
+            args: &args,
+            table: &table,
+            filter: filter.clone(),
+            channels: args.target.clone(),
+            follows: args.follow,
+            is_from_start: args.from_start,
+            status,
+        };
+        let loaded = loading.run().await;
+        loading.report.finish(loaded.is_ok());
+        exit = loading.exit;
+        match loaded {
+            Err(error) if error.is::<OtherOptions>() => {
+                (options, given.from_start) = (Some(table.source.options.clone()), false);
+            }
+            loaded => return loaded.map(|()| exit),
+        }
     }
 }
 
@@ -120,6 +129,13 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
 #[error("stopped")]
 struct Stopped(Exit);
 
+/// A run beside this one has loaded the same records in another way.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "another `netchan load` has loaded these records with another --by or decimal sign, so this one ends: start it with the right ones"
+)]
+struct OtherOptions;
+
 /// Why a receiver has ended.
 enum Ended {
     Done,
@@ -145,7 +161,7 @@ struct Loading<'a> {
     /// The saved positions do not count, and no new one is saved yet.
     is_from_start: bool,
     report: Report<'a>,
-    stop: Stop,
+    stop: &'a mut Stop,
     exit: Exit,
     status: Status,
 }
@@ -192,12 +208,13 @@ impl Loading<'_> {
                 Ok(Ended::ToReopen) => {}
                 Ok(Ended::Moved) => {
                     *saved = self.unlocked(|| table.begin(true)).await?;
+                    ensure!(!saved.is_outdated, OtherOptions);
                     self.report.moved(saved);
                 }
                 Err(error)
                     if may_wait && error.downcast_ref().map(Error::kind) == Some(ErrorKind::NoChannel) =>
                 {
-                    pause(&mut self.stop).await?
+                    pause(self.stop).await?
                 }
                 Err(error) => return Err(error),
             }
@@ -381,7 +398,7 @@ impl Loading<'_> {
     }
 
     async fn unlocked<T>(&mut self, attempt: impl FnMut() -> Result<T>) -> Result<T> {
-        unlocked(self.table, &mut self.stop, self.status, attempt).await
+        unlocked(self.table, self.stop, self.status, attempt).await
     }
 }
 

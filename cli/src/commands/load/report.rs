@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use netchan::{ChannelName, Received};
 
 use crate::args::By;
+use crate::input::INVALID;
 use crate::output::loss::Loss;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat, own_time};
 use crate::terminal::hints::at_node;
@@ -188,11 +189,13 @@ impl<'a> Report<'a> {
                 Outcome::Rejected { id, why, has_row } => {
                     let of = id.map(|id| format!(" with the ID {id}")).unwrap_or_default();
                     let kept = if has_row { ". Its row stays as it was loaded before" } else { "" };
+                    let since =
+                        if record.headers().get(INVALID).is_some() { "its sender says: " } else { "" };
                     self.rejected += 1;
                     status.warn_often(
                         "rejected",
                         format_args!(
-                            "{}: the record{of} is put into {}, since {why}{kept}",
+                            "{}: the record{of} is put into {}, since {since}{why}{kept}",
                             place(),
                             self.table.rejects()
                         ),

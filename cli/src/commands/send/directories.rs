@@ -40,6 +40,7 @@ pub(super) enum Found {
     New(Box<TailInput>),
     Gone(PathBuf),
     Missing(Missing),
+    Unreadable(PathBuf, String),
 }
 
 /// The paths of all logs that are followed, or will be.
@@ -300,6 +301,7 @@ impl Scanner {
                     Found::Gone(log)
                 }
                 Change::Missing(missing) => Found::Missing(missing),
+                Change::Unreadable(file, why) => Found::Unreadable(file, why),
                 Change::Missed(file) => {
                     self.status.warn_often("missed", format_args!(
                         "{} was gone as soon as it appeared, and is not sent, unless it has another name now: keep each file until it is in the channel",
@@ -356,6 +358,10 @@ impl Opener<'_> {
                     opener.changes.unopened.paths().remove(&log);
                 }
                 Found::Missing(missing) => opener.report_unsent(&missing).await?,
+                Found::Unreadable(file, why) => {
+                    // If sending has ended, it returns its error.
+                    let _ = opener.out.send(Ok(Message::Unreadable(file, why))).await;
+                }
                 Found::Gone(log) => {
                     let Some(at) = opener.numbers.remove(&log) else { continue };
                     let (done, closed) = oneshot::channel();

@@ -126,7 +126,7 @@ impl Input {
     ) -> Result<(Vec<Begin>, Steps, Option<Opener<'a>>)> {
         let args = channel.args;
         let (split, limit, needs_utf8) = (split(args), builder.max_input_len(), needs_utf8(args, builder));
-        let skips = args.skip_invalid.is_some();
+        let skips = args.skip_invalid.is_some() || args.mark_invalid;
         let (inputs, changes) = match self {
             Input::Once(sources) => {
                 let files: Vec<_> = sources.iter().filter_map(Source::path).collect();

@@ -20,6 +20,8 @@ pub(super) struct InvalidLines {
     count: u64,
     /// Rows that were taken as headers, and may be none.
     headers: u64,
+    /// They are sent all the same, with a header.
+    are_marked: bool,
     status: Status,
 }
 
@@ -76,14 +78,15 @@ impl InvalidLines {
     /// # Errors
     /// The file for the lines cannot be written.
     pub(super) fn open(args: &args::Send, status: Status) -> Result<Option<InvalidLines>> {
-        let Some(path) = &args.skip_invalid else { return Ok(None) };
+        let are_marked = args.mark_invalid;
+        let Some(path) = args.skip_invalid.clone().or(are_marked.then_some(None)) else { return Ok(None) };
         let lines = path.as_deref().map(LineFile::open).transpose()?;
         // Not beside a device or a pipe, nor a link such as /dev/stderr.
         let regular = path.as_deref().filter(|path| path.symlink_metadata().is_ok_and(|file| file.is_file()));
         let reasons = regular.and_then(|path| {
             LineFile::open(&reasons_of(path)).inspect_err(|error| status.warn(format_args!("{error:#}"))).ok()
         });
-        Ok(Some(InvalidLines { lines, reasons, count: 0, headers: 0, status }))
+        Ok(Some(InvalidLines { lines, reasons, count: 0, headers: 0, are_marked, status }))
     }
 
     /// Keeps the next bytes of a line. [`add`](Self::add) ends it.
@@ -101,9 +104,10 @@ impl InvalidLines {
     /// A file cannot be written.
     pub(super) fn add(&mut self, why: &str, rest: &[u8], advice: Option<&str>) -> Result<()> {
         self.count += 1;
+        let done = if self.are_marked { "marked as invalid:" } else { "skipped" };
         match advice {
-            Some(advice) => self.status.warn(format_args!("skipped {why}{advice}")),
-            None => self.status.warn_often("invalid line", format_args!("skipped {why}")),
+            Some(advice) => self.status.warn(format_args!("{done} {why}{advice}")),
+            None => self.status.warn_often("invalid line", format_args!("{done} {why}")),
         }
         self.end_line(why, rest)
     }
@@ -142,7 +146,8 @@ impl InvalidLines {
             return;
         }
         let were = if self.count == 1 { "was" } else { "were" };
-        let mut text = format!("{} {were} not sent", counted(self.count, "invalid line"));
+        let done = if self.are_marked { "marked so" } else { "not sent" };
+        let mut text = format!("{} {were} {done}", counted(self.count, "invalid line"));
         if let Some(lines) = &self.lines {
             text += &format!("; see {}", lines.path.display());
             if self.headers > 0 {

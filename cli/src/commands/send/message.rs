@@ -1,5 +1,7 @@
 //! What the threads that read the input tell the task that sends it.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,6 +16,8 @@ pub(super) enum Message {
     Open(usize, Box<(ChannelSender, Begin)>),
     /// Such a log is gone. The last value is dropped when its records are durable.
     Close(usize, oneshot::Sender<()>),
+    /// A file in such a directory is left out, and why.
+    Unreadable(PathBuf, String),
 }
 
 pub(super) type Steps = mpsc::Receiver<Result<Message>>;

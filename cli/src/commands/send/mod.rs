@@ -3,7 +3,7 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not, as [`loss`] does to receivers; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
+//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not, as [`loss`] and [`marked`] do to receivers; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
 //! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps. These also tell that the channel was [`restored`], and which files were [`followed`].
 //! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
 
@@ -23,6 +23,7 @@ mod lag;
 mod links;
 mod logs;
 mod loss;
+mod marked;
 mod message;
 mod named_fields;
 mod namesake;
@@ -123,6 +124,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
     let mut senders = input.open_senders(channel).await?;
     let Some(sender) = senders.first() else { bail!("there is no file to send") };
+    let marked = if args.mark_invalid { Some(channel.open(None).await?) } else { None };
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
     });
@@ -152,6 +154,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
     let (typo, first_record) = typo::Check::begin(&node, &args, &target, status);
     sending.give_first_record_to(first_record);
+    marked.into_iter().for_each(|sender| sending.mark_invalid(sender));
     let logs = sending.logs();
     let end = tokio::select! {
         biased;

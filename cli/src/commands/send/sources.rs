@@ -34,6 +34,11 @@ impl<T> Sources<T> {
         self.open.send_modify(|open| drop(open.insert(at, logs)));
     }
 
+    /// Adds a sender that has no input of its own.
+    pub(super) fn add_other(&mut self, logs: Vec<Sender>) {
+        self.open.send_modify(|open| drop(open.insert(usize::MAX, logs)));
+    }
+
     pub(super) fn remove(&mut self, at: usize) {
         self.all.remove(&at);
         self.open.send_modify(|open| drop(open.remove(&at)));

@@ -157,6 +157,15 @@ fn first_word(text: &str) -> &str {
     text.trim().split([' ', ':']).next().unwrap_or_default()
 }
 
+/// Returns whether a row is one text, which begins as a footer or a comment does.
+pub(super) fn is_remark(fields: &[String]) -> bool {
+    matches!(fields, [text] if !text.contains([',', ';', '\t', '|']) && is_footer(text.trim()))
+}
+
+fn is_footer(text: &str) -> bool {
+    text.starts_with(['#', '*', '-', '=']) || is_one_of(&FOOTERS, first_word(text))
+}
+
 /// Returns whether no field is empty, or like a value.
 fn are_names(fields: &[String]) -> bool {
     !fields.iter().any(|field| field.trim().is_empty() || is_value(field))
@@ -267,6 +276,19 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
+    /// The key of a row that may be damaged. Unless it has all its fields, only the first column is certain.
+    pub(super) fn key_of(&self, row: &str) -> Option<String> {
+        let key = match self.split(row.as_bytes()) {
+            Ok(fields) if fields.len() == self.names.len() => fields.get(self.key?)?.clone(),
+            _ if self.key == Some(0) => {
+                self.split(row.split_once(char::from(self.separator))?.0.as_bytes()).ok()?.pop()?
+            }
+            _ => return None,
+        };
+        Some(key.trim().to_owned())
+            .filter(|key| !key.is_empty() && !key.contains(char::REPLACEMENT_CHARACTER))
+    }
+
     /// Returns whether the key of a row is one word with a digit.
     pub(super) fn has_numbered_key(&self, fields: &[String]) -> bool {
         self.key
@@ -296,10 +318,6 @@ impl Columns {
     /// Returns whether the key of a row is a word that spreadsheets have before their sums, a count of the rows, or the words of a footer.
     pub(super) fn has_totals(&self, fields: &[String]) -> bool {
         let is_total = |text: &str| is_one_of(&TOTALS, text.trim_end_matches(':'));
-        let is_footer = |key: &str| {
-            self.has_only_words(fields)
-                && (key.starts_with(['#', '*', '-', '=']) || is_one_of(&FOOTERS, first_word(key)))
-        };
         let is_it = |key: &String| {
             let words = key.trim_matches(|c: char| !c.is_alphabetic());
             let is_count = key.contains(' ')
@@ -314,7 +332,10 @@ impl Columns {
                 || is_one_of(&SUBTOTALS, first_word(key))
                 || is_one_of(&AVERAGES, key.trim().trim_end_matches(':')))
                 && fields.iter().any(|field| field.trim().is_empty());
-            is_count || is_subtotal || is_footer(key.trim()) || is_total(key.trim())
+            is_count
+                || is_subtotal
+                || self.has_only_words(fields) && is_footer(key.trim())
+                || is_total(key.trim())
         };
         self.key.and_then(|at| fields.get(at)).is_some_and(is_it)
     }

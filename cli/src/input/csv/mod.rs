@@ -7,7 +7,7 @@ mod header;
 use std::borrow::Cow;
 
 pub(crate) use self::header::KeyColumn;
-use self::header::{Columns, has_digits_as, is_value};
+use self::header::{Columns, has_digits_as, is_remark, is_value};
 use super::encoding::{after_nuls, not_utf8, trim};
 use crate::terminal::units::counted;
 
@@ -307,6 +307,35 @@ impl Table {
             columns.names.len() > 1
                 && columns.split(clean(row)).is_ok_and(|fields| fields.len() == columns.names.len())
         })
+    }
+
+    /// Returns whether the columns of the next row are known.
+    pub(crate) fn has_columns(&self) -> bool {
+        matches!(self.columns, Some(Ok(_)))
+    }
+
+    /// Returns whether a row above the header has too few values to be one of the table.
+    pub(crate) fn is_title(&self, row: &[u8]) -> bool {
+        self.columns.iter().flatten().any(|columns| {
+            columns.split(clean(row)).is_ok_and(|fields| {
+                let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
+                filled < 2
+                    || fields.len() < columns.names.len() && filled == 2
+                    || 2 * filled <= columns.names.len() && !columns.has_numbered_key(&fields)
+            })
+        })
+    }
+
+    /// Returns whether an invalid row has totals, or is a footer.
+    pub(crate) fn is_footer(&self, row: &[u8]) -> bool {
+        self.columns.iter().flatten().any(|columns| {
+            columns.split(clean(row)).is_ok_and(|fields| columns.has_totals(&fields) || is_remark(&fields))
+        })
+    }
+
+    /// The key of an invalid row, if that is whole and in its place.
+    pub(crate) fn key_of(&self, row: &[u8]) -> Option<String> {
+        self.columns.iter().flatten().find_map(|columns| columns.key_of(&String::from_utf8_lossy(clean(row))))
     }
 
     /// Returns whether a line is neither a row of values by itself, nor unknown for want of a header: many exports may have it.

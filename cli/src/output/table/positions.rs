@@ -58,7 +58,9 @@ impl Saved {
 
     /// Returns whether receiving that began at `earlier` is still at the right place. Once it has saved a position, others may move theirs.
     pub(super) fn is_as(&self, earlier: &Saved) -> bool {
-        self.own == earlier.own && (!self.own.is_empty() || self.start == earlier.start)
+        self.own == earlier.own
+            && (!self.own.is_empty() || self.start == earlier.start)
+            && (earlier.is_outdated || !self.is_outdated)
     }
 
     /// Returns whether saving `positions` would change nothing.

@@ -56,7 +56,7 @@ impl<'a> Rejects<'a> {
         Ok(())
     }
 
-    /// Removes a record that was rejected before and is not now, and those of an ID that are `corrected` up to an offset, unless these are newer by their event times. Returns the
+    /// Removes a record that was rejected before and is not now, the path of its file if that could not be read, and those of an ID that are `corrected` up to an offset, unless these are newer by their event times. Returns the
     /// payloads and the files of these.
     pub(super) fn remove(
         &self,
@@ -64,14 +64,15 @@ impl<'a> Rejects<'a> {
         corrected: Option<(&str, Offset)>,
     ) -> Result<Vec<(String, Option<String>)>> {
         let delete = format!(
-            "DELETE FROM {} WHERE body = ?1 AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4 AND (event_time > ?5) IS NOT TRUE
+            "DELETE FROM {} WHERE body IN (?1, ?6) AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4 AND (event_time > ?5) IS NOT TRUE
             RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL), file",
             self.table
         );
         let (id, until) = corrected.unzip();
         let mut statement = self.connection.prepare_cached(&delete)?;
         let time = own_time(record).filter(|_| self.by == By::EventTime).map(|time| time.0);
-        let values = params![body(&record.payload), channel.as_str(), id, until.map(integer), time];
+        let values =
+            params![body(&record.payload), channel.as_str(), id, until.map(integer), time, file_of(record)];
         let removed =
             statement.query_map(values, |row| Ok((row.get::<_, Option<String>>(0)?, row.get(1)?)))?;
         let removed = removed.collect::<Result<Vec<_>, _>>()?;

@@ -9,8 +9,9 @@ use super::held::Held;
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
 use super::versions::{Change, Version, Versions};
-use super::{Loaded, may_repeat};
+use super::{Loaded, header, may_repeat};
 use crate::args::field_path::FieldPath;
+use crate::input::INVALID;
 
 /// What has become of a record.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,6 +55,11 @@ impl Rows<'_> {
     ) -> Result<Outcome> {
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
+            parsed if received.record.headers().get(INVALID).is_some() => {
+                let key = received.record.key().map(|key| String::from_utf8_lossy(key).into_owned());
+                let id = parsed.ok().map(|(id, _)| id).or(key).or_else(|| id_of_damaged(payload, self.key));
+                self.rejected(id, header(&received.record, INVALID).unwrap_or_default())?
+            }
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => {
                 let is_row = !payload.starts_with(b"{")
@@ -64,9 +70,7 @@ impl Rows<'_> {
                 } else {
                     why
                 };
-                let found = id_of_damaged(payload, self.key).map(|id| self.columns.find(self.connection, id));
-                let (id, has_row) = found.transpose()?.unzip();
-                Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) }
+                self.rejected(id_of_damaged(payload, self.key), why)?
             }
             Ok((id, row)) => {
                 loaded.left_out.extend(self.columns.left_out(&row).map(str::to_owned));
@@ -89,6 +93,12 @@ impl Rows<'_> {
             self.rejects.add(received, id.as_deref(), why)?;
         }
         Ok(outcome)
+    }
+
+    /// The outcome of a record that is no row, but may have an ID.
+    fn rejected(&self, id: Option<String>, why: String) -> Result<Outcome> {
+        let (id, has_row) = id.map(|id| self.columns.find(self.connection, id)).transpose()?.unzip();
+        Ok(Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) })
     }
 
     /// Writes the row if it is new or newer, and keeps it as a version.

@@ -40,6 +40,8 @@ pub(crate) enum Change {
     Missing(Missing),
     /// A new file was removed before it could be followed.
     Missed(PathBuf),
+    /// A file is left out until it changes, and why. A warning has said so.
+    Unreadable(PathBuf, String),
     /// The path of a log means something else from now on: the log was moved, or another one was moved over it.
     Left(PathBuf),
 }
@@ -225,7 +227,8 @@ impl Directories {
         self.candidates = to_open.iter().map(|(log, _)| log.path.clone()).collect();
         for (log, of) in to_open {
             let before = waiting.remove(&log.path);
-            if self.may_open(&log.path, files.get(&log.path).map(|listed| listed.file), before) {
+            if self.may_open(&log.path, files.get(&log.path).map(|listed| listed.file), before, &mut changes)
+            {
                 changes.push(self.open(log, of, &files));
             }
         }

@@ -30,8 +30,14 @@ enum Obstacle {
 }
 
 impl Directories {
-    /// Returns whether a log can be followed now. Otherwise it waits. `before` is what it was in the last scan.
-    pub(super) fn may_open(&mut self, log: &Path, file: Option<Identity>, before: Option<Waiting>) -> bool {
+    /// Returns whether a log can be followed now. Otherwise it waits, which may be one of the `changes`. `before` is what it was in the last scan.
+    pub(super) fn may_open(
+        &mut self,
+        log: &Path,
+        file: Option<Identity>,
+        before: Option<Waiting>,
+        changes: &mut Vec<Change>,
+    ) -> bool {
         let version = log.metadata().ok().map(|metadata| Version::of(&metadata));
         let Some(Waiting { version: last, obstacle: reported, .. }) =
             before.or(self.is_first_scan.then_some(Waiting { file, version, obstacle: None }))
@@ -79,6 +85,9 @@ impl Directories {
         };
         if let Some(why) = why.filter(|_| obstacle != reported) {
             self.status.warn(format_args!("{} is left out until it changes: {why}", log.display()));
+            if !matches!(obstacle, Some(Obstacle::Copy(_))) {
+                changes.push(Change::Unreadable(log.to_owned(), why));
+            }
         }
         self.waiting.insert(log.to_owned(), Waiting { file, version, obstacle });
         false

@@ -54,6 +54,7 @@ impl Followed {
         let mut changes = Vec::new();
         for _ in 0..3 {
             changes.extend(run.scan().unwrap().into_iter().map(|change| match change {
+                Change::Unreadable(file, _) => format!("%{}", name(&file)),
                 Change::Missing(missing) => format!("?{}", name(&missing.log)),
                 Change::Missed(file) => format!("!{}", name(&file)),
                 Change::Gone(log) | Change::Left(log) => format!("-{}", name(&log)),
@@ -81,8 +82,8 @@ fn logs_come_and_go_within_the_limit() {
     let mut dir = Followed::new("");
     assert_eq!(dir.after("touch a.log a.log.1 b.part .hidden '~$b.xlsx'"), "+a.log");
     assert_eq!(dir.after("mv b.part b; touch c.log c.log.1"), "+b +c.log<c.log.1");
-    assert_eq!(dir.after("touch 0; mv a.log a.log.2"), "");
-    assert_eq!(dir.restarted_after(""), "+a.log +b +c.log");
+    assert_eq!(dir.after("touch 0; mv a.log a.log.2"), "%0");
+    assert_eq!(dir.restarted_after(""), "+a.log +b +c.log %0");
     assert_eq!(dir.after("rm a.log.*"), "-a.log +0");
 }
 
@@ -132,8 +133,8 @@ fn a_file_that_cannot_be_followed_waits_in_each_run() {
     let mut dir = Followed::new("*/*");
     dir.is_by_name = true;
     assert_eq!(dir.after("mkdir a b; touch b/x"), "+b/x");
-    assert_eq!(dir.after("touch a/x; seq 99 | gzip | head -c 30 >a/z.gz"), "");
-    assert_eq!(dir.restarted_after(""), "+b/x");
+    assert_eq!(dir.after("touch a/x; seq 99 | gzip | head -c 30 >a/z.gz"), "%a/x %a/z.gz");
+    assert_eq!(dir.restarted_after(""), "+b/x %a/x %a/z.gz");
     assert_eq!(dir.after("seq 99 | gzip >a/z.gz; rm b/x"), "-b/x +a/x +a/z.gz");
 }
 

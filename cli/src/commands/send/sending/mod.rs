@@ -1,5 +1,7 @@
 //! Sends the records of the input, at a limited rate if one was given.
 
+mod refusals;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use anyhow::{Result, bail, ensure};
 use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
 use tokio::sync::oneshot;
 
+use self::refusals::AboveHeader;
 use super::acks::Acks;
 use super::continuing::Begin;
 use super::failures::with_advice;
@@ -16,6 +19,7 @@ use super::invalid::InvalidLines;
 use super::lag::Lag;
 use super::logs::{split, table};
 use super::loss::Loss;
+use super::marked::Marked;
 use super::message::{Message, Steps};
 use super::named_fields::NamedFields;
 use super::rate::RateLimit;
@@ -26,7 +30,7 @@ use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
 use crate::input::csv::{Doubt, Table};
-use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace, has_table_name};
+use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
 use crate::input::line_times::{Counts, LineTimes};
 use crate::input::records::RecordBuilder;
 use crate::input::split::{Chunk, Piece, Split};
@@ -57,6 +61,7 @@ pub(super) struct Sending {
     /// Gets the first of them.
     first_record: Option<oneshot::Sender<Sent>>,
     invalid: Option<InvalidLines>,
+    marked: Option<Marked>,
     /// How to send the rest of the input after an invalid line has ended the command.
     advice: Option<String>,
     fields: NamedFields,
@@ -102,6 +107,7 @@ struct Source {
     has_moved: bool,
     /// A line of its current file was skipped.
     has_invalid: bool,
+    above: AboveHeader,
     /// See [`Begin::rejected`].
     rejected: Option<Rejected>,
     /// Where the place is saved on this machine as well.
@@ -142,6 +148,7 @@ impl Sending {
             sent: 0,
             first_record: None,
             invalid: InvalidLines::open(args, status)?,
+            marked: None,
             advice: None,
             fields: NamedFields::new(args, split(args).word(), status),
             acks,
@@ -192,6 +199,7 @@ impl Sending {
             // A killed run has left records after its last place.
             has_moved: begin.start.skip > 0 && !self.is_in_order,
             has_invalid: false,
+            above: AboveHeader::default(),
             rejected: begin.rejected.clone(),
             saved: begin.saved.clone(),
             times: self.builder.line_times().map(|times| {
@@ -223,6 +231,12 @@ impl Sending {
 
     pub(super) fn give_first_record_to(&mut self, receiver: oneshot::Sender<Sent>) {
         self.first_record = Some(receiver);
+    }
+
+    /// Has invalid lines sent through this sender.
+    pub(super) fn mark_invalid(&mut self, sender: ChannelSender) {
+        self.sources.add_other(sender.logs());
+        self.marked = Some(Marked::new(sender, self.wait));
     }
 
     /// Returns true if this run has sent no record.
@@ -260,7 +274,8 @@ impl Sending {
         }
         let durable: Option<u64> =
             self.logs().now().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
-        let queued = self.sources.iter().map(|source| source.sequence).sum::<u64>();
+        let queued = self.sources.iter().map(|source| source.sequence).sum::<u64>()
+            + self.marked.as_ref().map_or(0, Marked::sent);
         let acknowledged = durable.map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)));
         let next = if self.has_tails {
             "; the next run sends the rest, as far as the files still have it"
@@ -303,6 +318,10 @@ impl Sending {
                     self.remove(at).await?;
                     continue;
                 }
+                Message::Unreadable(file, why) => {
+                    self.mark_unreadable(&file.to_string_lossy(), &why).await?;
+                    continue;
+                }
             };
             match step {
                 Step::File { name, lines, table, origin } => {
@@ -318,6 +337,7 @@ impl Sending {
                     }
                     source.table = table.map(|table| *table).or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
+                    source.above = AboveHeader::default();
                     if lines == 0 && source.table.is_some() {
                         self.lag.mention_held(at, self.status);
                     }
@@ -341,7 +361,8 @@ impl Sending {
                 Step::TooLong(error) => {
                     self.sources[at].lines += 1;
                     // The message has the number.
-                    self.refuse(at, &error.to_string(), &[])?;
+                    self.refuse(at, &error.to_string(), &[]).await?;
+                    self.flush_marked().await?;
                     if self.has_tails && self.sources[at].skip == 0 {
                         self.sources[at].loss.begin();
                     }
@@ -477,7 +498,7 @@ impl Sending {
             let sent = if is_plain && !piece.unterminated && !source.loss.is_untold() {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
-                let sent = source.send_built(piece, &mut self.fields).await;
+                let sent = source.send_built(piece, &mut self.fields, self.marked.as_mut()).await;
                 if let Some(warning) = source.times.as_mut().and_then(LineTimes::take_warning) {
                     let Source { name, lines, .. } = source;
                     self.status.warn_often(
@@ -500,9 +521,12 @@ impl Sending {
                 }
                 match sent {
                     Ok(Some(sent)) => sent,
-                    Ok(None) => continue,
+                    Ok(None) => {
+                        self.pass_titles(at).await?;
+                        continue;
+                    }
                     Err(why) => {
-                        let Err(error) = self.refuse_line(at, &why, piece.payload) else { continue };
+                        let Err(error) = self.refuse_line(at, &why, piece.payload).await else { continue };
                         if let Some(place) = start.and_then(|start| start.after(chunk.before(piece)?, index))
                         {
                             self.save_place(at, place, PlaceWhen::Due, Rows::default()).await?;
@@ -514,7 +538,7 @@ impl Sending {
             let sent = match sent {
                 Ok(sent) => sent,
                 Err(error) if error.kind() == ErrorKind::TooLarge => {
-                    self.refuse_line(at, &error.to_string(), piece.payload)?;
+                    self.refuse_line(at, &error.to_string(), piece.payload).await?;
                     continue;
                 }
                 Err(error) if self.has_tails => return Err(with_advice(error)),
@@ -540,6 +564,7 @@ impl Sending {
                 }
             }
         }
+        self.end_invalid(at).await?;
         if let (Some(sent), Some(acks)) = (last, &self.acks) {
             acks.push(self.sent, self.sources[at].durable(&sent)).await;
         }
@@ -552,79 +577,12 @@ impl Sending {
         Ok(())
     }
 
-    fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
-        let Source { lines, builder, .. } = &self.sources[at];
-        let advice = match self.sent == 0 && builder.expects_payload_field(line) {
-            true => ". For plain JSON Lines, leave out --json (or use --key-field)",
-            false => "",
-        };
-        let refused = self.refuse(at, &format!("{}: {why}{advice}", self.split.name_of(*lines, line)), line);
-        self.advice.take_if(|_| !advice.is_empty());
-        refused
-    }
-
-    /// A line that is no record: an error, unless such lines are skipped. `why` begins with its number, and `rest` are its bytes
-    /// that were not kept yet.
-    fn refuse(&mut self, at: usize, why: &str, rest: &[u8]) -> Result<()> {
-        let source = &mut self.sources[at];
-        if source.skip > 0 {
-            // An earlier run has sent lines after it.
-            return Ok(());
-        }
-        source.has_moved = true;
-        let why = format!("{}, {why}", source.name);
-        match &mut self.invalid {
-            Some(invalid) => {
-                self.lag.add_skipped(at);
-                let is_first = !std::mem::replace(&mut source.has_invalid, true);
-                let advice = match self.table.is_none() {
-                    true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
-                    true if !self.is_in_order && !rest.is_empty() => ". To correct it, append the right line",
-                    _ => "",
-                };
-                invalid.add(&why, rest, is_first.then_some(advice))
-            }
-            None => {
-                self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));
-                bail!("{why}")
-            }
-        }
-    }
-
-    /// What to do after an invalid line, the last one that was read.
-    fn how_to_send_the_others(&self, at: usize) -> String {
-        let Source { name, lines, .. } = &self.sources[at];
-        if self.sent == 0 && self.table.is_none() && has_table_name(Path::new(name)) {
-            "If it is CSV, add --csv".into()
-        } else if self.sent == 0 {
-            "If only some lines are like this, --skip-invalid leaves them out".into()
-        } else if self.has_tails {
-            "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
-        } else {
-            format!(
-                "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {lines} on. \
-                 With a FILE, --resume from the first run on does that for you",
-                self.split.word()
-            )
-        }
-    }
-
-    /// How to send the rest of the input, if an invalid line has ended the command.
-    pub(super) fn advice(&self) -> String {
-        self.advice.as_ref().map(|advice| format!(". {advice}")).unwrap_or_default()
-    }
-
-    /// Whether there were invalid lines and no others, also in earlier runs for the same file.
-    pub(super) fn has_only_invalid(&self) -> bool {
-        self.invalid.as_ref().is_some_and(|invalid| !invalid.is_empty())
-            && self.sources.iter().all(|source| source.sequence == 0)
-    }
-
     /// Waits until all sent records are durable and acknowledged.
     ///
     /// # Errors
     /// They may not be durable.
     pub(super) async fn finish(&mut self) -> Result<()> {
+        self.flush_marked().await?;
         for source in self.sources.iter() {
             source.sender.flush().await.map_err(|error| {
                 if self.has_tails || error.kind() == ErrorKind::Sealed {
@@ -700,6 +658,7 @@ impl Source {
         &mut self,
         piece: Piece<'_>,
         fields: &mut NamedFields,
+        marked: Option<&mut Marked>,
     ) -> Result<Option<Result<Sent, Error>>, String> {
         let object = match self.table.as_mut().map(|table| table.read(piece.payload)).transpose()? {
             Some(None) => return Ok(None),
@@ -708,14 +667,20 @@ impl Source {
         let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
         let builder = self.repeats.as_ref().and_then(|repeats| repeats.builder(self.lines));
         let builder = builder.unwrap_or(&self.builder);
-        let marked = self.loss.builder(builder);
-        let Some(record) = marked.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())? else {
+        let after_loss = self.loss.builder(builder);
+        let Some(record) = after_loss.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())?
+        else {
             return Ok(None);
         };
         if self.skip > 0 {
             // One that was too large is not in the channel.
             self.skip -= u64::from(record.as_record().check().is_ok());
             return Ok(None);
+        }
+        if let Some(marked) = marked
+            && let Err(error) = marked.flush().await
+        {
+            return Ok(Some(Err(error)));
         }
         fields.count(&record, &self.name, self.lines);
         Ok(Some(full::send(&self.sender, record, self.wait).await))

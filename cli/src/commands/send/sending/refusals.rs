@@ -1,0 +1,172 @@
+//! What becomes of a line that is no record: it ends the command, is skipped, or is sent with a mark.
+
+use std::path::Path;
+
+use anyhow::{Result, bail};
+
+use super::{Sending, Source};
+use crate::commands::send::failures::with_advice;
+use crate::input::csv::Table;
+use crate::input::encoding::trim;
+use crate::input::follow::has_table_name;
+use crate::input::split::Split;
+
+/// With `--mark-invalid`, the rows of a chunk that come before a header. Only what follows tells whether they are titles.
+#[derive(Default)]
+pub(super) struct AboveHeader {
+    /// Each with why it is invalid.
+    rows: Vec<(Vec<u8>, String)>,
+    /// A record says that the file has no header.
+    is_marked: bool,
+}
+
+impl Sending {
+    /// The last line that was read is invalid.
+    pub(super) async fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
+        let Source { name, lines, builder, table, skip, above, has_moved, .. } = &mut self.sources[at];
+        let advice = match self.sent == 0 && builder.expects_payload_field(line) {
+            true => ". For plain JSON Lines, leave out --json (or use --key-field)",
+            false => "",
+        };
+        let number = self.split.name_of(*lines, line);
+        let why = format!("{number}: {why}{advice}");
+        match table.as_ref().filter(|_| self.marked.is_some() && *skip == 0) {
+            Some(table) if !table.has_columns() => above.rows.push((line.to_vec(), why)),
+            Some(table) if table.is_footer(line) => {
+                *has_moved = true;
+                let row = quoted(line);
+                self.status.tell_often(
+                    "footer",
+                    format_args!("{name}: {row} is left out as a footer or a line of totals"),
+                );
+            }
+            _ => {
+                let refused = self.refuse(at, &why, line).await;
+                self.advice.take_if(|_| !advice.is_empty());
+                return refused;
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides about the rows above the header, if that has come.
+    pub(super) async fn pass_titles(&mut self, at: usize) -> Result<()> {
+        let Source { table, above, .. } = &mut self.sources[at];
+        if !table.as_ref().is_some_and(Table::has_columns) {
+            return Ok(());
+        }
+        for (row, why) in std::mem::take(&mut above.rows) {
+            let Source { name, table, .. } = &self.sources[at];
+            if table.as_ref().is_some_and(|table| table.is_title(&row)) {
+                self.status
+                    .tell_often("title", format_args!("{name}: {} is left out as a title", quoted(&row)));
+            } else {
+                self.refuse(at, &why, &row).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a chunk: its invalid lines are durable then. One record stands for all rows of a file without a header.
+    pub(super) async fn end_invalid(&mut self, at: usize) -> Result<()> {
+        for (row, why) in std::mem::take(&mut self.sources[at].above.rows) {
+            let why = self.skip(at, &why, &row)?;
+            let Source { name, sender, builder, above, .. } = &mut self.sources[at];
+            if let Some(marked) = &mut self.marked
+                && !std::mem::replace(&mut above.is_marked, true)
+            {
+                let why = format!("{why}. No row of the file is sent until it has a valid header");
+                marked.send(sender, (name.as_bytes(), None), &why, |path| builder.bare(path)).await?;
+            }
+        }
+        self.flush_marked().await
+    }
+
+    /// Sends a record for a file that is left out, if invalid lines are marked.
+    pub(super) async fn mark_unreadable(&mut self, file: &str, why: &str) -> Result<()> {
+        if let Some(marked) = &mut self.marked {
+            let build = |path: &[u8]| {
+                self.file_header
+                    .iter()
+                    .fold(self.builder.bare(path), |record, name| record.header(name, file))
+            };
+            marked
+                .send(&self.first, (file.as_bytes(), None), &format!("{file} is not sent: {why}"), build)
+                .await?;
+        }
+        self.flush_marked().await
+    }
+
+    pub(super) async fn flush_marked(&mut self) -> Result<()> {
+        let Some(marked) = &mut self.marked else { return Ok(()) };
+        marked.flush().await.map_err(with_advice)
+    }
+
+    /// A line that is no record: an error, unless such lines are skipped or marked. `why` begins with its number, and `rest` are its bytes
+    /// that were not kept yet.
+    pub(super) async fn refuse(&mut self, at: usize, why: &str, rest: &[u8]) -> Result<()> {
+        if self.sources[at].skip > 0 {
+            // An earlier run has sent lines after it.
+            return Ok(());
+        }
+        let why = self.skip(at, why, rest)?;
+        let Source { sender, builder, table, .. } = &self.sources[at];
+        let Some(marked) = &mut self.marked else { return Ok(()) };
+        let key = table.as_ref().and_then(|table| table.key_of(rest));
+        marked.send(sender, (trim(rest), key), &why, |line| builder.bare(line)).await
+    }
+
+    /// Reports the line. Returns `why` with the name of its file.
+    fn skip(&mut self, at: usize, why: &str, rest: &[u8]) -> Result<String> {
+        let source = &mut self.sources[at];
+        source.has_moved = true;
+        let why = format!("{}, {why}", source.name);
+        let Some(invalid) = &mut self.invalid else {
+            self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));
+            bail!("{why}")
+        };
+        self.lag.add_skipped(at);
+        let is_first = !std::mem::replace(&mut source.has_invalid, true);
+        let advice = match self.table.is_none() {
+            true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
+            true if !self.is_in_order && !rest.is_empty() => ". To correct it, append the right line",
+            _ => "",
+        };
+        invalid.add(&why, rest, is_first.then_some(advice))?;
+        Ok(why)
+    }
+
+    /// What to do after an invalid line, the last one that was read.
+    fn how_to_send_the_others(&self, at: usize) -> String {
+        let Source { name, lines, .. } = &self.sources[at];
+        if self.sent == 0 && self.table.is_none() && has_table_name(Path::new(name)) {
+            "If it is CSV, add --csv".into()
+        } else if self.sent == 0 {
+            "If only some lines are like this, --skip-invalid leaves them out".into()
+        } else if self.has_tails {
+            "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
+        } else {
+            format!(
+                "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {lines} on. \
+                 With a FILE, --resume from the first run on does that for you",
+                self.split.word()
+            )
+        }
+    }
+
+    /// How to send the rest of the input, if an invalid line has ended the command.
+    pub(in crate::commands::send) fn advice(&self) -> String {
+        self.advice.as_ref().map(|advice| format!(". {advice}")).unwrap_or_default()
+    }
+
+    /// Whether there were invalid lines and no others, also in earlier runs for the same file.
+    pub(in crate::commands::send) fn has_only_invalid(&self) -> bool {
+        self.invalid.as_ref().is_some_and(|invalid| !invalid.is_empty())
+            && self.sources.iter().all(|source| source.sequence == 0)
+    }
+}
+
+/// The beginning of a row, for a message.
+fn quoted(row: &[u8]) -> String {
+    format!("`{:.60}`", String::from_utf8_lossy(trim(row)))
+}

@@ -1,0 +1,57 @@
+//! `send --mark-invalid`: all that is not loaded is in the rejects.
+
+use std::fs;
+
+use crate::load::{LOAD, select};
+use crate::program::{TestDir, wait_until};
+
+const CSV: &str = "--csv --key-field id --file-header file --mark-invalid";
+
+fn wait_for(dir: &TestDir, query: &str, expected: &[&str]) {
+    wait_until(&format!("{expected:?}"), || (select(dir, query) == expected).then_some(()));
+}
+
+#[test]
+fn invalid_rows_keep_their_place_and_titles_and_totals_are_left_out() {
+    let dir = TestDir::new();
+    let rows = "Orders of May\n0,early,9\nid,item,n\n1,tea,1\n2,cut\n3,milk,1\nTotal,,2\nExported by Jo\n";
+    fs::write(dir.path("a.csv"), rows).unwrap();
+    let sent = dir.run(&format!("send orders a.csv --resume {CSV}")).success();
+    assert_eq!(sent.stderr.matches("is left out as a").count(), 3, "{}", sent.stderr);
+    dir.run(&format!("send orders a.csv --resume {CSV}")).success();
+    let keys = dir.run("recv orders --from earliest --no-follow --format %k").success();
+    assert_eq!(keys.stdout, b"0\n1\n2\n3\n");
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders"), ["1", "3"]);
+    let rejects = "SELECT body FROM orders_rejects WHERE reason LIKE '%a.csv, row %' ORDER BY id";
+    assert_eq!(select(&dir, rejects), ["0,early,9", "2,cut"]);
+    dir.run_with_stdin("send orders", b"{\"id\":2}\n").success();
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, rejects), ["0,early,9"]);
+}
+
+#[test]
+fn a_file_that_cannot_be_sent_is_one_reject_until_it_is_corrected() {
+    let dir = TestDir::new();
+    fs::create_dir(dir.path("in")).unwrap();
+    fs::write(dir.path("in/a.csv"), "no,item\n1,tea\n2,milk\n").unwrap();
+    fs::write(dir.path("in/b.csv"), b"\xff\xfei\0d\0\n\0").unwrap();
+    let _sending = dir.spawn(&format!("send orders --follow in {CSV}"));
+    let _loading = dir.spawn(&format!("{LOAD} --follow"));
+    let rejects = "SELECT substr(body, -5) FROM orders_rejects ORDER BY body";
+    wait_for(&dir, rejects, &["a.csv", "b.csv"]);
+    fs::write(dir.path("in/a.csv"), "id,item\n1,tea\n2,milk\n").unwrap();
+    fs::write(dir.path("in/b.csv"), "id,item\n3,rum\n").unwrap();
+    wait_for(&dir, "SELECT id FROM orders ORDER BY id", &["1", "2", "3"]);
+    assert!(select(&dir, rejects).is_empty());
+}
+
+#[test]
+fn a_line_that_is_too_long_is_marked_with_its_reason_alone() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a"), format!("a\n{}\nb\n", "x".repeat(17 << 20))).unwrap();
+    dir.run("send x a --mark-invalid --seal").success();
+    let received = dir.run("recv x --from earliest").success();
+    let lines = received.lines();
+    assert!(matches!(&lines[..], [a, why, b] if a == "a" && why.contains("line 2") && b == "b"), "{lines:?}");
+}
