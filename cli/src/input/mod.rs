@@ -34,7 +34,7 @@ pub(crate) const MAY_REPEAT: &str = "may-repeat";
 pub(crate) const TIME_INHERITED: &str = "time-inherited";
 
 /// The header of a line that is no record as the options describe them, or of the path of a file that has none. Its value says why.
-pub(crate) const INVALID: &str = "invalid";
+pub(crate) const INVALID: &str = "invalid-line";
 
 /// The header of the first record after lines that may be lost. Its value is the path of their file.
 pub(crate) const AFTER_LOSS: &str = "after-loss";

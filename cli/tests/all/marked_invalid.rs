@@ -55,3 +55,35 @@ fn a_line_that_is_too_long_is_marked_with_its_reason_alone() {
     let lines = received.lines();
     assert!(matches!(&lines[..], [a, why, b] if a == "a" && why.contains("line 2") && b == "b"), "{lines:?}");
 }
+
+#[test]
+fn a_cut_row_with_a_numbered_key_is_neither_a_title_nor_a_footer() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "1,a\nid,a,b\n#2,x,y\n#3\n# end of file\n").unwrap();
+    dir.run(&format!("send orders a.csv {CSV}")).success();
+    let marked =
+        dir.spawn_with("recv orders --from earliest --no-follow --filter", "header.invalid-line exists");
+    assert_eq!(marked.wait().success().lines(), ["1,a", "#3"]);
+}
+
+#[test]
+fn the_reject_of_a_file_goes_also_after_a_plain_send_of_a_relative_path() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "no,item\n1,tea\n").unwrap();
+    let sent = dir.run(&format!("send orders a.csv {CSV}")).code(1);
+    assert!(sent.stderr.contains("only marked records were sent"), "{}", sent.stderr);
+    dir.run(LOAD);
+    assert_eq!(select(&dir, "SELECT substr(body, -5) FROM orders_rejects"), ["a.csv"]);
+    fs::write(dir.path("a.csv"), "id,item\n1,tea\n").unwrap();
+    dir.run(&format!("send orders a.csv {CSV}")).success();
+    dir.run(LOAD).success();
+    assert!(select(&dir, "SELECT body FROM orders_rejects").is_empty());
+}
+
+#[test]
+fn a_header_of_the_user_named_invalid_is_no_mark() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send orders --header invalid=false", b"{\"id\":1}\n").success();
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT id FROM orders"), ["1"]);
+}

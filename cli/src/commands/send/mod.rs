@@ -265,10 +265,8 @@ async fn complete(
         } else {
             ""
         };
-        bail!(
-            "{target}: nothing was sent, since no {} of the input is valid{json}{next}",
-            split(args).word()
-        );
+        let sent = if args.mark_invalid { "only marked records were" } else { "nothing was" };
+        bail!("{target}: {sent} sent, since no {} of the input is valid{json}{next}", split(args).word());
     }
     if args.seal {
         seal(sending, target, lost, status).await?;

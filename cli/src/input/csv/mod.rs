@@ -319,9 +319,10 @@ impl Table {
         self.columns.iter().flatten().any(|columns| {
             columns.split(clean(row)).is_ok_and(|fields| {
                 let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
-                filled < 2
-                    || fields.len() < columns.names.len() && filled == 2
-                    || 2 * filled <= columns.names.len() && !columns.has_numbered_key(&fields)
+                !columns.has_numbered_key(&fields)
+                    && (filled < 2
+                        || fields.len() < columns.names.len() && filled == 2
+                        || 2 * filled <= columns.names.len())
             })
         })
     }
@@ -329,7 +330,9 @@ impl Table {
     /// Returns whether an invalid row has totals, or is a footer.
     pub(crate) fn is_footer(&self, row: &[u8]) -> bool {
         self.columns.iter().flatten().any(|columns| {
-            columns.split(clean(row)).is_ok_and(|fields| columns.has_totals(&fields) || is_remark(&fields))
+            columns.split(clean(row)).is_ok_and(|fields| {
+                columns.has_totals(&fields) || is_remark(&fields) && !columns.has_numbered_key(&fields)
+            })
         })
     }
 

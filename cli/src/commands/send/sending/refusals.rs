@@ -76,7 +76,12 @@ impl Sending {
                 && !std::mem::replace(&mut above.is_marked, true)
             {
                 let why = format!("{why}. No row of the file is sent until it has a valid header");
-                marked.send(sender, (name.as_bytes(), None), &why, |path| builder.bare(path)).await?;
+                // `load` removes the reject when a record has this path as its file.
+                let sample = builder.bare(b"");
+                let file = self.file_header.as_ref().and_then(|header| sample.headers().get(header));
+                marked
+                    .send(sender, (file.unwrap_or(name.as_bytes()), None), &why, |path| builder.bare(path))
+                    .await?;
             }
         }
         self.flush_marked().await
