@@ -41,8 +41,8 @@ pub(crate) struct ChannelFiles {
     /// A file was created since the last sync.
     has_new: bool,
     syncs: Syncs,
-    /// Open files are locked, since their lengths are saved.
-    locks: bool,
+    /// Lengths are saved with a position, so that they need checksums, and open files are locked.
+    is_saved: bool,
     /// Warns of the first file that has content already.
     expects_empty: Option<Status>,
 }
@@ -70,7 +70,7 @@ impl ChannelFiles {
     /// The directory cannot be created.
     pub(crate) fn open(dir: &Path, encoder: Encoder) -> Result<ChannelFiles> {
         let (files, buffered, syncs) = Default::default();
-        let (dir, has_new, locks, expects_empty) = (ConfinedDir::open(dir)?, false, false, None);
+        let (dir, has_new, is_saved, expects_empty) = (ConfinedDir::open(dir)?, false, false, None);
         Ok(ChannelFiles {
             dir,
             encoder,
@@ -80,7 +80,7 @@ impl ChannelFiles {
             open: 0,
             has_new,
             syncs,
-            locks,
+            is_saved,
             expects_empty,
         })
     }
@@ -90,7 +90,7 @@ impl ChannelFiles {
     /// # Errors
     /// A file is shorter than its saved length, or another run writes it.
     pub(crate) fn continue_at(&mut self, saved: &Saved, status: Status) -> Result<()> {
-        self.locks = true;
+        self.is_saved = true;
         for (channel, end) in &saved.files {
             self.open_file(channel)?;
             let Some(state) = self.files.get_mut(channel) else { continue };
@@ -172,7 +172,7 @@ impl ChannelFiles {
                 self.open = 0;
             }
             let file = self.dir.open_file(channel)?;
-            if self.locks {
+            if self.is_saved {
                 lock_output(&file.0, &file.1)?;
             }
             if self.files.entry(channel.clone()).or_default().file.replace(file).is_none() {
@@ -214,7 +214,12 @@ impl ChannelFiles {
             state.is_unsynced = true;
             append(file, &state.buffer)
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
-            state.length = Some(with_checksum(path, length_of(file, path)?));
+            let bytes = length_of(file, path)?;
+            state.length = Some(if self.is_saved {
+                with_checksum(path, bytes)
+            } else {
+                Length { bytes, checksum: None }
+            });
             state.written_unterminated = state.unterminated;
             state.is_buffered = false;
             state.buffer.clear();
