@@ -223,7 +223,7 @@ pub(crate) struct Send {
     ///
     /// `netchan load` puts them into its table of rejects, so that one place has all that is not loaded. Other receivers get each line unchanged, unless they have --filter 'not (header.invalid-line exists)'. After a kill, some may come twice.
     ///
-    /// A file that lacks the header of --csv, or is in a followed directory and cannot be read, is one such record, with its path as the payload. Titles and totals of --csv are left out, with a notice. The rest is as for --skip-invalid.
+    /// A file that lacks the header of --csv, or is in a followed directory and cannot be read, is one such record, with its path as the payload. Titles and totals of --csv are left out, with a notice; --skip-invalid=BAD keeps them. The rest is as for --skip-invalid.
     #[arg(long, help_heading = INPUT, hide_short_help = true)]
     pub(crate) mark_invalid: bool,
     /// Key of all records that have no other

@@ -87,3 +87,26 @@ fn a_header_of_the_user_named_invalid_is_no_mark() {
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT id FROM orders"), ["1"]);
 }
+
+#[test]
+fn titles_and_totals_are_kept_in_the_file_of_invalid_lines() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "Orders of May\nid,item,n\n1,tea,1\nTotal,,1\n").unwrap();
+    dir.run(&format!("send orders a.csv {CSV} -q --skip-invalid=bad")).success();
+    assert_eq!(fs::read_to_string(dir.path("bad")).unwrap(), "Orders of May\nTotal,,1\n");
+}
+
+#[test]
+fn a_corrected_line_is_not_rejected_again_when_its_file_is_sent_again() {
+    let dir = TestDir::new();
+    fs::write(dir.path("a.csv"), "id,item,n\n1,tea,1\n2,cut\n3,rum,1\n").unwrap();
+    let _sending = dir.spawn(&format!("send orders --follow a.csv {CSV}"));
+    let _loading = dir.spawn(&format!("{LOAD} --follow"));
+    let rejects = "SELECT body FROM orders_rejects";
+    wait_for(&dir, rejects, &["2,cut"]);
+    dir.run_with_stdin("send orders", b"{\"id\":2}\n").success();
+    wait_for(&dir, rejects, &[]);
+    fs::write(dir.path("new"), "id,item,n\n1,milk,1\n2,cut\n3,rum\n").unwrap();
+    fs::rename(dir.path("new"), dir.path("a.csv")).unwrap();
+    wait_for(&dir, rejects, &["3,rum"]);
+}

@@ -18,8 +18,8 @@ pub(super) struct InvalidLines {
     /// A line for each of `lines`.
     reasons: Option<LineFile>,
     count: u64,
-    /// Rows that were taken as headers, and may be none.
-    headers: u64,
+    /// Rows that were taken as headers, titles or totals, and may be none.
+    left_out: u64,
     /// They are sent all the same, with a header.
     are_marked: bool,
     status: Status,
@@ -86,7 +86,7 @@ impl InvalidLines {
         let reasons = regular.and_then(|path| {
             LineFile::open(&reasons_of(path)).inspect_err(|error| status.warn(format_args!("{error:#}"))).ok()
         });
-        Ok(Some(InvalidLines { lines, reasons, count: 0, headers: 0, are_marked, status }))
+        Ok(Some(InvalidLines { lines, reasons, count: 0, left_out: 0, are_marked, status }))
     }
 
     /// Keeps the next bytes of a line. [`add`](Self::add) ends it.
@@ -112,13 +112,13 @@ impl InvalidLines {
         self.end_line(why, rest)
     }
 
-    /// Keeps a row of the file `name` that was taken as its header, and may be none.
+    /// Keeps a row that was taken as a header, a title or totals.
     ///
     /// # Errors
     /// A file cannot be written.
-    pub(super) fn add_header(&mut self, name: &str, row: &[u8]) -> Result<()> {
-        self.headers += 1;
-        self.end_line(&format!("{name}: taken as the header, though it looks like values"), row)
+    pub(super) fn add_left_out(&mut self, why: &str, row: &[u8]) -> Result<()> {
+        self.left_out += 1;
+        self.end_line(why, row)
     }
 
     fn end_line(&mut self, why: &str, rest: &[u8]) -> Result<()> {
@@ -135,7 +135,7 @@ impl InvalidLines {
         self.lines.iter_mut().chain(&mut self.reasons).try_for_each(LineFile::sync)
     }
 
-    /// Whether there was none.
+    /// Returns true if no line was invalid.
     pub(super) fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -150,8 +150,11 @@ impl InvalidLines {
         let mut text = format!("{} {were} {done}", counted(self.count, "invalid line"));
         if let Some(lines) = &self.lines {
             text += &format!("; see {}", lines.path.display());
-            if self.headers > 0 {
-                text += &format!(", which also has {}", counted(self.headers, "doubtful header"));
+            if self.left_out > 0 {
+                text += &format!(
+                    ", which also has {} taken as headers, titles or totals",
+                    counted(self.left_out, "row")
+                );
             }
         }
         if let Some(reasons) = &self.reasons {

@@ -151,10 +151,10 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
 
     let dropped = forgotten::mention(&args, &target, status);
 
-    let mut sending = Sending::new(senders, &begins, &builder, &args, lag.clone(), progress, status)?;
+    let mut sending =
+        Sending::new((senders, marked), &begins, &builder, &args, lag.clone(), progress, status)?;
     let (typo, first_record) = typo::Check::begin(&node, &args, &target, status);
     sending.give_first_record_to(first_record);
-    marked.into_iter().for_each(|sender| sending.mark_invalid(sender));
     let logs = sending.logs();
     let end = tokio::select! {
         biased;

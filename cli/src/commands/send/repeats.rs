@@ -59,6 +59,15 @@ impl Repeats {
         (line <= self.until).then_some(&self.builder)
     }
 
+    /// The same, or else the `usual` one.
+    pub(super) fn choose<'a>(
+        repeats: Option<&'a Repeats>,
+        line: u64,
+        usual: &'a RecordBuilder,
+    ) -> &'a RecordBuilder {
+        repeats.and_then(|repeats| repeats.builder(line)).unwrap_or(usual)
+    }
+
     fn set(&mut self, until: u64) {
         if std::mem::replace(&mut self.until, until) == until {
             return;

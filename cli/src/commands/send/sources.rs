@@ -8,12 +8,15 @@ use tokio::sync::watch;
 
 /// The senders that are open, for tasks that watch them.
 #[derive(Clone, Debug)]
-pub(super) struct OpenLogs(watch::Receiver<BTreeMap<usize, Vec<Sender>>>);
+pub(super) struct OpenLogs {
+    of_sources: watch::Receiver<BTreeMap<usize, Vec<Sender>>>,
+    others: Vec<Sender>,
+}
 
 impl OpenLogs {
     /// The senders of all files and partitions.
     pub(super) fn now(&self) -> Vec<Sender> {
-        self.0.borrow().values().flatten().cloned().collect()
+        self.of_sources.borrow().values().flatten().chain(&self.others).cloned().collect()
     }
 }
 
@@ -22,21 +25,18 @@ impl OpenLogs {
 pub(super) struct Sources<T> {
     all: BTreeMap<usize, T>,
     open: watch::Sender<BTreeMap<usize, Vec<Sender>>>,
+    others: Vec<Sender>,
 }
 
 impl<T> Sources<T> {
-    pub(super) fn new() -> Sources<T> {
-        Sources { all: BTreeMap::new(), open: watch::Sender::default() }
+    /// `others` are senders that have no input of their own.
+    pub(super) fn new(others: Vec<Sender>) -> Sources<T> {
+        Sources { all: BTreeMap::new(), open: watch::Sender::default(), others }
     }
 
     pub(super) fn add(&mut self, at: usize, logs: Vec<Sender>, source: T) {
         self.all.insert(at, source);
         self.open.send_modify(|open| drop(open.insert(at, logs)));
-    }
-
-    /// Adds a sender that has no input of its own.
-    pub(super) fn add_other(&mut self, logs: Vec<Sender>) {
-        self.open.send_modify(|open| drop(open.insert(usize::MAX, logs)));
     }
 
     pub(super) fn remove(&mut self, at: usize) {
@@ -49,7 +49,7 @@ impl<T> Sources<T> {
     }
 
     pub(super) fn open(&self) -> OpenLogs {
-        OpenLogs(self.open.subscribe())
+        OpenLogs { of_sources: self.open.subscribe(), others: self.others.clone() }
     }
 }
 

@@ -62,10 +62,10 @@ impl<'a> Rejects<'a> {
         &self,
         Received { channel, record }: &Received,
         corrected: Option<(&str, Offset)>,
-    ) -> Result<Vec<(String, Option<String>)>> {
+    ) -> Result<Vec<(Vec<u8>, Option<String>)>> {
         let delete = format!(
             "DELETE FROM {} WHERE body IN (?1, ?6) AND channel = ?2 OR id = ?3 AND channel = ?2 AND \"offset\" < ?4 AND (event_time > ?5) IS NOT TRUE
-            RETURNING iif(body != ?1 AND typeof(body) = 'text', body, NULL), file",
+            RETURNING iif(id = ?3 AND body != ?1, CAST(body AS BLOB), NULL), file",
             self.table
         );
         let (id, until) = corrected.unzip();
@@ -74,7 +74,7 @@ impl<'a> Rejects<'a> {
         let values =
             params![body(&record.payload), channel.as_str(), id, until.map(integer), time, file_of(record)];
         let removed =
-            statement.query_map(values, |row| Ok((row.get::<_, Option<String>>(0)?, row.get(1)?)))?;
+            statement.query_map(values, |row| Ok((row.get::<_, Option<Vec<u8>>>(0)?, row.get(1)?)))?;
         let removed = removed.collect::<Result<Vec<_>, _>>()?;
         Ok(removed.into_iter().filter_map(|(payload, file)| Some((payload?, file))).collect())
     }

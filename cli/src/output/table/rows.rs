@@ -58,7 +58,7 @@ impl Rows<'_> {
             parsed if received.record.headers().get(INVALID).is_some() => {
                 let key = received.record.key().map(|key| String::from_utf8_lossy(key).into_owned());
                 let id = parsed.ok().map(|(id, _)| id).or(key).or_else(|| id_of_damaged(payload, self.key));
-                self.rejected(id, header(&received.record, INVALID).unwrap_or_default())?
+                self.rejected(received, id, header(&received.record, INVALID).unwrap_or_default())?
             }
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => {
@@ -70,7 +70,7 @@ impl Rows<'_> {
                 } else {
                     why
                 };
-                self.rejected(id_of_damaged(payload, self.key), why)?
+                self.rejected(received, id_of_damaged(payload, self.key), why)?
             }
             Ok((id, row)) => {
                 loaded.left_out.extend(self.columns.left_out(&row).map(str::to_owned));
@@ -96,9 +96,19 @@ impl Rows<'_> {
     }
 
     /// The outcome of a record that is no row, but may have an ID.
-    fn rejected(&self, id: Option<String>, why: String) -> Result<Outcome> {
+    fn rejected(
+        &self,
+        Received { record, .. }: &Received,
+        id: Option<String>,
+        why: String,
+    ) -> Result<Outcome> {
         let (id, has_row) = id.map(|id| self.columns.find(self.connection, id)).transpose()?.unzip();
-        Ok(Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) })
+        Ok(match id {
+            Some(id) if may_repeat(record) && self.versions.was_corrected(&id, &record.payload)? => {
+                Outcome::Taken(id, Change::Repeat)
+            }
+            id => Outcome::Rejected { id, why, has_row: has_row.unwrap_or(false) },
+        })
     }
 
     /// Writes the row if it is new or newer, and keeps it as a version.
@@ -157,9 +167,7 @@ impl Rows<'_> {
         // Offsets begin anew in a channel that was created again.
         let until = if change.replaces() { Offset(u64::MAX) } else { received.record.offset };
         for (payload, file) in rejects.remove(received, is_current.then_some((&id, until)))? {
-            Row::parse(trimmed(payload.as_bytes()))
-                .iter()
-                .try_for_each(|row| versions.add_rejected(&id, row, file.as_deref()))?;
+            versions.add_rejected(&id, &payload, file.as_deref())?;
         }
         let change = match change {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,

@@ -3,8 +3,9 @@
 use anyhow::Result;
 use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
+use sha2::{Digest, Sha256};
 
-use super::row::{Row, is_same_name};
+use super::row::{Row, is_same_name, trimmed};
 use super::{file_of, integer, may_repeat, own_time, quoted};
 use crate::args::By;
 
@@ -243,14 +244,31 @@ impl<'a> Versions<'a> {
         Ok(())
     }
 
-    /// Keeps a rejected record that was corrected, so that it is known if it is sent again.
-    pub(super) fn add_rejected(&self, id: &str, row: &Row<'_>, file: Option<&str>) -> Result<()> {
+    /// Keeps a rejected record that was corrected, so that it is known if it is sent again. Of a line that is no JSON object, only a checksum
+    /// is kept: queries expect JSON in `body`.
+    pub(super) fn add_rejected(&self, id: &str, payload: &[u8], file: Option<&str>) -> Result<()> {
         let insert = format!(
             "INSERT INTO {} (id, body, is_current, checksum, file) VALUES (?, ?, 0, ?, ?)",
             self.table
         );
-        self.connection.prepare_cached(&insert)?.execute(params![id, row.source(), row.checksum(), file])?;
+        let row = Row::parse(trimmed(payload)).ok();
+        let checksum = row.as_ref().map_or_else(|| checksum_of_line(payload), |row| row.checksum().into());
+        self.connection.prepare_cached(&insert)?.execute(params![
+            id,
+            row.as_ref().map(Row::source),
+            checksum,
+            file
+        ])?;
         Ok(())
+    }
+
+    /// Returns whether a line that is no JSON object was rejected before, and has been corrected since.
+    pub(super) fn was_corrected(&self, id: &str, line: &[u8]) -> Result<bool> {
+        let query = format!(
+            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND body IS NULL",
+            self.table
+        );
+        Ok(self.connection.prepare_cached(&query)?.exists(params![id, checksum_of_line(line)])?)
     }
 
     /// Notes that the channel has lost the records from a position on. They count as those of a channel that was deleted.
@@ -324,7 +342,7 @@ impl<'a> Versions<'a> {
     /// The body and the file of versions that are not the current one.
     fn earlier(&self, id: &str) -> Result<Vec<(String, Option<String>)>> {
         let query = format!(
-            "SELECT body, file FROM {} WHERE id = ?1 AND is_current = 0 LIMIT {MAX_COMPARED}",
+            "SELECT body, file FROM {} WHERE id = ?1 AND is_current = 0 AND body NOT NULL LIMIT {MAX_COMPARED}",
             self.table
         );
         let mut statement = self.connection.prepare_cached(&query)?;
@@ -334,7 +352,7 @@ impl<'a> Versions<'a> {
     /// Returns whether a version has these values.
     fn has(&self, id: &str, (version, row): Parsed<'_>) -> Result<bool> {
         let query = format!(
-            "SELECT body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2",
+            "SELECT body FROM {} WHERE id = ?1 AND is_current IN (0, 1) AND checksum = ?2 AND body NOT NULL",
             self.table
         );
         let mut statement = self.connection.prepare_cached(&query)?;
@@ -348,4 +366,9 @@ impl<'a> Versions<'a> {
         }
         Ok(false)
     }
+}
+
+fn checksum_of_line(line: &[u8]) -> i64 {
+    let digest = Sha256::digest(trimmed(line));
+    i64::from_le_bytes(std::array::from_fn(|at| digest[at]))
 }

@@ -95,6 +95,8 @@ struct Source {
     table: Option<Table>,
     /// The file, for messages.
     name: String,
+    /// The value of `--file-header`.
+    path: Option<String>,
     /// This run has read nothing of it yet.
     is_new: bool,
     /// Lines of the file that were read.
@@ -119,12 +121,12 @@ struct Source {
 }
 
 impl Sending {
-    /// Nothing is sent yet. Each sender has its place in `begins`.
+    /// Nothing is sent yet. Each of `senders` has its place in `begins`; `marked` is the one for `--mark-invalid`.
     ///
     /// # Errors
     /// The acknowledgements or the invalid lines have nowhere to go.
     pub(super) fn new(
-        senders: Vec<ChannelSender>,
+        (senders, marked): (Vec<ChannelSender>, Option<ChannelSender>),
         begins: &[Begin],
         builder: &RecordBuilder,
         args: &args::Send,
@@ -137,7 +139,7 @@ impl Sending {
         progress.add(begins.iter().map(|begin| begin.passed).sum());
         let Some(first) = senders.first().cloned() else { bail!("there is no file to send") };
         let mut sending = Sending {
-            sources: Sources::new(),
+            sources: Sources::new(marked.iter().flat_map(ChannelSender::logs).collect()),
             first,
             builder: builder.clone(),
             file_header: args.file_header.clone(),
@@ -148,7 +150,7 @@ impl Sending {
             sent: 0,
             first_record: None,
             invalid: InvalidLines::open(args, status)?,
-            marked: None,
+            marked: marked.map(|sender| Marked::new(sender, args.wait)),
             advice: None,
             fields: NamedFields::new(args, split(args).word(), status),
             acks,
@@ -188,6 +190,7 @@ impl Sending {
             sender,
             repeats: Repeats::new(begin, &builder, self.table.is_some()),
             builder,
+            path: log.as_deref().filter(|_| self.file_header.is_some()).map(str::to_owned),
             loss: Loss::new(begin, log.unwrap_or_default().into_owned()),
             was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
             table: self.table.clone(),
@@ -231,12 +234,6 @@ impl Sending {
 
     pub(super) fn give_first_record_to(&mut self, receiver: oneshot::Sender<Sent>) {
         self.first_record = Some(receiver);
-    }
-
-    /// Has invalid lines sent through this sender.
-    pub(super) fn mark_invalid(&mut self, sender: ChannelSender) {
-        self.sources.add_other(sender.logs());
-        self.marked = Some(Marked::new(sender, self.wait));
     }
 
     /// Returns true if this run has sent no record.
@@ -319,7 +316,8 @@ impl Sending {
                     continue;
                 }
                 Message::Unreadable(file, why) => {
-                    self.mark_unreadable(&file.to_string_lossy(), &why).await?;
+                    let file = file.to_string_lossy();
+                    self.mark_file(None, &file, &format!("{file} is not sent: {why}")).await?;
                     continue;
                 }
             };
@@ -333,7 +331,8 @@ impl Sending {
                         .for_each(|repeats| repeats.begin_file(&name, lines, origin, has_sent));
                     if let Some(header) = self.file_header.as_ref().filter(|_| !self.has_tails) {
                         let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
-                        source.builder = self.builder.clone().header(header, &path.to_string_lossy());
+                        let path = source.path.insert(path.to_string_lossy().into_owned());
+                        source.builder = self.builder.clone().header(header, path);
                     }
                     source.table = table.map(|table| *table).or_else(|| self.table.clone());
                     (source.name, source.lines, source.has_invalid) = (name, lines, false);
@@ -513,7 +512,8 @@ impl Sending {
                         source.name,
                     ));
                     source.has_moved = true;
-                    self.invalid.iter_mut().try_for_each(|invalid| invalid.add_header(&source.name, &row))?;
+                    let why = format!("{}: taken as the header, though it looks like values", source.name);
+                    self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, &row))?;
                 }
                 if let Some(text) = source.table.as_mut().and_then(Table::take_warning) {
                     let Source { name, lines, .. } = source;
@@ -665,8 +665,7 @@ impl Source {
             object => object.flatten(),
         };
         let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
-        let builder = self.repeats.as_ref().and_then(|repeats| repeats.builder(self.lines));
-        let builder = builder.unwrap_or(&self.builder);
+        let builder = Repeats::choose(self.repeats.as_ref(), self.lines, &self.builder);
         let after_loss = self.loss.builder(builder);
         let Some(record) = after_loss.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())?
         else {

@@ -1,4 +1,4 @@
-//! What becomes of a line that is no record: it ends the command, is skipped, or is sent with a mark.
+//! Handles invalid lines: each ends the command, is skipped, or is sent with a mark.
 
 use std::path::Path;
 
@@ -6,6 +6,7 @@ use anyhow::{Result, bail};
 
 use super::{Sending, Source};
 use crate::commands::send::failures::with_advice;
+use crate::commands::send::repeats::Repeats;
 use crate::input::csv::Table;
 use crate::input::encoding::trim;
 use crate::input::follow::has_table_name;
@@ -23,7 +24,7 @@ pub(super) struct AboveHeader {
 impl Sending {
     /// The last line that was read is invalid.
     pub(super) async fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
-        let Source { name, lines, builder, table, skip, above, has_moved, .. } = &mut self.sources[at];
+        let Source { lines, builder, table, skip, above, .. } = &mut self.sources[at];
         let advice = match self.sent == 0 && builder.expects_payload_field(line) {
             true => ". For plain JSON Lines, leave out --json (or use --key-field)",
             false => "",
@@ -33,12 +34,7 @@ impl Sending {
         match table.as_ref().filter(|_| self.marked.is_some() && *skip == 0) {
             Some(table) if !table.has_columns() => above.rows.push((line.to_vec(), why)),
             Some(table) if table.is_footer(line) => {
-                *has_moved = true;
-                let row = quoted(line);
-                self.status.tell_often(
-                    "footer",
-                    format_args!("{name}: {row} is left out as a footer or a line of totals"),
-                );
+                self.leave_out(at, line, "a footer or a line of totals")?
             }
             _ => {
                 let refused = self.refuse(at, &why, line).await;
@@ -56,10 +52,8 @@ impl Sending {
             return Ok(());
         }
         for (row, why) in std::mem::take(&mut above.rows) {
-            let Source { name, table, .. } = &self.sources[at];
-            if table.as_ref().is_some_and(|table| table.is_title(&row)) {
-                self.status
-                    .tell_often("title", format_args!("{name}: {} is left out as a title", quoted(&row)));
+            if self.sources[at].table.as_ref().is_some_and(|table| table.is_title(&row)) {
+                self.leave_out(at, &row, "a title")?;
             } else {
                 self.refuse(at, &why, &row).await?;
             }
@@ -67,37 +61,39 @@ impl Sending {
         Ok(())
     }
 
+    /// Reports a row that is taken as `what`, and keeps it with the invalid lines.
+    fn leave_out(&mut self, at: usize, row: &[u8], what: &'static str) -> Result<()> {
+        let Source { name, has_moved, .. } = &mut self.sources[at];
+        *has_moved = true;
+        let why = format!("{name}: `{:.60}` is left out as {what}", String::from_utf8_lossy(trim(row)));
+        self.status.tell_often(what, &why);
+        self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, row))
+    }
+
     /// Ends a chunk: its invalid lines are durable then. One record stands for all rows of a file without a header.
     pub(super) async fn end_invalid(&mut self, at: usize) -> Result<()> {
         for (row, why) in std::mem::take(&mut self.sources[at].above.rows) {
             let why = self.skip(at, &why, &row)?;
-            let Source { name, sender, builder, above, .. } = &mut self.sources[at];
-            if let Some(marked) = &mut self.marked
-                && !std::mem::replace(&mut above.is_marked, true)
-            {
+            let Source { name, path, above, .. } = &mut self.sources[at];
+            if !std::mem::replace(&mut above.is_marked, true) {
+                let file = path.as_ref().unwrap_or(name).clone();
                 let why = format!("{why}. No row of the file is sent until it has a valid header");
-                // `load` removes the reject when a record has this path as its file.
-                let sample = builder.bare(b"");
-                let file = self.file_header.as_ref().and_then(|header| sample.headers().get(header));
-                marked
-                    .send(sender, (file.unwrap_or(name.as_bytes()), None), &why, |path| builder.bare(path))
-                    .await?;
+                self.mark_file(Some(at), &file, &why).await?;
             }
         }
         self.flush_marked().await
     }
 
-    /// Sends a record for a file that is left out, if invalid lines are marked.
-    pub(super) async fn mark_unreadable(&mut self, file: &str, why: &str) -> Result<()> {
+    /// Sends a record for a file that is left out, if invalid lines are marked. `load` removes its reject when a record has this `file`.
+    pub(super) async fn mark_file(&mut self, source: Option<usize>, file: &str, why: &str) -> Result<()> {
         if let Some(marked) = &mut self.marked {
+            let before = source.map_or(&self.first, |at| &self.sources[at].sender);
             let build = |path: &[u8]| {
                 self.file_header
                     .iter()
                     .fold(self.builder.bare(path), |record, name| record.header(name, file))
             };
-            marked
-                .send(&self.first, (file.as_bytes(), None), &format!("{file} is not sent: {why}"), build)
-                .await?;
+            marked.send(before, (file.as_bytes(), None), why, build).await?;
         }
         self.flush_marked().await
     }
@@ -115,8 +111,9 @@ impl Sending {
             return Ok(());
         }
         let why = self.skip(at, why, rest)?;
-        let Source { sender, builder, table, .. } = &self.sources[at];
+        let Source { sender, builder, table, repeats, lines, .. } = &self.sources[at];
         let Some(marked) = &mut self.marked else { return Ok(()) };
+        let builder = Repeats::choose(repeats.as_ref(), *lines, builder);
         let key = table.as_ref().and_then(|table| table.key_of(rest));
         marked.send(sender, (trim(rest), key), &why, |line| builder.bare(line)).await
     }
@@ -141,7 +138,7 @@ impl Sending {
         Ok(why)
     }
 
-    /// What to do after an invalid line, the last one that was read.
+    /// Returns advice for going on after an invalid line, the last one that was read.
     fn how_to_send_the_others(&self, at: usize) -> String {
         let Source { name, lines, .. } = &self.sources[at];
         if self.sent == 0 && self.table.is_none() && has_table_name(Path::new(name)) {
@@ -164,14 +161,9 @@ impl Sending {
         self.advice.as_ref().map(|advice| format!(". {advice}")).unwrap_or_default()
     }
 
-    /// Whether there were invalid lines and no others, also in earlier runs for the same file.
+    /// Returns true if all lines were invalid, also in earlier runs for the same file.
     pub(in crate::commands::send) fn has_only_invalid(&self) -> bool {
         self.invalid.as_ref().is_some_and(|invalid| !invalid.is_empty())
             && self.sources.iter().all(|source| source.sequence == 0)
     }
-}
-
-/// The beginning of a row, for a message.
-fn quoted(row: &[u8]) -> String {
-    format!("`{:.60}`", String::from_utf8_lossy(trim(row)))
 }
