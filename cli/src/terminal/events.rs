@@ -54,7 +54,7 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
             status.warn_often(
                 "deleted",
                 format_args!(
-                    "{channel} was deleted, with any records that were not received; a new channel of \
+                    "{channel} was deleted, and any unread records are gone; a new channel of \
                  that name is received from its first record"
                 ),
             );

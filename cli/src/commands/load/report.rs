@@ -60,7 +60,7 @@ impl<'a> Report<'a> {
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
-                "{}: reading from the first record, since the last run had other options (`{}`); the rows of earlier runs stay",
+                "{}: reading from the first record, since the options have changed (the last run had just `{}`); the rows of earlier runs stay",
                 self.target,
                 saved.other_options.last().map_or("", String::as_str)
             ));
@@ -176,9 +176,9 @@ impl<'a> Report<'a> {
                 }
                 Outcome::Taken(id, Change::Older(by)) => {
                     let clock = if by == By::EventTime {
-                        "has a later event time (a correction needs a later one still)"
+                        "has a later event time than this record (a correction needs a later one still)"
                     } else {
-                        "was sent later"
+                        "was sent later than this record"
                     };
                     self.outdated += 1;
                     status.tell_often(

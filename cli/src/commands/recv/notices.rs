@@ -221,7 +221,7 @@ pub(super) async fn mention_deleted(
     let what = match first == next {
         true => "is empty".to_owned(),
         false => format!(
-            "begins at {}, when its first record was stored, and may lack some that are asked for",
+            "begins at {}, the time of its oldest remaining record, and may lack some that are asked for",
             time::rfc3339(*first_time)
         ),
     };
@@ -270,7 +270,7 @@ pub(super) async fn mention_gone(
     let names: BTreeSet<_> = channels.iter().map(|info| &info.name).collect();
     for (channel, _) in saved.iter().filter(|(name, at)| **at != BEFORE_FIRST && !names.contains(name)) {
         status.warn_often("deleted", format_args!(
-            "{channel} was deleted since the last run, with any records that were not received, or this token may not read it"
+            "{channel} was deleted since the last run, or this token may not read it. If it was deleted, any unread records are gone"
         ));
     }
 }

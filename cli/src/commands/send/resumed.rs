@@ -15,6 +15,9 @@ use crate::input::follow::{self, Backlog, Log, Registered, SavedPlace, SentLog, 
 use crate::terminal::status::Status;
 use crate::terminal::units::files_are;
 
+/// A rotated file is placed in its log's history by the time at which it was modified.
+const KEEP_TIMES: &str = "any that were reported as lost must be copied back with their times, as by cp -p";
+
 /// The logs of `--resume`.
 ///
 /// # Errors
@@ -55,8 +58,12 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
         );
         let others = logs.iter().map(|log| &log.path).chain(backlog.iter().map(|(file, _)| file));
         match files_are(&others.cloned().collect::<Vec<_>>()) {
-            Some(files) => status.tell(format_args!("{text}. {files} checked for unsent lines")),
-            None => status.tell(format_args!("{text}. There is nothing else to send")),
+            Some(files) => status.tell(format_args!(
+                "{text}. {files} left to this run, which sends any lines that the channel lacks"
+            )),
+            None => status.tell(format_args!(
+                "{text}. There is nothing else to send, by the times of the files: {KEEP_TIMES}"
+            )),
         }
         let is_newer =
             |log: &Log, file: &Path| modified(&log.path).is_some_and(|log| modified(file) > Some(log));
@@ -64,7 +71,7 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             followed.iter().flat_map(|log| log.rotated.iter().filter(move |file| is_newer(log, file)));
         if let Some(files) = files_are(&newer.cloned().collect::<Vec<_>>()) {
             status.warn(format_args!(
-                "{files} newer than the log, and so not taken for lost files: those must be copied back with their times, as by cp -p"
+                "{files} newer than the log, and so not taken for lost files: {KEEP_TIMES}"
             ));
         }
     }
@@ -200,7 +207,7 @@ fn take_backlog(
             );
             ensure!(
                 !paths.is_empty() || !found.is_empty(),
-                "{text}. --from-start would send them a second time"
+                "{text}. --from-start would send them a second time. This goes by the times of the files: {KEEP_TIMES}"
             );
             status.tell(text);
         }

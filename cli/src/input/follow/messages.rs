@@ -39,7 +39,7 @@ pub(super) fn cannot_list(path: &Path) -> String {
 /// How to send rotated files that were out of sight.
 fn how_to_add(path: &Path) -> String {
     format!(
-        "If you have rotated files elsewhere, move them beside the log, and run this command with --resume for {}*",
+        "If you have the rotated files elsewhere, put them beside the log with their times (mv or cp -p), and run this command with `--resume {}*`",
         path.display()
     )
 }
