@@ -25,13 +25,14 @@ impl OpenLogs {
 pub(super) struct Sources<T> {
     all: BTreeMap<usize, T>,
     open: watch::Sender<BTreeMap<usize, Vec<Sender>>>,
-    others: Vec<Sender>,
+    logs: OpenLogs,
 }
 
 impl<T> Sources<T> {
     /// `others` are senders that have no input of their own.
     pub(super) fn new(others: Vec<Sender>) -> Sources<T> {
-        Sources { all: BTreeMap::new(), open: watch::Sender::default(), others }
+        let (open, of_sources) = watch::channel(BTreeMap::new());
+        Sources { all: BTreeMap::new(), open, logs: OpenLogs { of_sources, others } }
     }
 
     pub(super) fn add(&mut self, at: usize, logs: Vec<Sender>, source: T) {
@@ -49,7 +50,7 @@ impl<T> Sources<T> {
     }
 
     pub(super) fn open(&self) -> OpenLogs {
-        OpenLogs { of_sources: self.open.subscribe(), others: self.others.clone() }
+        self.logs.clone()
     }
 }
 
