@@ -60,7 +60,7 @@ impl<'a> Report<'a> {
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
-                "{}: reading from the first record, since the options have changed (the last run had just `{}`); the rows of earlier runs stay",
+                "{}: reading from the first record, since the options have changed (all those of the last run: `{}`); the rows of earlier runs stay",
                 self.target,
                 saved.other_options.last().map_or("", String::as_str)
             ));
