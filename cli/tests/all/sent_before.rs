@@ -119,7 +119,7 @@ fn rotated_files_that_were_reported_as_lost_can_be_added_without_a_repeat() {
         sender.signal("TERM");
         sender.wait().stderr
     };
-    assert!(said.contains("beside the log with their times (mv or cp -p)"), "{said}");
+    assert!(said.contains("beside the log under such names"), "{said}");
     run(
         &dir,
         "mv old/* .; $NC send x a.log* --resume; mv a.log.2.gz a.log.3.gz; mv a.log.1 a.log.2; $NC send x a.log* --resume",
@@ -603,5 +603,36 @@ fn numbered_logs_that_are_written_side_by_side_lose_no_line() {
         let mut lines: Vec<_> = received(&dir).split(' ').map(String::from).collect();
         lines.sort();
         assert_eq!(lines.join(" "), "00 01 02 10 11 12 20 21 22", "{orders:?}");
+    }
+}
+
+#[test]
+fn lost_files_that_are_copied_back_with_new_times_are_added_once() {
+    let rotate = "for n in 5 4 3 2 1; do if [ -e a.log.$n ]; then mv a.log.$n a.log.$((n + 1)); fi; done; mv a.log a.log.1";
+    for (is_followed, before, expected) in [
+        (true, String::new(), "1 2 6 7 3 4 5"),
+        (false, String::new(), "1 2 6 7 3 4 5"),
+        (false, format!("{rotate}; seq 8 9 >a.log; {rotate}; : >a.log; "), "1 2 6 7 3 4 5 8 9"),
+    ] {
+        let (dir, _node, _) = with_node();
+        run(&dir, "seq 2 >a.log; touch -d @1000 a.log; $NC send x a.log --resume");
+        run(&dir, "mkdir old; echo 3 >>a.log; cp a.log old/2; seq 4 5 >old/1; rm a.log; seq 6 7 >a.log");
+        let sender = follow(&dir, "a.log");
+        wait_for(&dir, "1 2 6 7");
+        let sender = if is_followed {
+            Some(sender)
+        } else {
+            sender.signal("TERM");
+            sender.wait();
+            None
+        };
+        let add = "cp old/2 a.log.5; cp old/1 a.log.4; $NC send x a.log* --resume";
+        run(&dir, &format!("{before}{add}; {add}"));
+        assert_eq!(received(&dir), expected, "{is_followed} {before}");
+        let _sender = sender.unwrap_or_else(|| follow(&dir, "a.log"));
+        run(&dir, "echo last >>a.log");
+        wait_for(&dir, &format!("{expected} last"));
+        run(&dir, &format!("{rotate}; echo new >a.log"));
+        wait_for(&dir, &format!("{expected} last new"));
     }
 }

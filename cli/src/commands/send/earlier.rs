@@ -162,6 +162,7 @@ impl Continuing<'_> {
     fn mention_earlier(&self, log: &Path, list: &SentLog, lines: Option<u64>) {
         let how = match list.is_once() {
             true if list.path == log => "without --follow or --resume".to_owned(),
+            false if list.path == log && Log::of_rotated(log).is_some() => "by an earlier run".to_owned(),
             false if list.path == log => "with another --source or address of the channel".to_owned(),
             _ => format!("as {}", list.path.display()),
         };

@@ -15,9 +15,6 @@ use crate::input::follow::{self, Backlog, Log, Registered, SavedPlace, SentLog, 
 use crate::terminal::status::Status;
 use crate::terminal::units::files_are;
 
-/// A rotated file is placed in its log's history by the time at which it was modified.
-const KEEP_TIMES: &str = "any that were reported as lost must be copied back with their times, as by cp -p";
-
 /// The logs of `--resume`.
 ///
 /// # Errors
@@ -61,18 +58,19 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
             Some(files) => status.tell(format_args!(
                 "{text}. {files} left to this run, which sends any lines that the channel lacks"
             )),
-            None => status.tell(format_args!(
-                "{text}. There is nothing else to send, by the times of the files: {KEEP_TIMES}"
-            )),
+            None => status.tell(text),
         }
-        let is_newer =
-            |log: &Log, file: &Path| modified(&log.path).is_some_and(|log| modified(file) > Some(log));
-        let newer =
-            followed.iter().flat_map(|log| log.rotated.iter().filter(move |file| is_newer(log, file)));
-        if let Some(files) = files_are(&newer.cloned().collect::<Vec<_>>()) {
-            status.warn(format_args!(
-                "{files} newer than the log, and so not taken for lost files: {KEEP_TIMES}"
-            ));
+        for log in &followed {
+            let Some(sent) = saved_place(&log.path, args, target).and_then(SentLog::load) else { continue };
+            let unsure = log.rotated.iter().filter(|file| match sent.is_whole() {
+                true => sent.has_skipped(file),
+                false => modified(&log.path).is_some_and(|log| modified(file) > Some(log)),
+            });
+            if let Some(files) = files_are(&unsure.cloned().collect::<Vec<_>>()) {
+                status.warn(format_args!(
+                    "{files} not sent now, and may be missing in the channel. To add such a file, give it alone with --resume"
+                ));
+            }
         }
     }
     let older = backlog.iter().map(|(file, _)| Log::alone(file.clone()));
@@ -207,7 +205,7 @@ fn take_backlog(
             );
             ensure!(
                 !paths.is_empty() || !found.is_empty(),
-                "{text}. --from-start would send them a second time. This goes by the times of the files: {KEEP_TIMES}"
+                "{text}. --from-start would send them a second time"
             );
             status.tell(text);
         }

@@ -109,11 +109,14 @@ impl Backlog {
 
     /// The path by which the channel is to know `file`, if it was left out. One that `is_alone` on the command line need only be missing in the list.
     pub(crate) fn known_as(&self, file: &Path, is_alone: bool) -> Option<PathBuf> {
-        let is_missed =
-            self.sent.as_ref().is_some_and(|sent| sent.has_missed(file) || is_alone && sent.lacks(file));
-        let mark =
-            mark(file).filter(|mark| is_missed || self.files.iter().any(|(_, saved)| saved == mark))?;
-        Some(self.log.join(mark))
+        let mark = mark(file)?;
+        let is_missed = |sent: &SentLog| {
+            // A file that was copied back has a new time.
+            let has_head = self.files.iter().any(|(_, saved)| head_of(saved) == head_of(&mark));
+            sent.has_missed(file) || (is_alone || has_head || !sent.gaps.is_empty()) && sent.has_skipped(file)
+        };
+        let is_saved = self.files.iter().any(|(_, saved)| *saved == mark);
+        (is_saved || self.sent.as_ref().is_some_and(is_missed)).then(|| self.log.join(mark))
     }
 
     /// The log of a path from [`known_as`](Self::known_as). `None` for a real path, which is never below a file.
@@ -126,4 +129,9 @@ fn mark(file: &Path) -> Option<String> {
     let head = Content::open(file, true).ok()?.bytes(0, WINDOW).ok()?;
     let hash = hex(&Sha256::digest(head)[..16]);
     Some(format!("{hash}-{}", file.metadata().ok()?.mtime()))
+}
+
+/// A mark without its time.
+fn head_of(mark: &str) -> Option<&str> {
+    mark.split('-').next()
 }

@@ -9,7 +9,7 @@
 //! that came [`next`] in the [`series`], but none of the [`past`]. A log that was [`copied`] and truncated may have the same lines again. Lines
 //! that come [`late`] to a rotated file are sent too, records that a rotation has split are [`joined`], and the [`history`] knows what the log was
 //! while nobody could read it, and the [`versions`] of an export are kept in case it is [`overwritten`]. Not every file with such a name is a rotation: see [`roles`] and [`backup`]. Logs come and go in
-//! [`directories`]. The [`backlog`] is what a first run leaves out, and [`edits`] are noticed, also by [`checksums`].
+//! [`directories`]. The [`backlog`] is what a first run leaves out or later ones have [`missed`], and [`edits`] are noticed, also by [`checksums`].
 //!
 //! This machine also lists the files that were [`sent`], or [`measured`] by a plain `send`, for their [`recognition`] under other paths. Their [`rows`] tell a new export from an edit.
 
@@ -30,6 +30,7 @@ mod link;
 mod logs;
 mod measured;
 mod messages;
+mod missed;
 mod next;
 mod overwritten;
 mod packed;

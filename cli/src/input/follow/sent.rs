@@ -13,9 +13,9 @@ use netchan::LogId;
 use netchan_proto::ProducerId;
 
 use super::measured::ReadFile;
-use super::place::{Hash, Note, Place, Relation, WINDOW, begins_with, has_row_within};
+use super::place::{Hash, Note, Place, Relation, has_row_within};
 use super::rows::Rows;
-use super::{Known, Options, SavedPlace, is_copy_of, messages, packed, rotation};
+use super::{Known, Options, SavedPlace, messages, rotation};
 use crate::input::content::Content;
 use crate::input::csv::RowEnds;
 use crate::input::split::Split;
@@ -277,33 +277,6 @@ impl SentLog {
             self.gaps.retain(|gap| gap.start > oldest.place.modified);
             self.is_whole = false;
         }
-    }
-
-    /// Returns whether `file` was reported as lost, or was rotated between such a one and the next that was sent.
-    pub(crate) fn has_missed(&self, file: &Path) -> bool {
-        rotation::modified(file).is_some_and(|time| self.gaps.iter().any(|gap| gap.contains(&time)))
-    }
-
-    /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
-    pub(crate) fn lacks(&self, file: &Path) -> bool {
-        let times = rotation::modified(file).zip(self.files.last());
-        times.is_some_and(|(time, last)| time < last.place.modified) && self.has_nothing_of(file)
-    }
-
-    /// Returns whether `file` has surely not been sent as a part of the log so far.
-    pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
-        let Ok(content) = Content::open(file, true) else { return false };
-        // It may be a copy of the first lines alone.
-        let has_head_of = |sent: &SentFile| {
-            sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
-        };
-        self.is_whole
-            && content.len().is_ok_and(|len| len > 0)
-            && packed::advice(&content, file, false).is_none()
-            && !self.files.is_empty()
-            && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
-            && !rotation::rotated(&self.path, &[])
-                .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
     }
 
     /// Returns whether the log is a table or a complete file, and has none of the rows that were sent last.

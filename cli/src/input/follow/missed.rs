@@ -1,0 +1,74 @@
+//! Tells the rotated files that the runs of a log have gone past without sending them: by their times, or else by their content and names.
+
+use std::path::Path;
+
+use super::place::{WINDOW, begins_with};
+use super::rotation::{self, Neighbour};
+use super::sent::SentFile;
+use super::series::{Age, Series};
+use super::{SentLog, is_copy_of, packed};
+use crate::input::content::Content;
+
+impl SentLog {
+    /// Returns whether `file` was reported as lost, or was rotated between such a one and the next that was sent.
+    pub(super) fn has_missed(&self, file: &Path) -> bool {
+        let is_in_gap = |time: i64| self.gaps.iter().any(|gap| gap.contains(&time));
+        let was_cut_off = |content: Content| {
+            let mut before_gaps =
+                self.files.iter().filter(|sent| self.gaps.iter().any(|gap| gap.start == sent.place.modified));
+            // The log may begin with the same lines after each rotation.
+            before_gaps.any(|sent| sent.is_start_of(&content)) && self.has_passed(file)
+        };
+        rotation::modified(file).is_some_and(is_in_gap) || Content::open(file, true).is_ok_and(was_cut_off)
+    }
+
+    /// Returns whether no run of the log has sent `file`, and none will, whatever its time.
+    pub(crate) fn has_skipped(&self, file: &Path) -> bool {
+        self.has_nothing_of(file)
+            && (self.is_after(file) || self.has_passed(file) && !is_copy_of(file, &self.path))
+    }
+
+    /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
+    pub(crate) fn lacks(&self, file: &Path) -> bool {
+        self.is_after(file) && self.has_nothing_of(file)
+    }
+
+    /// Returns whether `file` has surely not been sent as a part of the log so far.
+    pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
+        let Ok(content) = Content::open(file, true) else { return false };
+        // It may be a copy of the first lines alone.
+        let has_head_of = |sent: &SentFile| {
+            sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
+        };
+        self.is_whole()
+            && content.len().is_ok_and(|len| len > 0)
+            && packed::advice(&content, file, false).is_none()
+            && !self.files.is_empty()
+            && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
+            && !rotation::rotated(&self.path, &[])
+                .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
+    }
+
+    /// Returns whether the last place has a later time than `file`.
+    fn is_after(&self, file: &Path) -> bool {
+        rotation::modified(file).zip(self.modified()).is_some_and(|(time, last)| time < last)
+    }
+
+    /// Returns whether the last line that was sent is in the log, or in a rotated file whose name comes after that of `file`.
+    fn has_passed(&self, file: &Path) -> bool {
+        let mut with_lines = self.files.iter().rev().filter(|sent| !sent.place.is_blank());
+        let (Some(last), Ok(content)) = (with_lines.next(), Content::open(file, true)) else { return false };
+        let is_in = |sent: &SentFile, file: &Neighbour| {
+            file.open(true).is_ok_and(|(content, _)| sent.is_start_of(&content))
+        };
+        let Ok(rotated) = rotation::rotated(&self.path, &[]) else { return false };
+        let Some(holder) = rotated.iter().find(|file| is_in(last, file)).map(|file| file.id) else {
+            return Content::open(&self.path, true).is_ok_and(|log| last.is_start_of(&log));
+        };
+        let age = |file: &Neighbour| with_lines.clone().any(|sent| is_in(sent, file)).then_some(Age::Older);
+        Series::look(&self.path, &[], Some(holder), age).is_ok_and(|series| {
+            let mut before = series.files.iter().take_while(|file| file.id != holder);
+            series.tells_what_follows(Some(holder)) && before.any(|file| file.id == content.id)
+        })
+    }
+}
