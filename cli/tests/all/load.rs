@@ -566,7 +566,7 @@ fn from_start_names_a_row_whose_edit_it_overwrites() {
     dir.run(LOAD).success();
     database(&dir).execute_batch("UPDATE orders SET name = 'A' WHERE id = 1").unwrap();
     let again = dir.run(&format!("{LOAD} --from-start")).success();
-    assert_says(&again, "row 1 is replaced");
+    assert_says(&again, "row 1 is written again");
     assert_says(&again, "1 changed, 1 repeated");
 }
 
@@ -785,4 +785,20 @@ fn a_running_command_takes_the_decimal_comma_of_a_run_beside_it() {
     dir.run(&format!("{LOAD} --decimal-comma")).success();
     send(&dir, "orders", &[r#"{"id":2,"n":"2,5"}"#]);
     wait_for("1.5 2.5");
+}
+
+#[test]
+fn a_row_that_is_appended_after_a_resend_to_a_new_channel_is_meant() {
+    let dir = TestDir::new();
+    let load = |words: &str, row: &str| {
+        dir.run_with_stdin(&format!("send orders {words}"), row.as_bytes()).success();
+        dir.run(LOAD).success()
+    };
+    let first = r#"{"id":1,"n":1}"#;
+    load("--header file=a", first);
+    load("--header file=b", r#"{"id":1,"n":2}"#);
+    dir.run("rm orders --yes").success();
+    assert_says(&load("--header file=a --header may-repeat=a", first), "append the row");
+    load("--header file=a", first);
+    assert_eq!(select(&dir, "SELECT body FROM orders"), [first]);
 }

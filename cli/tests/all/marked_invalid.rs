@@ -110,3 +110,21 @@ fn a_corrected_line_is_not_rejected_again_when_its_file_is_sent_again() {
     fs::rename(dir.path("new"), dir.path("a.csv")).unwrap();
     wait_for(&dir, rejects, &["3,rum"]);
 }
+
+#[test]
+fn a_line_that_is_broken_and_edited_back_leaves_the_rejects() {
+    let dir = TestDir::new();
+    let save = |rows: &str| {
+        fs::write(dir.path("new"), format!("id,item,n\n{rows}")).unwrap();
+        fs::rename(dir.path("new"), dir.path("a.csv")).unwrap();
+    };
+    save("1,tea,1\n2,rum,1\n2,cut\n");
+    let _sending = dir.spawn(&format!("send orders --follow a.csv {CSV}"));
+    let _loading = dir.spawn(&format!("{LOAD} --follow"));
+    let rejects = "SELECT body FROM orders_rejects ORDER BY id";
+    wait_for(&dir, rejects, &["2,cut"]);
+    save("1,tea\n2,rum,1\n2,cut\n");
+    wait_for(&dir, rejects, &["1,tea", "2,cut"]);
+    save("1,tea,1\n2,rum,1\n2,cut\n3,end\n");
+    wait_for(&dir, rejects, &["2,cut", "3,end"]);
+}

@@ -139,6 +139,13 @@ impl<'a> Report<'a> {
                         place()
                     ));
                 }
+                Outcome::Taken(id, Change::Rewritten) => {
+                    self.replaced += 1;
+                    status.tell_often("rewritten", format_args!(
+                        "{}: row {id} is written again from this record, which fills a new column or undoes an edit in the table",
+                        place()
+                    ));
+                }
                 Outcome::Taken(id, Change::Replaced(fields)) => {
                     self.replaced += 1;
                     let changed = if fields.is_empty() {

@@ -78,6 +78,17 @@ impl<'a> Rejects<'a> {
         let removed = removed.collect::<Result<Vec<_>, _>>()?;
         Ok(removed.into_iter().filter_map(|(payload, file)| Some((payload?, file))).collect())
     }
+
+    /// Removes the earlier records of an ID from the file of a record, which is sent again. Those that it still has come back.
+    pub(super) fn remove_of_file(&self, Received { channel, record }: &Received, id: &str) -> Result<()> {
+        let delete = format!(
+            "DELETE FROM {} WHERE id = ?1 AND channel = ?2 AND file = ?3 AND \"offset\" < ?4",
+            self.table
+        );
+        let values = params![id, channel.as_str(), file_of(record), integer(record.offset)];
+        self.connection.prepare_cached(&delete)?.execute(values)?;
+        Ok(())
+    }
 }
 
 fn body(payload: &[u8]) -> ValueRef<'_> {

@@ -169,12 +169,16 @@ impl Rows<'_> {
         for (payload, file) in rejects.remove(received, is_current.then_some((&id, until)))? {
             versions.add_rejected(&id, &payload, file.as_deref())?;
         }
+        if change == Change::Repeat && may_repeat(&received.record) {
+            // A line that was broken may have been edited back.
+            rejects.remove_of_file(received, &id)?;
+        }
         let change = match change {
             _ if !is_there && (is_rewritten || change.replaces()) => Change::New,
             // Another program has written the row, or added a column.
             Change::New => Change::Replaced(Vec::new()),
             Change::Repeat if !is_there && !may_repeat(&received.record) => Change::Deleted,
-            Change::Repeat if has_changed => Change::Replaced(Vec::new()),
+            Change::Repeat if has_changed => Change::Rewritten,
             // It differs in a field without a column, or in how a number is written.
             Change::Replaced(_) | Change::Untimed(_) if !has_changed => Change::Repeat,
             change => change,

@@ -23,6 +23,8 @@ pub(crate) enum Change {
     Repeat,
     /// The same, but another program has deleted the row since.
     Deleted,
+    /// The same, but the table had other values: it has a new column, or another program has changed the row.
+    Rewritten,
     /// The names of the fields that differ, if they are known.
     Replaced(Vec<String>),
     /// The same if event times should have decided, and one of the two versions has none.
@@ -218,12 +220,13 @@ impl<'a> Versions<'a> {
                 event_time
             ])?;
         }
-        if !may_repeat && *change == Change::Superseded {
-            // Without an offset, it says when the replay came.
+        if *change == Change::Superseded {
+            // Without an offset, it says when a replay came that its sender has not marked.
             let update = format!(
-                "UPDATE {table} SET (log, \"offset\", time) = (?4, NULL, ?5) WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND log != ?4"
+                "UPDATE {table} SET (log, \"offset\", time) = (?4, ?6, ?5) WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND file = ?3 AND log != ?4"
             );
-            connection.prepare_cached(&update)?.execute(params![id, row.checksum(), file, log, time])?;
+            let values = params![id, row.checksum(), file, log, time, may_repeat.then_some(offset)];
+            connection.prepare_cached(&update)?.execute(values)?;
         }
         if *may_repeat && !change.replaces() {
             // The file has the current version, so that it is no correction from elsewhere, unless it has changed the row back.
@@ -251,24 +254,19 @@ impl<'a> Versions<'a> {
             "INSERT INTO {} (id, body, is_current, checksum, file) VALUES (?, ?, 0, ?, ?)",
             self.table
         );
-        let row = Row::parse(trimmed(payload)).ok();
-        let checksum = row.as_ref().map_or_else(|| checksum_of_line(payload), |row| row.checksum().into());
-        self.connection.prepare_cached(&insert)?.execute(params![
-            id,
-            row.as_ref().map(Row::source),
-            checksum,
-            file
-        ])?;
+        let (body, checksum) = kept_of(payload);
+        self.connection.prepare_cached(&insert)?.execute(params![id, body, checksum, file])?;
         Ok(())
     }
 
-    /// Returns whether a line that is no JSON object was rejected before, and has been corrected since.
-    pub(super) fn was_corrected(&self, id: &str, line: &[u8]) -> Result<bool> {
+    /// Returns whether a record was rejected before, and has been corrected since.
+    pub(super) fn was_corrected(&self, id: &str, payload: &[u8]) -> Result<bool> {
         let query = format!(
-            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND body IS NULL",
+            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND checksum = ?2 AND body IS ?3 AND log IS NULL",
             self.table
         );
-        Ok(self.connection.prepare_cached(&query)?.exists(params![id, checksum_of_line(line)])?)
+        let (body, checksum) = kept_of(payload);
+        Ok(self.connection.prepare_cached(&query)?.exists(params![id, checksum, body])?)
     }
 
     /// Notes that the channel has lost the records from a position on. They count as those of a channel that was deleted.
@@ -368,7 +366,12 @@ impl<'a> Versions<'a> {
     }
 }
 
-fn checksum_of_line(line: &[u8]) -> i64 {
-    let digest = Sha256::digest(trimmed(line));
-    i64::from_le_bytes(std::array::from_fn(|at| digest[at]))
+/// The body and the checksum of the version for a rejected record.
+fn kept_of(payload: &[u8]) -> (Option<&str>, i64) {
+    let line = trimmed(payload);
+    let of_line = |_| {
+        let digest = Sha256::digest(line);
+        (None, i64::from_le_bytes(std::array::from_fn(|at| digest[at])))
+    };
+    Row::parse(line).map_or_else(of_line, |row| (Some(row.source()), row.checksum().into()))
 }
