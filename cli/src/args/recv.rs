@@ -187,7 +187,7 @@ pub(crate) struct Recv {
     pub(crate) count: Option<u64>,
     /// Stop at the current end of the channel
     ///
-    /// If the node cannot be reached, or the channel does not exist, the command fails: at once, or after 10 seconds without an answer.
+    /// If the node cannot be reached, or the channel does not exist, the command fails: at once, or after about 12 seconds without an answer.
     #[arg(long)]
     pub(crate) no_follow: bool,
     /// Go on with new records, which is the default

@@ -630,9 +630,23 @@ fn lost_files_that_are_copied_back_with_new_times_are_added_once() {
         run(&dir, &format!("{before}{add}; {add}"));
         assert_eq!(received(&dir), expected, "{is_followed} {before}");
         let _sender = sender.unwrap_or_else(|| follow(&dir, "a.log"));
-        run(&dir, "echo last >>a.log");
-        wait_for(&dir, &format!("{expected} last"));
         run(&dir, &format!("{rotate}; echo new >a.log"));
-        wait_for(&dir, &format!("{expected} last new"));
+        wait_for(&dir, &format!("{expected} new"));
+        run(&dir, "for n in 5 6; do gzip <a.log.$n >a.log.$n.gz; rm a.log.$n; done; touch -d '1 hour' *.gz");
+        run(&dir, "$NC send x a.log* --resume");
+        assert_eq!(received(&dir), format!("{expected} new"));
     }
+}
+
+#[test]
+fn the_sent_part_of_a_lost_file_is_known_with_a_source_too() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.log* --resume --source s";
+    run(&dir, &format!("seq 2 >a.log; touch -d @1000 a.log; {send}; seq 3 >kept; rm a.log; seq 6 7 >a.log"));
+    let sender = follow(&dir, "a.log --source s");
+    wait_for(&dir, "1 2 6 7");
+    sender.signal("TERM");
+    sender.wait();
+    run(&dir, &format!("cp kept a.log.1; {send}"));
+    assert_eq!(received(&dir), "1 2 6 7 3");
 }

@@ -131,6 +131,7 @@ impl Continuing<'_> {
                     known.has_checksum = sent.has_checksum();
                     known.has_rows = !has_place && !known.is_replaced && sent.has_rows();
                     known.is_edited = has_place && options.follows && sent.is_edited();
+                    known.sent = Some(sent.clone());
                 }
                 Tail::open(path, options, beginning, &known)?
             };
@@ -254,7 +255,7 @@ impl Continuing<'_> {
         }
         if let Some(files) = log.rotated_in_words() {
             status.tell(format_args!(
-                "{files} older than this first run, and left out. To add those lines once, after the newer ones, run `netchan send {target} {} \
+                "{files} older than this first run, and left out. To add those lines once, after the newer ones (receivers take them for the latest), run `netchan send {target} {} \
                  --resume{}`",
                 log.pattern(),
                 repeated_options(std::env::args_os())

@@ -65,8 +65,10 @@ impl Continuing<'_> {
         // A source says by itself which paths are the same, and that a new file may begin like the last one.
         if self.channel.args.source.is_some() {
             let plain = self.without_source(&log);
+            let of_rotated = Log::of_rotated(&log)
+                .and_then(|log| saved_place(&log, self.channel.args, self.channel.target));
             lists.retain(|list| {
-                plain.as_ref().is_some_and(|plain| plain.is_beside(&list.saved()))
+                plain.iter().chain(&of_rotated).any(|saved| saved.is_beside(&list.saved()))
                     || list.has_same_file_at(&log, options)
             });
         }

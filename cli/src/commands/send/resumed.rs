@@ -10,6 +10,7 @@ use super::logs::{
     Given, TailInput, check_count, group, is_of_target, registered_as, registry, saved_place, split,
 };
 use crate::args;
+use crate::input::content::Content;
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Log, Registered, SavedPlace, SentLog, modified};
 use crate::terminal::status::Status;
@@ -66,7 +67,10 @@ pub(super) fn resumed(args: &args::Send, target: &Target, status: Status) -> Res
                 true => sent.has_skipped(file),
                 false => modified(&log.path).is_some_and(|log| modified(file) > Some(log)),
             });
-            if let Some(files) = files_are(&unsure.cloned().collect::<Vec<_>>()) {
+            let is_added = |file: &Path| Content::open(file, true).is_ok_and(|file| sent.has_added(&file));
+            if let Some(files) =
+                files_are(&unsure.filter(|file| !is_added(file)).cloned().collect::<Vec<_>>())
+            {
                 status.warn(format_args!(
                     "{files} not sent now, and may be missing in the channel. To add such a file, give it alone with --resume"
                 ));

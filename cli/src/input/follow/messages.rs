@@ -5,14 +5,12 @@ use std::path::Path;
 use netchan::Timestamp;
 
 use super::current::Current;
-use super::place::Hash;
+use super::place::{Hash, SECOND};
 use super::{Options, rows};
 use crate::args::time::in_message;
 use crate::input::csv::RowEnds;
 use crate::input::split::Split;
 use crate::terminal::units::counted;
-
-const SECOND: i64 = 1_000_000_000;
 
 pub(super) const SHARED_SOURCE: &str =
     "This also happens if two machines share a --source or /etc/machine-id";

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use super::place::{WINDOW, begins_with};
+use super::place::{SECOND, WINDOW, begins_with};
 use super::rotation::{self, Neighbour};
 use super::sent::SentFile;
 use super::series::{Age, Series};
-use super::{SentLog, is_copy_of, packed};
+use super::{Log, SentLog, is_copy_of, packed};
 use crate::input::content::Content;
 
 impl SentLog {
@@ -17,7 +17,9 @@ impl SentLog {
             let mut before_gaps =
                 self.files.iter().filter(|sent| self.gaps.iter().any(|gap| gap.start == sent.place.modified));
             // The log may begin with the same lines after each rotation.
-            before_gaps.any(|sent| sent.is_start_of(&content)) && self.has_passed(file)
+            before_gaps.any(|sent| sent.is_start_of(&content))
+                && self.has_passed(file)
+                && !self.was_added_before(file)
         };
         rotation::modified(file).is_some_and(is_in_gap) || Content::open(file, true).is_ok_and(was_cut_off)
     }
@@ -26,6 +28,36 @@ impl SentLog {
     pub(crate) fn has_skipped(&self, file: &Path) -> bool {
         self.has_nothing_of(file)
             && (self.is_after(file) || self.has_passed(file) && !is_copy_of(file, &self.path))
+            && !self.was_added_before(file)
+    }
+
+    /// Returns whether `--resume` has sent this very file on its own, as a rotation that the log had gone past.
+    pub(crate) fn has_added(&self, content: &Content) -> bool {
+        let has_time =
+            |sent: &SentFile| content.version().is_ok_and(|now| sent.place.has_exact_time(now.modified));
+        self.added(content).iter().any(|sent| sent.place.file.is_surely_of(content) || has_time(sent))
+    }
+
+    /// The same for its lines, when they had another time. With the same time, the run that has added them goes on.
+    fn was_added_before(&self, file: &Path) -> bool {
+        let second = |time: i64| time.div_euclid(SECOND);
+        let has_other_time =
+            |sent: &SentFile| rotation::modified(file).map(second) != Some(second(sent.place.modified));
+        Content::open(file, true).is_ok_and(|content| self.added(&content).iter().any(has_other_time))
+    }
+
+    /// The rotations with which `content` begins, and which were sent on their own.
+    fn added(&self, content: &Content) -> Vec<SentFile> {
+        let log = Log::alone(self.path.clone());
+        let lists = self.others().into_iter();
+        lists
+            .filter(|list| {
+                !list.is_once()
+                    && rotation::is_rotated(&list.path, &log.path)
+                    && log.has_usual_name(&list.path)
+            })
+            .filter_map(|mut list| list.files.pop().filter(|sent| sent.is_start_of(content)))
+            .collect()
     }
 
     /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.

@@ -189,6 +189,8 @@ pub(crate) struct Known {
     pub(crate) is_edited: bool,
     /// All lines before the place were skipped as invalid.
     pub(crate) is_rejected: bool,
+    /// This machine's list for the log.
+    pub(crate) sent: Option<SentLog>,
 }
 
 impl Known {
@@ -248,6 +250,8 @@ pub(crate) struct Tail {
     /// Only rotated files that were modified after this time come next, and none of those in `past`.
     rotated_after: Option<i64>,
     past: Past,
+    /// It knows the rotated files that other runs have sent on their own.
+    sent: Option<SentLog>,
     /// Rotated files that may still get lines, the newest last.
     late: Vec<Late>,
     /// The last place was one in them, or will be.
@@ -294,7 +298,7 @@ impl Tail {
         beginning: Beginning,
         known: &Known,
     ) -> Result<(Tail, Start)> {
-        let mut tail = Tail::from_start(path, options, beginning);
+        let mut tail = Tail { sent: known.sent.clone(), ..Tail::from_start(path, options, beginning) };
         let start = match known.note.as_str() {
             "" => {
                 ensure!(
@@ -353,6 +357,7 @@ impl Tail {
             current: None,
             rotated_after: Some(time),
             past,
+            sent: None,
             late: Vec::new(),
             is_late_last: false,
             begins_late: false,

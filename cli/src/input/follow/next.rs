@@ -7,13 +7,12 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use netchan::Timestamp;
 
 use super::current::Current;
 use super::identity::Identity;
 use super::past::Mark;
-use super::rotation::{Neighbour, has_counter_at_end, name_after_gzip, rotated};
-use super::series::{Age, Series};
+use super::rotation::{name_after_gzip, rotated};
+use super::series::Series;
 use super::{Out, Pauses, Tail, backup, messages, packed, rows};
 use crate::input::Step;
 use crate::input::content::{Content, FileId};
@@ -163,15 +162,7 @@ impl Tail {
         out: Out<'_>,
     ) -> Result<Option<(Content, PathBuf)>> {
         let log = fs::metadata(&self.path).ok().map(|metadata| FileId::of(&metadata));
-        // It was copied back from a backup while the current file was still the log.
-        let is_restored = |file: &Neighbour| {
-            let created = file.created.map(|created| Timestamp::from(created).0);
-            current.is_some()
-                && has_counter_at_end(&file.path, &self.path)
-                && created.is_some_and(|created| created.max(file.modified) < time)
-        };
-        let age = |file: &Neighbour| self.past.age(file).or_else(|| is_restored(file).then_some(Age::Older));
-        let series = Series::look(&self.path, &self.options.files, current, age)?;
+        let series = Series::look(&self.path, &self.options.files, current, |file| self.past.age(file))?;
         for file in series.after(current, time) {
             if Some(file.id) == log || Some(file.id) == current {
                 continue;
@@ -184,7 +175,10 @@ impl Tail {
                 {
                     continue;
                 }
-                Ok((content, _)) if self.skips_backup(file, &content, &series) => {
+                Ok((content, _))
+                    if self.skips_backup(file, &content, &series)
+                        || current.is_some() && self.was_added(&content) =>
+                {
                     self.past.add(Mark::new(&content, content.len()?, None)?);
                     continue;
                 }
@@ -210,6 +204,11 @@ impl Tail {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether another run has sent a rotated file on its own.
+    pub(super) fn was_added(&self, content: &Content) -> bool {
+        self.sent.as_ref().is_some_and(|sent| sent.has_added(content))
     }
 
     /// Returns whether the current file was kept under the name of a rotation.

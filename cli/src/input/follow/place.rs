@@ -23,7 +23,7 @@ use crate::input::split::Split;
 pub(super) const WINDOW: usize = 4 << 10;
 
 /// Nanoseconds of a second.
-const SECOND: i64 = 1_000_000_000;
+pub(super) const SECOND: i64 = 1_000_000_000;
 
 /// A place in a file: where a record begins, or will begin.
 #[derive(Clone, Debug, PartialEq, Eq)]

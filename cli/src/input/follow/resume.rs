@@ -314,8 +314,14 @@ impl Tail {
     /// Says between which of the files that are still to be sent a number is missing.
     fn missing_number(&self) -> Option<String> {
         let (current, log) = (self.current.as_ref()?.content.id, rotation::real(&self.path));
-        let series =
+        let mut series =
             Series::look(&self.path, &self.options.files, Some(current), |file| self.past.age(file)).ok()?;
+        let later = series.after(Some(current), i64::MAX);
+        // One that was restored may have any number.
+        if later.last().is_some_and(|file| file.open(true).is_ok_and(|(content, _)| self.was_added(&content)))
+        {
+            series.files.retain(|file| file.id == current);
+        }
         let number = |file: &Neighbour| match Name::of(&file.path, &log)? {
             Name::Number(number @ ..MAX_COUNT) => Some(number),
             _ => None,

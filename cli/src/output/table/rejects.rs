@@ -79,7 +79,7 @@ impl<'a> Rejects<'a> {
         Ok(removed.into_iter().filter_map(|(payload, file)| Some((payload?, file))).collect())
     }
 
-    /// Removes the earlier records of an ID from the file of a record, which is sent again. Those that it still has come back.
+    /// Removes the earlier records of an ID from the file of a record, which is sent again. The last line of an ID counts.
     pub(super) fn remove_of_file(&self, Received { channel, record }: &Received, id: &str) -> Result<()> {
         let delete = format!(
             "DELETE FROM {} WHERE id = ?1 AND channel = ?2 AND file = ?3 AND \"offset\" < ?4",
