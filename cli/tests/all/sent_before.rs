@@ -650,3 +650,11 @@ fn the_sent_part_of_a_lost_file_is_known_with_a_source_too() {
     run(&dir, &format!("cp kept a.log.1; {send}"));
     assert_eq!(received(&dir), "1 2 6 7 3");
 }
+
+#[test]
+fn a_first_run_sends_all_rotations_though_the_oldest_has_a_new_time() {
+    let dir = TestDir::new();
+    run(&dir, "for n in 1 2 3; do echo $n >a.log.$((4 - n)); sleep 0.02; done; echo 4 >a.log; touch a.log.3");
+    run(&dir, "$NC send x a.log* --resume");
+    assert_eq!(received(&dir), "1 2 3 4");
+}
