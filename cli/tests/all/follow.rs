@@ -1,7 +1,7 @@
 //! `send --follow` and `--resume`: logs that grow and are rotated, sent by runs that are killed.
 //!
 //! The tests with kills take ten each. `NETCHAN_KILLS=300 cargo test -p netchan-cli --test all follow::` makes a long run, with a
-//! rotation each second.
+//! rotation each second. It needs an idle machine: a sender that falls behind by more than [`ROTATED`] files loses lines, and says so.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -108,9 +108,14 @@ fn each_line_arrives_once(dir: &TestDir, target: &str, mut round: impl FnMut(u64
         writer.join().unwrap()
     });
     let last = sender();
-    let all = dir.run(&format!("recv {target} --from earliest --count {}", logger.lines)).success().stdout;
+    // Lines that are missing would otherwise end the test by a timeout, which names no cause.
+    let newest = Logger::line(logger.lines - 1);
+    let end = format!("recv {target} --last 1 --no-follow");
+    wait_until("the last line", || (dir.run(&end).stdout == newest.as_bytes()).then_some(()));
+    let all = dir.run(&format!("recv {target} --from earliest --no-follow")).success();
+    assert!(!all.stderr.contains("may be missing"), "more than {ROTATED} rotations behind? {}", all.stderr);
     println!("{} lines, {} rotations", logger.lines, logger.rotations);
-    assert_same(&all, &logger.content(), "the lines");
+    assert_same(&all.stdout, &logger.content(), "the lines");
     assert!(!last.stderr().contains("lost"), "{}", last.stderr());
     last.signal("TERM");
     last.wait().code(143);
