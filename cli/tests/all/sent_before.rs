@@ -639,6 +639,35 @@ fn lost_files_that_are_copied_back_with_new_times_are_added_once() {
 }
 
 #[test]
+fn a_file_with_the_number_zero_that_no_rotation_renames_disturbs_no_order() {
+    let rotate = "for n in 7 6 5 4 3 2 1; do if [ -e a.log.$n ]; then mv a.log.$n a.log.$((n + 1)); fi; done; mv a.log a.log.1";
+    let send = "$NC send x a.log --resume";
+    for (start, first) in [
+        (format!("echo old >a.log.0; touch -d @1000 a.log.0; echo a >a.log; {send}"), "a"),
+        (
+            "echo old >a.log.0; touch -d @1000 a.log.0; echo a >a.log; $NC send x a.log* --resume".into(),
+            "old a",
+        ),
+        (
+            format!(
+                "echo a >a.log; {send}; echo back >a.log.0; $NC send x a.log.0; sleep 0.02; echo b >>a.log; {send}"
+            ),
+            "a back b",
+        ),
+    ] {
+        let dir = TestDir::new();
+        run(&dir, &start);
+        for lines in ["1 2", "3", "4", "5 6 7"] {
+            run(
+                &dir,
+                &format!("for line in {lines}; do sleep 0.02; {rotate}; echo $line >a.log; done; {send}"),
+            );
+        }
+        assert_eq!(received(&dir), format!("{first} 1 2 3 4 5 6 7"));
+    }
+}
+
+#[test]
 fn the_sent_part_of_a_lost_file_is_known_with_a_source_too() {
     let dir = TestDir::new();
     let send = "$NC send x a.log* --resume --source s";

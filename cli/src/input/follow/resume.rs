@@ -14,7 +14,7 @@ use super::messages::{
 use super::past::{Mark, Past};
 use super::place::{Beside, Hash, Note, Place, Relation, WINDOW, begins_with, window_before};
 use super::rotation::{Name, Neighbour};
-use super::series::{Age, Series};
+use super::series::{Age, Series, is_zero};
 use super::{Known, Start, Tail, packed, rotation, rows};
 use crate::input::content::{Content, FileId, Version};
 use crate::input::split::Split;
@@ -66,7 +66,13 @@ impl Tail {
                 older < file.modified || rotation::has_counter_at_end(&file.path, &target)
             }) && file.open(true).and_then(|(content, _)| content.len()).is_ok_and(|len| len == 0)
         };
+        // A rotation that had renamed it since would have changed it.
+        let is_unmoved = |file: &Neighbour| {
+            let changed = file.open(true).and_then(|(content, _)| content.changed());
+            file.modified < time && changed.is_ok_and(|changed| changed <= time.into())
+        };
         let age = |file: &Neighbour| match &known {
+            _ if is_zero(&file.path, &target) && is_unmoved(file) => Some(Age::Older),
             _ if is_empty_since(file) => None,
             Some((.., Relation::Older))
                 if current.is_none() && (file.modified < time || is_assumed_older(file)) =>

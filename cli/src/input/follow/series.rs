@@ -53,7 +53,7 @@ impl Series {
     ) -> Series {
         files.sort_by(|a, b| a.modified.cmp(&b.modified).then_with(|| a.path.cmp(&b.path)));
         let names: Option<Vec<Name>> = files.iter().map(|file| Name::of(&file.path, log)).collect();
-        let Some(names) = names else {
+        let Some(mut names) = names else {
             return Series { files, is_by_name: false, is_assumed: false };
         };
         let is_number = |name: &Name| matches!(name, Name::Number(_));
@@ -67,14 +67,27 @@ impl Series {
             // The way of rotation was changed.
             return Series { files, is_by_name: false, is_assumed: false };
         }
-        let ages: Vec<Option<Age>> =
+        let mut ages: Vec<Option<Age>> =
             files.iter().map(|file| age(file).filter(|_| Some(file.id) != pivot)).collect();
+        let has_pivot = files.iter().any(|file| Some(file.id) == pivot);
+        // It comes first whichever way the numbers go, and tells nothing of that.
+        let stray = (0..files.len()).find(|&at| {
+            is_zero(&files[at].path, log)
+                && ages[at] == Some(Age::Older)
+                && (has_pivot || at + 1 < files.len())
+        });
+        let stray = stray.map(|at| {
+            names.remove(at);
+            ages.remove(at);
+            files.remove(at)
+        });
         let pivot = files.iter().position(|file| Some(file.id) == pivot);
         let rises = count == 0 || rises(&files, &names, pivot, &ages);
-        let is_assumed = count > 0 && rises && ages.iter().all(Option::is_none);
+        let is_assumed = count > 0 && rises && stray.is_none() && ages.iter().all(Option::is_none);
         let mut named: Vec<(Name, Neighbour)> = names.into_iter().zip(files).collect();
         named.sort_by(|(a, _), (b, _)| if rises { a.cmp(b) } else { b.cmp(a) });
-        Series { files: named.into_iter().map(|(_, file)| file).collect(), is_by_name: true, is_assumed }
+        let files = stray.into_iter().chain(named.into_iter().map(|(_, file)| file)).collect();
+        Series { files, is_by_name: true, is_assumed }
     }
 
     /// Whether the names surely tell which files come after the `last` one.
@@ -91,6 +104,11 @@ impl Series {
         };
         self.files.iter().enumerate().filter(is_later).map(|(_, file)| file)
     }
+}
+
+/// Whether `file` is named like `app.log.0`. Most rotations begin at 1, and never rename such a file, which a person or an earlier tool has left.
+pub(super) fn is_zero(file: &Path, log: &Path) -> bool {
+    Name::of(file, log) == Some(Name::Number(0)) && rotation::has_counter_at_end(file, log)
 }
 
 /// Whether a newer file has a higher number: only if all that is known says so. `files` are in the order of their times.
@@ -153,6 +171,19 @@ mod tests {
             ("a-19-12-2026.log=2 a-20-11-2026.log=1", "a-20-11-2026.log a-19-12-2026.log"),
             ("a.log-19122026=2 a.log-20112026=1", "a.log-20112026 a.log-19122026"),
             ("a.log.1=3 a.log-20261220=2 a.log.old=1", "a.log.old a.log-20261220 a.log.1"),
+        ] {
+            assert_eq!(sorted(files), expected, "{files}");
+        }
+    }
+
+    #[test]
+    fn an_older_file_with_the_number_zero_tells_nothing_of_the_others() {
+        for (files, expected) in [
+            ("a.log.0=1< a.log.1=3 a.log.2=2*", "a.log.0 a.log.2 a.log.1"),
+            ("a.log.0=1< a.log.1=2* a.log.2=3", "a.log.0 a.log.1 a.log.2"),
+            ("a.log.0=1< a.log.1=3< a.log.2=2<", "a.log.0 a.log.2 a.log.1"),
+            ("a.log.0=3< a.log.1=2< a.log.2=1<", "a.log.2 a.log.1 a.log.0"),
+            ("a.log.0=2 a.log.1.gz=3* a.log.2.gz=1<", "a.log.2.gz a.log.1.gz a.log.0"),
         ] {
             assert_eq!(sorted(files), expected, "{files}");
         }
