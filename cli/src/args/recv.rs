@@ -127,6 +127,7 @@ Examples:
   netchan recv app --from earliest --raw                                # keeps the colours
   netchan recv 'logs/*' --last 2 --each --no-follow -f '%c %s'          # the last two of each
   netchan recv orders --current --each-key --no-follow -f '%k %s'       # the newest of each key
+  netchan recv orders --current --by event-time --no-follow             # not one that came late
   netchan recv 'logs/*' --current --no-follow --filter 'time < 1h ago' -f %c # silent for an hour
   netchan recv build7:4747/app --last 5 --no-follow --wait 10s
   netchan recv app --last 5 --join build7:4747
@@ -146,7 +147,7 @@ pub(crate) struct Recv {
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
     /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels that the filter may misjudge, for want of a record, a field or a fitting time, are named on stderr, with --filter even under --quiet. If one has no record, or the filter can compare no value, as with a misspelt field, such a check exits with 3; so does --no-follow for a single channel without a record. --last 1 would go back to the last record that matches.
-    #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "by", "each"])]
+    #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "each"])]
     pub(crate) current: bool,
     /// With --current: the newest record of each key, for several sensors in one channel
     ///
@@ -160,11 +161,12 @@ pub(crate) struct Recv {
     /// receiving starts with the first record, unless another start is given.
     #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
     pub(crate) until: Option<When>,
-    /// Timestamp that --since and --until refer to [default: time]
+    /// Timestamp that --since, --until and --current refer to [default: time]
     ///
     /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
-    /// It needs --since or --until; --last then counts the selected records in the order in which they were sent. `--by event-time` cannot be combined with --current, --merge, --position or --cursor.
+    /// --last then counts the selected records in the order in which they were sent. With --current, all stored records are read to find the latest
+    /// event; a record without an event time, or with one after its sending, counts by its time of sending. `--by event-time` cannot be combined with --merge, --position or --cursor.
     #[arg(long, value_name = "CLOCK", value_enum, hide_short_help = true)]
     pub(crate) by: Option<By>,
     /// The earliest time that --since or --until select, by whichever clock.
@@ -327,6 +329,11 @@ fn looks_here_first(join: Arg) -> Arg {
 }
 
 impl Recv {
+    /// Whether all records are read to find those of `--current`.
+    pub(crate) fn searches_current(&self) -> bool {
+        self.each_key || self.current && self.by == Some(By::EventTime)
+    }
+
     /// The directory that gets a file for each channel: `--output` names an existing directory, or ends with `/`.
     pub(crate) fn folder(&self) -> Option<&Path> {
         let path = self.output.as_deref().filter(|_| !self.files)?;

@@ -136,6 +136,32 @@ fn each_key_gives_the_newest_record_of_each_key_and_filters_only_those() {
 }
 
 #[test]
+fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
+    let dir = TestDir::new();
+    let send = |readings: &[(&str, u32, u32)]| {
+        let line = |(key, year, value): &(&str, u32, u32)| {
+            format!("{{\"k\":\"{key}\",\"ts\":\"{year}-01-01T00:00:00Z\",\"v\":{value}}}\n")
+        };
+        let lines: String = readings.iter().map(line).collect();
+        dir.run_with_stdin("send s/a --key-field k --event-time ts", lines.as_bytes()).success();
+    };
+    let current = |words: &str| {
+        dir.run(&format!("recv {words} --current --by event-time --no-follow -f %j{{v}}")).success().lines()
+    };
+    send(&[("a", 2020, 1), ("b", 2021, 2), ("b", 2021, 3), ("a", 2019, 40)]);
+    assert_eq!(current("s/a"), ["3"]);
+    assert_eq!(current("s/*"), ["3"]);
+    assert_eq!(current("s/a --each-key"), ["1", "3"]);
+    assert_eq!(current("s/a --filter json.v>30"), [""; 0]);
+    send(&[("a", 2099, 4)]);
+    send(&[("a", 2098, 5)]);
+    assert_eq!(current("s/a"), ["5"], "a clock that is ahead");
+    assert!(
+        dir.run("recv s/a --current --by event-time --position p").code(2).stderr.contains("leave out --by")
+    );
+}
+
+#[test]
 fn each_key_says_when_it_leaves_out_records_without_a_key() {
     let dir = TestDir::new();
     let said = |lines: &[u8]| {

@@ -30,7 +30,7 @@ pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<Stri
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None if is_quiet => None,
         None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
-            .then_some(": --current goes by the order of sending, not by event times (%e)"),
+            .then_some(": --current goes by the order of sending, unless --by event-time is given"),
     };
     hints.extend(advice.map(|advice| {
         format!("the current value has an old event time, so it was sent late or its clock is wrong{advice}")

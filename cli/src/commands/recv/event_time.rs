@@ -10,7 +10,7 @@ use crate::args::time::{self, When};
 use crate::args::{self, By, From};
 use crate::terminal::status::Status;
 
-/// The same command without `--by event-time`.
+/// The same command without `--by event-time`, unless that is for `--current`.
 ///
 /// # Errors
 /// Says which arguments contradict each other.
@@ -33,6 +33,9 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
         };
     }
     check(&args)?;
+    if args.current {
+        return Ok(args);
+    }
     let now = time::now();
     if let (Some(since), Some(until)) = (args.start.since, args.until) {
         time::check_range(since, until, now)?;
@@ -88,9 +91,9 @@ fn and(filter: Option<&Filter>) -> String {
 }
 
 fn check(args: &args::Recv) -> Result<(), String> {
-    let other = if args.start.since.is_none() && args.until.is_none() {
+    let other = if args.start.since.is_none() && args.until.is_none() && !args.current {
         match args.start.last {
-            None => "it says what --since and --until mean: add one of them",
+            None => "it says what --since, --until and --current mean: add one of them",
             Some(_) => {
                 "--last counts records in the order in which they were sent: leave out --by, or select records by their event \
                  times with --since or --until"
@@ -101,6 +104,9 @@ fn check(args: &args::Recv) -> Result<(), String> {
          with: --no-follow --format '%e %c %s' --null | sort -zs -k1,1 | tr '\\0' '\\n'"
     } else if args.position.is_some() || args.cursor.is_some() {
         let option = if args.cursor.is_some() { "--cursor" } else { "--position" };
+        if args.current {
+            return Err(format!("--current --by event-time cannot be used with {option}: leave out --by"));
+        }
         return Err(format!(
             "--by event-time cannot be used with {option}: the next run would continue after all records that this one passes \
              over. To receive new records of any event time, leave out --by; to select some of them in each run, use --filter \

@@ -35,8 +35,16 @@ const MAX_CHECKED: usize = 256;
 /// A node that answers within this time has not kept the command waiting.
 const PROMPT: Duration = Duration::from_millis(250);
 
-/// For each channel and key, the position of a record, and of the first [`MAX_CHECKED`] keys that record.
-type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), (Position, Option<Record>)>;
+/// The current record of each channel and key. Without `--each-key`, no record counts as having a key.
+type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Current>;
+
+struct Current {
+    position: Position,
+    /// With `--by event-time`, when its event happened.
+    time: Option<Timestamp>,
+    /// It is kept for the first [`MAX_CHECKED`] keys.
+    record: Option<Record>,
+}
 
 /// Receives a part of what the arguments ask for, to its end.
 struct Search<'a> {
@@ -109,11 +117,11 @@ pub(super) async fn find_after_wait(
     Ok(Some(first))
 }
 
-/// For `--each-key`: where the newest records of all keys begin, and which they are. `None` if no channel exists.
+/// For `--current` with `--each-key` or `--by event-time`: where the current records begin, and which they are. `None` if no channel exists.
 ///
 /// # Errors
 /// There are too many keys, or the node cannot be reached in time.
-pub(super) async fn find_by_key(
+pub(super) async fn find_current(
     node: &Node,
     args: &args::Recv,
     timeout: &mut ConnectTimeout,
@@ -125,19 +133,25 @@ pub(super) async fn find_by_key(
         Err(error) if is_absent(&error) => return Ok(None),
         found => found?,
     };
-    mention_keyless(&newest, &ends, &args.target, status);
+    if args.each_key {
+        mention_keyless(&newest, &ends, &args.target, status);
+    }
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
-    for ((channel, key), (position, record)) in newest {
+    for ((channel, key), Current { position, record, .. }) in newest {
         // A stray line would be current for ever.
-        if key.is_none() && ends.get(&channel).is_some_and(|end| position.offset.plus(1) < end.offset) {
+        if args.each_key
+            && key.is_none()
+            && ends.get(&channel).is_some_and(|end| position.offset.plus(1) < end.offset)
+        {
             continue;
         }
         if let Some(hint) =
             record.filter(|_| !terms.is_empty()).and_then(|record| current::missing_value(&record, &terms))
         {
             let key = String::from_utf8_lossy(key.as_deref().unwrap_or_default());
-            status.warn_often("key", format_args!("{channel}, key {key:?}: {hint}"));
+            let key = if args.each_key { format!(", key {key:?}") } else { String::new() };
+            status.warn_often("key", format_args!("{channel}{key}: {hint}"));
         }
         if first.get(&channel).is_none_or(|first| position.offset < first.offset) {
             first.set(channel.clone(), position);
@@ -156,11 +170,13 @@ fn mention_keyless(newest: &ByKey, ends: &ChannelPositions, target: &str, status
         );
         return if Pattern::is_meant(target) { status.tell(text) } else { status.warn(text) };
     }
-    for ((channel, _), (keyless, _)) in newest.iter().filter(|((_, key), _)| key.is_none()) {
+    for ((channel, _), Current { position: keyless, .. }) in
+        newest.iter().filter(|((_, key), _)| key.is_none())
+    {
         let mut others =
             newest.range((channel.clone(), None)..).take_while(|((other, _), _)| other == channel);
         if ends.get(channel).is_some_and(|end| keyless.offset.plus(1) < end.offset)
-            && others.any(|(_, (keyed, _))| keyed.offset < keyless.offset)
+            && others.any(|(_, keyed)| keyed.position.offset < keyless.offset)
         {
             let offset = keyless.offset;
             status.warn_often(
@@ -250,9 +266,15 @@ impl Search<'_> {
         let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
-                let key = (channel.clone(), record.key().map(|key| key.to_vec()));
-                let record = (newest.len() <= MAX_CHECKED).then_some(record);
-                newest.insert(key, (position, record));
+                let key =
+                    (channel.clone(), record.key().filter(|_| self.args.each_key).map(|key| key.to_vec()));
+                // A record from a clock that is ahead would be current until that time.
+                let time = (self.args.by == Some(args::By::EventTime))
+                    .then(|| record.event_time().map_or(record.timestamp, |time| time.min(record.timestamp)));
+                if newest.get(&key).is_none_or(|current| current.time <= time) {
+                    let record = (newest.len() <= MAX_CHECKED).then_some(record);
+                    newest.insert(key, Current { position, time, record });
+                }
             }
             ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");
         }

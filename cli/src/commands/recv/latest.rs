@@ -99,10 +99,12 @@ pub(super) async fn mention(
             }
             // Those hints say why the value is missing.
             let is_explained = !hints.is_empty();
-            let missing = current::missing_value(record, names.terms()).filter(|_| !args.each_key);
+            let missing = current::missing_value(record, names.terms()).filter(|_| !args.searches_current());
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
-            hints.extend(current::hints(record, names.terms(), status.is_quiet()));
+            if args.by != Some(args::By::EventTime) {
+                hints.extend(current::hints(record, names.terms(), status.is_quiet()));
+            }
         } else if !is_terse
             && !is_json(record)
             && !latest.iter().any(|(other, record)| other == channel && !names.hints(record).is_empty())

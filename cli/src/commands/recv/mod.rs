@@ -434,7 +434,7 @@ async fn open(
         start = Start::Earliest;
     }
     let (start_at, bound) = match saved {
-        None if args.each_key => last::find_by_key(node, args, timeout, status).await?.unzip(),
+        None if args.searches_current() => last::find_current(node, args, timeout, status).await?.unzip(),
         None if follows_last(args) => (last::find_after_wait(node, args, timeout, status).await?, None),
         None if start != Start::Earliest => {
             let found = last::find(node, args, timeout, status).await?;
@@ -443,9 +443,9 @@ async fn open(
         saved => (saved, None),
     };
     let bound = match (bound, start) {
-        (Some(bound), _) if args.no_follow || args.each_key => Some(bound),
+        (Some(bound), _) if args.no_follow || args.searches_current() => Some(bound),
         // The channel did not exist, so that all its records are new.
-        (None, _) if args.each_key => {
+        (None, _) if args.searches_current() => {
             start = Start::Earliest;
             None
         }
