@@ -258,7 +258,14 @@ impl LineTimes {
                 Place::Field { path, .. } if self.has_columns => {
                     format!("no time in the column '{}'", path.join("."))
                 }
-                Place::Field { path, .. } => format!("no field '{}' (or no valid JSON)", path.join(".")),
+                Place::Field { path, .. } => {
+                    match json::at_path(String::from_utf8_lossy(line).as_bytes(), &[]) {
+                        Err(why) if is_first => {
+                            format!("no JSON object with a field '{}' ({why})", path.join("."))
+                        }
+                        _ => format!("no field '{}'", path.join(".")),
+                    }
+                }
             };
             self.warning = Some(match is_first {
                 true => format!("{missing}: {effect}"),
@@ -318,11 +325,14 @@ impl LineTimes {
             Place::InText { format, zone, known, unindented } => (format, zone, known, unindented),
             Place::Field { path, unit } => {
                 // A line that is no JSON, such as one of a stack trace, has no such field.
-                let in_other_case = || {
-                    let name = json::name_in_any_case(line, path)?;
-                    json::at_path(line, &[name]).ok().flatten()
+                let field_of = |line: &[u8]| {
+                    let in_other_case =
+                        || json::at_path(line, &[json::name_in_any_case(line, path)?]).ok().flatten();
+                    json::at_path(line, path).map(|text| text.or_else(in_other_case))
                 };
-                let text = json::at_path(line, path).ok().and_then(|text| text.or_else(in_other_case));
+                // As for a filter, another encoding in other fields does not matter.
+                let text = field_of(line).or_else(|_| field_of(String::from_utf8_lossy(line).as_bytes()));
+                let text = text.ok().flatten();
                 let text = text.filter(|text| !text.is_empty());
                 return text.map(|text| unit.read(&path.join("."), &text)).transpose();
             }
@@ -394,6 +404,16 @@ mod tests {
         assert_eq!(times.next(b"another file").unwrap(), None);
         times.begin(b"2026-01-01 00:00:01 a\n2026-01-01 00:00:02 b\n at c\n");
         assert_eq!(times.next(b" at d").unwrap(), Some(Timestamp(1_767_225_602_000_000_000)));
+    }
+
+    #[test]
+    fn the_time_is_read_beside_a_field_in_latin_1_and_broken_json_is_named() {
+        let Ok(EventTime::Field(path, unit)) = "ts".parse() else { panic!() };
+        let mut times = LineTimes::in_field(path, unit);
+        let time = times.next(b"{\"ts\":1767225600,\"unit\":\"\xb0C\"}").unwrap();
+        assert_eq!((time, times.take_warning()), (Some(Timestamp(1_767_225_600_000_000_000)), None));
+        times.next(br#"{"ts":1767225601,"celsius":022}"#).unwrap();
+        assert!(times.take_warning().unwrap().contains("invalid number"));
     }
 
     #[test]
