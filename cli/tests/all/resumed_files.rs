@@ -135,14 +135,14 @@ fn rotated_files_are_not_sent_again_while_their_log_is_missing() {
 fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
     // Older than the last run, than the log's last line, and than neither.
     for time in [500, 1500, 2000, 3000] {
-        let (dir, times) = (begun(), format!("touch -d @2000 d/a; touch -d @{time} d/a.7"));
-        let said = shell(&dir, &format!("echo 0 >d/a.7; {times}; $NC send x d --resume")).success().stderr;
-        assert!(said.contains("a.7 is not sent"), "{time}: {said}");
+        let (dir, times) = (begun(), format!("touch -d @2000 d/a; touch -d @{time} d/a.1"));
+        let said = shell(&dir, &format!("echo 0 >d/a.1; {times}; $NC send x d --resume")).success().stderr;
+        assert!(said.contains("a.1 is not sent"), "{time}: {said}");
     }
     let dir = begun();
-    let said = shell(&dir, "echo 0 >d/a.7; echo 3 >>d/a; $NC send x d --resume").success().stderr;
-    assert!(said.contains("a.7 is not sent") && said.contains("give it alone"), "{said}");
-    shell(&dir, "$NC send x d/a.7 --resume").success();
+    let said = shell(&dir, "echo 0 >d/a.1; echo 3 >>d/a; $NC send x d --resume").success().stderr;
+    assert!(said.contains("a.1 is not sent") && said.contains("give it alone"), "{said}");
+    shell(&dir, "$NC send x d/a.1 --resume").success();
     assert_eq!(received(&dir), "1230");
 }
 

@@ -639,6 +639,35 @@ fn lost_files_that_are_copied_back_with_new_times_are_added_once() {
 }
 
 #[test]
+fn a_file_that_was_added_is_not_sent_again_after_the_next_loss() {
+    let dir = TestDir::new();
+    let follow_until = |expected: &str| {
+        let sender = follow(&dir, "a.log");
+        wait_for(&dir, expected);
+        sender.signal("TERM");
+        sender.wait();
+    };
+    run(&dir, "seq 2 >a.log; touch -d @1000 a.log; $NC send x a.log --resume; rm a.log; seq 5 6 >a.log");
+    follow_until("1 2 5 6");
+    run(&dir, "seq 4 >a.log.9; $NC send x a.log* --resume; rm a.log; seq 7 8 >a.log.1; echo 9 >a.log");
+    follow_until("1 2 5 6 3 4 7 8 9");
+}
+
+#[test]
+fn an_old_file_from_a_backup_is_added_once_and_an_edited_rotation_is_not() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.log* --resume";
+    run(&dir, &format!("seq 5 6 >a.log.1; seq 7 8 >a.log; {send}; sed -i s/5/x/ a.log.1"));
+    run(&dir, &format!("seq 3 4 >a.log.9; {send}; {send}"));
+    assert_eq!(received(&dir), "5 6 7 8 3 4");
+    run(
+        &dir,
+        &format!("seq 2 >a.log.9; echo 9 >>a.log; {send}; $NC send x a.log.9 --resume || true; {send}"),
+    );
+    assert_eq!(received(&dir), "5 6 7 8 3 4 1 2 9");
+}
+
+#[test]
 fn a_file_with_the_number_zero_that_no_rotation_renames_disturbs_no_order() {
     let rotate = "for n in 7 6 5 4 3 2 1; do if [ -e a.log.$n ]; then mv a.log.$n a.log.$((n + 1)); fi; done; mv a.log a.log.1";
     let send = "$NC send x a.log --resume";

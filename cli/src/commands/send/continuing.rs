@@ -281,7 +281,7 @@ impl Continuing<'_> {
                 false => String::new(),
             };
             self.options.status.tell(format_args!(
-                "{} was sent to another channel before, and is new to {target}{advice}",
+                "{} was sent to another or a deleted channel before, and is new to {target}{advice}",
                 own.path.display()
             ));
         }

@@ -211,7 +211,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 (false, false) => "",
             };
             let lost = if sending.has_lost() || lag.has_gone() {
-                ". An earlier warning names lines that may be missing or repeated"
+                ". An earlier warning names lines that may be missing"
             } else {
                 ""
             };

@@ -15,7 +15,7 @@ use crate::input::split::Split;
 
 const EXTENSION: &str = "backlog";
 
-/// The files that were rotated before the first run of a log, or that a later run has reported as lost.
+/// The files that were rotated before the first run of a log, that a later run has reported as lost, or that were restored since.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     log: PathBuf,
@@ -97,9 +97,11 @@ impl Backlog {
     pub(crate) fn load(log: PathBuf, saved: SavedPlace) -> Option<Backlog> {
         let marks =
             saved.clone().beside(EXTENSION).read().and_then(|(bytes, _)| String::from_utf8(bytes).ok());
-        let files: Vec<_> =
+        let mut files: Vec<_> =
             marks.unwrap_or_default().lines().map(|mark| (PathBuf::new(), mark.to_owned())).collect();
         let sent = SentLog::load(saved);
+        let restored = sent.iter().flat_map(SentLog::restored);
+        files.extend(restored.filter_map(|file| Some((PathBuf::new(), mark(&file)?))));
         (!files.is_empty() || sent.as_ref().is_some_and(|sent| !sent.gaps.is_empty())).then_some(Backlog {
             log,
             files,

@@ -1,9 +1,10 @@
 //! Tells the rotated files that the runs of a log have gone past without sending them: by their times, or else by their content and names.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use super::place::{SECOND, WINDOW, begins_with};
-use super::rotation::{self, Neighbour};
+use super::rotation::{self, Name, Neighbour};
 use super::sent::SentFile;
 use super::series::{Age, Series};
 use super::{Log, SentLog, is_copy_of, packed};
@@ -29,6 +30,20 @@ impl SentLog {
         self.has_nothing_of(file)
             && (self.is_after(file) || self.has_passed(file) && !is_copy_of(file, &self.path))
             && !self.was_added_before(file)
+    }
+
+    /// The rotated files that were never sent, and whose numbers no rotation has given them: `app.log.9` beside `app.log.1` alone. Another file
+    /// with unknown lines may be a rotation that was edited.
+    pub(super) fn restored(&self) -> Vec<PathBuf> {
+        let number = |file: &Neighbour| match Name::of(&file.path, &self.path)? {
+            Name::Number(number) if rotation::has_counter_at_end(&file.path, &self.path) => Some(number),
+            _ => None,
+        };
+        let files = rotation::rotated(&self.path, &[]).unwrap_or_default();
+        let numbers: BTreeSet<u64> = files.iter().filter_map(number).collect();
+        let free = (1..).find(|free| !numbers.contains(free));
+        let apart = files.into_iter().filter(|file| number(file) > free).map(|file| file.path);
+        apart.filter(|file| self.has_skipped(file)).collect()
     }
 
     /// Returns whether `--resume` has sent this very file on its own, as a rotation that the log had gone past.

@@ -177,7 +177,7 @@ impl Tail {
                 }
                 Ok((content, _))
                     if self.skips_backup(file, &content, &series)
-                        || current.is_some() && self.was_added(&content) =>
+                        || (current.is_some() || !self.is_first_run) && self.was_added(&content) =>
                 {
                     self.past.add(Mark::new(&content, content.len()?, None)?);
                     continue;
