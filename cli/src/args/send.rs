@@ -110,7 +110,7 @@ pub(crate) struct Send {
     /// worker.log, name it too, or give a pattern or the directory.
     ///
     /// Only append to FILE, or replace it. After an edit that moves or changes the first or the last 4 KiB of what was sent, all its lines are
-    /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed, as do those of a rotated file. Files are recognized by their
+    /// sent again, with a warning. So they are after any edit of a .csv, .tsv or .jsonl of up to 64 MiB; other edits may go unnoticed, as do those of a rotated file, unless it is a .csv or .tsv in a followed directory. Files are recognized by their
     /// bytes: in a log that only repeats the same lines, without times, rotations can be missed while this command is down.
     ///
     /// Before you change --multiline, --csv or the delimiter, run the command once with --resume in place of --follow.

@@ -413,7 +413,7 @@ fn an_export_that_is_written_over_a_renamed_one_is_sent() {
         let keys = |count| dir.run(&format!("recv x --from earliest --count {count} --format %k")).success();
         keys(1);
         shell(&dir, "cd logs; printf 'id\\n2\\n' >new.tmp; ln today.csv old.tmp; mv new.tmp today.csv; mv old.tmp yesterday.csv").success();
-        sender.wait_for_line("yesterday.csv is not followed");
+        sender.wait_for_line("yesterday.csv: rows that were sent before");
         keys(2);
         let mut sender = Some(sender);
         if let Some(sender) = sender.take_if(|_| !is_running) {
@@ -789,4 +789,43 @@ fn rotated_files_can_be_added_to_a_channel_that_was_deleted() {
     sender.wait_for_line("a.log.1 is older than this first run");
     dir.run("send x --resume logs/a.log logs/a.log.1").success();
     wait_for(&dir, "x", "1 2");
+}
+
+#[test]
+fn an_export_that_is_changed_after_it_was_renamed_is_followed_under_its_new_name() {
+    let long = format!("{}\n", "x".repeat(5000));
+    for (name, restarts) in [("day-2026-01-05.csv", false), ("monday.csv", true)] {
+        let dir = with_directory();
+        let rows = || dir.run("recv x --from earliest --no-follow --wait 10s").success().lines();
+        let wait_for_rows = |expected: &str| {
+            let short = || rows().into_iter().filter(|row| row.len() < 9).collect::<Vec<_>>().join(" ");
+            wait_until(expected, || (short() == expected).then_some(()));
+        };
+        append(&dir, "day.csv", &format!("{long}a1\n{long}"));
+        let mut sender = follow(&dir, "logs");
+        wait_for_rows("a1");
+        rename(&dir, "day.csv", name);
+        append(&dir, "day.csv", "b1\n");
+        wait_for_rows("a1 b1");
+        rename(&dir, "day.csv", "tuesday.csv");
+        append(&dir, "day.csv", "c1\n");
+        wait_for_rows("a1 b1 c1");
+        if restarts {
+            sender.signal("TERM");
+            sender.wait();
+            sender = follow(&dir, "logs");
+        }
+        append(&dir, "tuesday.csv", "b2\n");
+        wait_for_rows("a1 b1 c1 b2");
+        fs::write(dir.path("logs").join(name), format!("{long}a2\n{long}")).unwrap();
+        wait_for_rows("a1 b1 c1 b2 a2");
+        append(&dir, name, "a3\n");
+        wait_for_rows("a1 b1 c1 b2 a2 a3");
+        sender.signal("TERM");
+        sender.wait();
+        let _sender = follow(&dir, "logs");
+        rename(&dir, "day.csv", "day-2026-01-07.csv");
+        append(&dir, "day.csv", "d1\n");
+        wait_for_rows("a1 b1 c1 b2 a2 a3 d1");
+    }
 }

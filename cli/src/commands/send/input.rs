@@ -149,6 +149,7 @@ impl Input {
         let pauses = if changes.is_some() { Pauses::default().with_scans() } else { Pauses::default() };
         let files = inputs.iter().map(|input| input.log.path.clone()).collect();
         let options = follow::Options {
+            scans: changes.is_some(),
             table: super::logs::table(args)?,
             split,
             limit,

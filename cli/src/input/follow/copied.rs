@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use super::current::Current;
 use super::edits::VALUE_LINES;
+use super::identity::Identity;
 use super::messages::{edited, emptied, how_to_keep, overwritten, overwritten_without_newline, replaced};
 use super::past::Mark;
 use super::place::{Place, WINDOW};
@@ -258,7 +259,11 @@ impl Tail {
                     replaced(&self.path)
                 ),
             );
-        } else if current.path == self.path && !current.content.is_deleted() && !self.path.is_symlink() {
+        } else if current.path == self.path
+            && !current.content.is_deleted()
+            && !self.path.is_symlink()
+            && !self.is_found_by_scans(&current.content)
+        {
             self.options.status.warn(format_args!(
                 "{} was moved to another directory, or to a name without a number or date. That file is finished, but other such \
                  files can be missed without a message: {}",
@@ -267,6 +272,14 @@ impl Tail {
             ));
         }
         Ok(())
+    }
+
+    /// Returns whether `file` is now another table of a followed directory, in which such names are not missed.
+    fn is_found_by_scans(&self, file: &Content) -> bool {
+        let find = || {
+            rotation::find(&self.path, Some(Identity::of(file)), false, &[], |other| Ok(other.id == file.id))
+        };
+        self.options.scans && find().ok().flatten().is_some_and(|(_, path)| rows::has_table_name(&path))
     }
 }
 

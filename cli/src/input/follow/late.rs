@@ -12,6 +12,7 @@ use super::current::{Current, End};
 use super::past::Mark;
 use super::place::Relation;
 use super::{Out, Tail, packed};
+use crate::input::files;
 
 /// How long a rotated file is read on after its last line, unless it is the newest one.
 pub(super) const LATE_TIME: Duration = Duration::from_secs(60);
@@ -56,6 +57,16 @@ impl Tail {
         for Late { file, since } in &mut self.late {
             let version = file.content.version()?;
             if file.seen == Some(version) || !file.is_intact()? {
+                continue;
+            }
+            // It has become a log of its own.
+            if self
+                .options
+                .files
+                .iter()
+                .any(|log| *log != self.path && files::id(log) == Some(file.content.id))
+            {
+                file.seen = Some(version);
                 continue;
             }
             // Damage was reported when the file was read.

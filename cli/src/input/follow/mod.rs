@@ -119,6 +119,8 @@ pub(crate) struct Options {
     pub(crate) limit: usize,
     /// Goes on for ever: a file may be missing, and lost lines are no error.
     pub(crate) follows: bool,
+    /// Directories are followed, so that a file with a new name may be found there.
+    pub(crate) scans: bool,
     /// What has no delimiter at the end of the last file is a record too: at once, or if it `follows`, when the file is quiet.
     pub(crate) is_complete: bool,
     /// The channel is sealed at the end, and may be so already: no place is saved that no record follows.

@@ -115,6 +115,7 @@ impl SentLog {
             split.is_none_or(|split| sent.place.split == Hash::of_split(split))
                 && (has_moved || is_named && sent.place.may_have_time(modified))
                 && sent.is_start_of(&content)
+                && !sent.is_edited_in(&content)
                 && (has_moved || !sent.is_in_file_before(modified, &log))
         };
         let (at, _) =
@@ -145,6 +146,19 @@ impl SentLog {
     pub(crate) fn has_all_of(&self, file: &Path, options: &Options) -> bool {
         let len = || Content::open(file, true).and_then(|content| content.len()).ok();
         self.part_of(file, options).is_some_and(|part| Some(part.end.offset) == len())
+    }
+
+    /// Returns whether this very file has changed since it was sent. `None` unless its log has gone on to another one. Blocks.
+    pub(super) fn has_finished_other_than(&self, content: &Content) -> Option<bool> {
+        let is_it = |sent: &&SentFile| sent.place.file.is_of(content);
+        self.files.iter().skip_while(|sent| !is_it(sent)).find(|sent| !is_it(sent))?;
+        let (sent, version) = (self.files.iter().rfind(is_it)?, content.version().ok()?);
+        let is_as_sent = || {
+            version.len == sent.place.offset
+                && sent.place.is_in(content).unwrap_or(false)
+                && !sent.is_edited_in(content)
+        };
+        Some(!sent.place.has_exact_time(version.modified) && !is_as_sent())
     }
 
     /// Returns whether `content` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.

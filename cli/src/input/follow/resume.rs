@@ -376,6 +376,7 @@ impl Tail {
             .any(|file| file.id == current.content.id)
             || rotation::is_rotated(&current.path, &rotation::real(&self.path))
             || current.path == rotation::name_after_gzip(&self.path)
+            || self.options.scans && rows::has_table_name(&current.path)
         {
             return Ok(());
         }

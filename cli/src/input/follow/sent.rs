@@ -371,6 +371,11 @@ impl SentLog {
 }
 
 impl SentFile {
+    /// Returns whether a checksum shows that `content` has other bytes than were sent.
+    pub(super) fn is_edited_in(&self, content: &Content) -> bool {
+        self.rows.differ_in(content)
+    }
+
     /// Returns whether `content` begins with what was sent. A header row alone proves nothing.
     pub(super) fn is_start_of(&self, content: &Content) -> bool {
         let SentFile { place, more, .. } = self;

@@ -36,6 +36,7 @@ impl Channel {
 
 fn options(follows: bool) -> Options {
     Options {
+        scans: false,
         table: None,
         split: Split::At(vec![b'\n']),
         limit: 1000,

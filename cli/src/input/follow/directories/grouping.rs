@@ -8,7 +8,9 @@ use super::{Directories, LeftOut, Listed};
 use crate::input::content::Content;
 use crate::input::follow::identity::Identity;
 use crate::input::follow::rotation::{self, Name};
-use crate::input::follow::{Known, Log, Role, SavedPlace, SentLog, is_compressed_twin, packed, roles};
+use crate::input::follow::{
+    Known, Log, Role, SavedPlace, SentLog, has_table_name, is_compressed_twin, packed, roles,
+};
 
 /// A file that still grows after this time is no copy that a rotation makes.
 const COPY_TIME: Duration = Duration::from_secs(10);
@@ -42,7 +44,13 @@ impl Directories {
         let is_named = |log: &&PathBuf| self.named.get(*log) == Some(&file);
         let followed = self.logs.iter().find(|(_, log)| log.entry.files.contains(&file)).map(|(log, _)| log);
         let Some(log) = followed.or_else(|| self.rules.named.iter().find(is_named)) else { return false };
-        if !rotation::is_rotated(path, log) && !log.is_symlink() {
+        if followed.is_some() && has_table_name(path) && !log.is_symlink() {
+            self.status.tell(format_args!(
+                "{} was renamed to {}: rows that were sent before are not sent again",
+                log.display(),
+                path.display()
+            ));
+        } else if !rotation::is_rotated(path, log) && !log.is_symlink() {
             self.status.warn(format_args!(
                 "{} is not followed: it was {}, and no line of it is sent twice",
                 path.display(),
@@ -157,7 +165,7 @@ impl Directories {
             {
                 doubtful.rotated.push(path.clone());
             }
-            self.left_out.insert(path.clone(), LeftOut { file: listed.file, head: None, doubt });
+            self.left_out.insert(path.clone(), LeftOut { doubt, ..LeftOut::new(listed.file) });
         }
         doubtful.not_followed().inspect(|warning| self.status.warn(warning));
     }

@@ -1,12 +1,13 @@
 //! The logs of followed directories and patterns, which come and go, also while nothing runs.
 //!
 //! A new name is not always a new log. It may be a rotated file, a log that was moved, or a second name of a file whose lines are sent
-//! anyway. Identities tell these apart, and the [`registry`] keeps them from one run to the next. A scan looks at the [`moves`] of known logs, then at the
+//! anyway. Identities tell these apart, and the [`registry`] keeps them from one run to the next. A scan looks at the [`moves`] of known logs, and at [`renamed`] exports, then at the
 //! [`grouping`] of new files, and ends with the [`opening`] of new logs.
 
 mod grouping;
 mod moves;
 mod opening;
+mod renamed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -111,6 +112,14 @@ struct LeftOut {
     head: Option<(u64, Hash)>,
     /// Only its name makes it a rotation of this log: since when, and its length.
     doubt: Option<(PathBuf, Instant, u64)>,
+    /// It is a renamed export, and had what was sent of it in this version.
+    compared: Option<Version>,
+}
+
+impl LeftOut {
+    fn new(file: Identity) -> LeftOut {
+        LeftOut { file, head: None, doubt: None, compared: None }
+    }
 }
 
 /// Directories and patterns, and which of their files are followed.
@@ -217,10 +226,11 @@ impl Directories {
                 let start = || Content::open(&path, true).and_then(|file| file.bytes(0, WINDOW)).ok();
                 let head = self.former_log(&path, listed.file).and_then(|_| start());
                 let head = head.map(|head| (head.len() as u64, Hash::of(&head)));
-                self.left_out.insert(path, LeftOut { file: listed.file, head, doubt: None });
+                self.left_out.insert(path, LeftOut { head, ..LeftOut::new(listed.file) });
             }
         }
         self.check_named()?;
+        self.adopt_changed(&files);
         let mut waiting = std::mem::take(&mut self.waiting);
         self.candidates.clear();
         let to_open = self.group(&files, &earlier);

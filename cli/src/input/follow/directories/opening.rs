@@ -120,7 +120,7 @@ impl Directories {
     }
 
     /// The path by which the channel knows a log, or will.
-    fn known_as(&self, log: &Path) -> PathBuf {
+    pub(super) fn known_as(&self, log: &Path) -> PathBuf {
         if let Some(known) = self.logs.get(log) {
             return known.entry.known_as.clone();
         }
@@ -145,7 +145,7 @@ impl Directories {
         let appeared = if self.is_first_scan { Vec::new() } else { log.rotated.clone() };
         let mut log = log.with_all_rotated(&self.logs());
         let rotated = log.rotated.iter().filter_map(|path| Some((path.clone(), files.get(path)?.file)));
-        self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut { file, head: None, doubt: None })));
+        self.left_out.extend(rotated.map(|(path, file)| (path, LeftOut::new(file))));
         if self.copies.remove(&log.path) {
             log.rotated.clear();
         }
