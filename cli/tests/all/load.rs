@@ -802,3 +802,13 @@ fn a_row_that_is_appended_after_a_resend_to_a_new_channel_is_meant() {
     load("--header file=a", first);
     assert_eq!(select(&dir, "SELECT body FROM orders"), [first]);
 }
+
+#[test]
+fn a_repaired_line_that_undoes_a_correction_from_another_file_is_named() {
+    let dir = TestDir::new();
+    send(&dir, "orders -H file=a.csv -H invalid-line=bad --key 6", &["6,M?ller"]);
+    send(&dir, "orders -H file=b.jsonl", &[r#"{"id":6,"state":"paid"}"#]);
+    send(&dir, "orders -H file=a.csv -H may-repeat=a.csv", &[r#"{"id":6,"state":"new"}"#]);
+    assert_says(&dir.run(LOAD).success(), "undoes a correction");
+    assert_eq!(states(&dir), "6new");
+}

@@ -2,6 +2,7 @@
 //!
 //! The database alone knows where to continue. Whenever it has another position than expected, receiving begins anew from there.
 
+mod backlog;
 mod report;
 
 use std::cell::RefCell;

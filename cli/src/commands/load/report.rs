@@ -1,10 +1,13 @@
 //! What `netchan load` says about the records that it has loaded.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
 use netchan::{ChannelName, Received};
 
+use super::backlog::Backlog;
 use crate::args::By;
+use crate::args::time::in_message;
 use crate::input::INVALID;
 use crate::output::loss::Loss;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat, own_time};
@@ -31,6 +34,7 @@ pub(super) struct Report<'a> {
     is_first: bool,
     /// No record without an event time was named yet, though versions go by that.
     expects_times: bool,
+    backlog: Backlog,
 }
 
 impl<'a> Report<'a> {
@@ -47,6 +51,7 @@ impl<'a> Report<'a> {
             named: BTreeSet::new(),
             is_first: false,
             expects_times: table.by == By::EventTime,
+            backlog: Backlog::default(),
         }
     }
 
@@ -105,6 +110,16 @@ impl<'a> Report<'a> {
         Loaded { outcomes, left_out, unfilled, doubts }: Loaded,
     ) {
         let (status, table) = (self.status, &self.table.name);
+        if self.backlog.is_notice_due(records.len(), Instant::now())
+            && let Some(Received { channel, record }) = records.last()
+        {
+            let text = format!(
+                "{channel}: still loading, now at offset {}, which was sent at {}",
+                record.offset,
+                in_message(record.timestamp)
+            );
+            status.tell(at_node(text, self.target));
+        }
         for (at, (Received { channel, record }, outcome)) in records.iter().zip(outcomes).enumerate() {
             let place = || {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();

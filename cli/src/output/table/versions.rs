@@ -172,6 +172,13 @@ impl<'a> Versions<'a> {
         {
             return Ok(Change::Reverted(fields));
         }
+        if by == By::Time
+            && version.may_repeat
+            && version.file != current.file
+            && self.was_rejected_in(id, version)?
+        {
+            return Ok(Change::Reverted(differences));
+        }
         let is_untimed = self.by == By::EventTime && version.event_time.and(current.event_time).is_none();
         let replaced = if is_untimed { Change::Untimed } else { Change::Replaced };
         Ok(replaced(
@@ -267,6 +274,15 @@ impl<'a> Versions<'a> {
         );
         let (body, checksum) = kept_of(payload);
         Ok(self.connection.prepare_cached(&query)?.exists(params![id, checksum, body])?)
+    }
+
+    /// Returns whether the file of a version had a rejected line with its ID, which has been corrected since.
+    fn was_rejected_in(&self, id: &str, version: &Version) -> Result<bool> {
+        let query = format!(
+            "SELECT 1 FROM {} WHERE id = ?1 AND is_current = 0 AND file = ?2 AND log IS NULL",
+            self.table
+        );
+        Ok(self.connection.prepare_cached(&query)?.exists(params![id, version.file])?)
     }
 
     /// Notes that the channel has lost the records from a position on. They count as those of a channel that was deleted.
