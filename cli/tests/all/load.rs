@@ -812,3 +812,10 @@ fn a_repaired_line_that_undoes_a_correction_from_another_file_is_named() {
     assert_says(&dir.run(LOAD).success(), "undoes a correction");
     assert_eq!(states(&dir), "6new");
 }
+
+#[test]
+fn an_id_that_is_a_formula_is_named() {
+    let dir = TestDir::new();
+    send(&dir, "orders", &[r#"{"id":"=\"007\""}"#]);
+    assert_says(&dir.run(LOAD).success(), "the ID =\"007\" is a spreadsheet's formula");
+}

@@ -657,7 +657,10 @@ fn a_file_that_was_added_is_not_sent_again_after_the_next_loss() {
 fn an_old_file_from_a_backup_is_added_once_and_an_edited_rotation_is_not() {
     let dir = TestDir::new();
     let send = "$NC send x a.log* --resume";
-    run(&dir, &format!("seq 5 6 >a.log.1; seq 7 8 >a.log; {send}; sed -i s/5/x/ a.log.1"));
+    run(
+        &dir,
+        &format!("seq 5 6 >a.log.1; seq 7 8 >a.log; {send}; sed -i s/5/x/ a.log.1; mv a.log.1 a.log.3"),
+    );
     run(&dir, &format!("seq 3 4 >a.log.9; {send}; {send}"));
     assert_eq!(received(&dir), "5 6 7 8 3 4");
     run(

@@ -153,6 +153,9 @@ fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
     assert_eq!(current("s/*"), ["3"]);
     assert_eq!(current("s/a --each-key"), ["1", "3"]);
     assert_eq!(current("s/a --filter json.v>30"), [""; 0]);
+    dir.run_with_stdin("send s/a --event-time ts", b"{\"ts\":1600000000,\"v\":\"n/a\"}\n").success();
+    assert_eq!(current("s/a --filter json.v>30"), [""; 0], "a late record is not checked");
+    dir.run("recv s/a --current --by event-time --no-follow --filter json.V>30").code(3);
     send(&[("a", 2099, 4)]);
     send(&[("a", 2098, 5)]);
     assert_eq!(current("s/a"), ["5"], "a clock that is ahead");

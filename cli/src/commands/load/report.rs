@@ -135,6 +135,14 @@ impl<'a> Report<'a> {
                     place()
                 ));
             }
+            if let Outcome::Taken(id, Change::New) = &outcome
+                && id.starts_with("=\"")
+            {
+                status.warn_often("formula", format_args!(
+                    "{}: the ID {id} is a spreadsheet's formula, and is stored as it is written: it is another ID than the text in its quotes",
+                    place()
+                ));
+            }
             if let (Outcome::Taken(id, change), Some(doubt)) = (&outcome, doubts.get(&at))
                 && change.replaces()
             {

@@ -138,6 +138,7 @@ pub(super) async fn find_current(
     }
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
+    let mut values = Vec::new();
     for ((channel, key), Current { position, record, .. }) in newest {
         // A stray line would be current for ever.
         if args.each_key
@@ -146,19 +147,20 @@ pub(super) async fn find_current(
         {
             continue;
         }
-        if let Some(hint) =
+        if !args.each_key {
+            values.extend(record.map(|record| (channel.to_string(), record)));
+        } else if let Some(hint) =
             record.filter(|_| !terms.is_empty()).and_then(|record| current::missing_value(&record, &terms))
         {
             let key = String::from_utf8_lossy(key.as_deref().unwrap_or_default());
-            let key = if args.each_key { format!(", key {key:?}") } else { String::new() };
-            status.warn_often("key", format_args!("{channel}{key}: {hint}"));
+            status.warn_often("key", format_args!("{channel}, key {key:?}: {hint}"));
         }
         if first.get(&channel).is_none_or(|first| position.offset < first.offset) {
             first.set(channel.clone(), position);
         }
         offsets.entry(channel).or_default().insert(position.offset);
     }
-    Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends) })))
+    Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends), values })))
 }
 
 /// Warns if no record has a key, or if one without is left out that may be newer than a key's. A pattern may also match channels of one
@@ -193,11 +195,23 @@ pub(super) enum Bound {
     Ends(ChannelPositions),
     /// The node has counted back by so many records in each channel: they end that far after the first.
     Count(u64, BTreeMap<ChannelName, Offset>),
-    /// Only these records are wanted, and all from the positions `until` on.
-    Only { offsets: BTreeMap<ChannelName, BTreeSet<Offset>>, until: Option<ChannelPositions> },
+    /// Only these records are wanted, and all from the positions `until` on. Without `--each-key`, `values` has the first of them, by channel.
+    Only {
+        offsets: BTreeMap<ChannelName, BTreeSet<Offset>>,
+        until: Option<ChannelPositions>,
+        values: Vec<(String, Record)>,
+    },
 }
 
 impl Bound {
+    /// The current values, if they need not be the last records of their channels.
+    pub(super) fn values(&self) -> Vec<(String, Record)> {
+        match self {
+            Bound::Only { values, .. } => values.clone(),
+            _ => Vec::new(),
+        }
+    }
+
     /// `log` looks up which log the channel has now.
     pub(super) fn excludes(
         &mut self,
@@ -207,7 +221,7 @@ impl Bound {
     ) -> bool {
         match self {
             Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
-            Bound::Only { offsets, until } => {
+            Bound::Only { offsets, until, .. } => {
                 until.as_ref().is_none_or(|until| {
                     until.get(channel).is_some_and(|end| offset < end.offset && log() == Some(end.log))
                 }) && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))

@@ -41,10 +41,11 @@ pub(super) enum Fields {
     Unfit,
 }
 
-/// Says what the command line expects and the latest records lack. Waits for a first record until the `end`.
+/// Says what the command line expects and the latest records lack. Unless these are given, it gets them, and waits for a first one until the `end`.
 pub(super) async fn mention(
     node: Node,
     args: args::Recv,
+    mut latest: Vec<(String, Record)>,
     mut end: oneshot::Receiver<()>,
     status: Status,
 ) -> Fields {
@@ -62,8 +63,8 @@ pub(super) async fn mention(
         }
         return Fields::Unknown;
     }
-    let (mut pause, mut latest) = (FIRST_PAUSE, Vec::new());
-    loop {
+    let mut pause = FIRST_PAUSE;
+    while latest.is_empty() {
         let _ =
             timeout(ANSWER_TIME, add_latest(&node, &args, names.has_json().then_some(&names), &mut latest))
                 .await;
@@ -99,7 +100,7 @@ pub(super) async fn mention(
             }
             // Those hints say why the value is missing.
             let is_explained = !hints.is_empty();
-            let missing = current::missing_value(record, names.terms()).filter(|_| !args.searches_current());
+            let missing = current::missing_value(record, names.terms()).filter(|_| !args.each_key);
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             if args.by != Some(args::By::EventTime) {

@@ -280,7 +280,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let (source, bound) = source.map_err(|error| with_advice(error, args))?;
     let (is_receiving, end) = oneshot::channel();
     let looked_for = args::Recv { current: args.current && !continues, ..args.clone() };
-    let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, end, status));
+    let values = bound.as_ref().map(last::Bound::values).unwrap_or_default();
+    let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, values, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
     if let Some(bound) = bound {

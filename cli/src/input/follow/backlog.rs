@@ -93,7 +93,7 @@ impl Backlog {
         }
     }
 
-    /// `None` if no file of `log` was left out.
+    /// Also looks for restored files beside `log`. `None` if no file of it was left out. Blocks.
     pub(crate) fn load(log: PathBuf, saved: SavedPlace) -> Option<Backlog> {
         let marks =
             saved.clone().beside(EXTENSION).read().and_then(|(bytes, _)| String::from_utf8(bytes).ok());

@@ -10,6 +10,9 @@ use super::series::{Age, Series};
 use super::{Log, SentLog, is_copy_of, packed};
 use crate::input::content::Content;
 
+/// So many numbers in a row are not free because a rotated file was deleted by hand.
+const APART: u64 = 4;
+
 impl SentLog {
     /// Returns whether `file` was reported as lost, or was rotated between such a one and the next that was sent.
     pub(super) fn has_missed(&self, file: &Path) -> bool {
@@ -41,7 +44,7 @@ impl SentLog {
         };
         let files = rotation::rotated(&self.path, &[]).unwrap_or_default();
         let numbers: BTreeSet<u64> = files.iter().filter_map(number).collect();
-        let free = (1..).find(|free| !numbers.contains(free));
+        let free = (1..).find(|first| numbers.range(*first..first + APART).next().is_none());
         let apart = files.into_iter().filter(|file| number(file) > free).map(|file| file.path);
         apart.filter(|file| self.has_skipped(file)).collect()
     }

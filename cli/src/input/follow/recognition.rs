@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use netchan::Timestamp;
 
 use super::current::header;
+use super::identity::Identity;
 use super::measured::checksum;
 use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
@@ -23,6 +24,16 @@ pub(crate) struct Part {
     pub(crate) end: Place,
     /// The next run for the log will send the rest.
     pub(crate) is_current: bool,
+}
+
+/// What the channel has of a former file of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// The log has not gone past it yet.
+    Pending,
+    Sent,
+    /// It has changed since it was sent, or was renamed before the log could read it.
+    Different,
 }
 
 impl SentLog {
@@ -148,17 +159,28 @@ impl SentLog {
         self.part_of(file, options).is_some_and(|part| Some(part.end.offset) == len())
     }
 
-    /// Returns whether this very file has changed since it was sent. `None` unless its log has gone on to another one. Blocks.
-    pub(super) fn has_finished_other_than(&self, content: &Content) -> Option<bool> {
-        let is_it = |sent: &&SentFile| sent.place.file.is_of(content);
-        self.files.iter().skip_while(|sent| !is_it(sent)).find(|sent| !is_it(sent))?;
-        let (sent, version) = (self.files.iter().rfind(is_it)?, content.version().ok()?);
-        let is_as_sent = || {
-            version.len == sent.place.offset
-                && sent.place.is_in(content).unwrap_or(false)
-                && !sent.is_edited_in(content)
+    /// Compares a former file of its log, now at `path`, with what was sent of it. `later` are the files that the log has been since. Blocks.
+    pub(super) fn state_of(&self, path: &Path, later: &[Identity]) -> io::Result<State> {
+        let content = Content::open(path, true)?;
+        let is_it = |sent: &&SentFile| sent.place.file.is_of(&content);
+        let Some(sent) = self.files.iter().rfind(is_it) else {
+            let is_passed = self.files.last().is_some_and(|last| later.contains(&last.place.file));
+            return Ok(match is_passed {
+                true if self.has_nothing_of(path) => State::Different,
+                true => State::Sent,
+                false => State::Pending,
+            });
         };
-        Some(!sent.place.has_exact_time(version.modified) && !is_as_sent())
+        let version = content.version()?;
+        Ok(if self.files.iter().skip_while(|sent| !is_it(sent)).all(|sent| is_it(&sent)) {
+            State::Pending
+        } else if sent.place.has_exact_time(version.modified)
+            || version.len == sent.place.offset && sent.place.is_in(&content)? && !sent.is_edited_in(&content)
+        {
+            State::Sent
+        } else {
+            State::Different
+        })
     }
 
     /// Returns whether `content` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.

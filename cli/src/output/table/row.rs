@@ -105,7 +105,7 @@ impl<'a> Row<'a> {
         {
             return Err(format!("it has the field {} twice, with different values", name()));
         }
-        match value.as_deref().map(Field::new).map(without_formula) {
+        match value.as_deref().map(Field::new) {
             None => Err(format!("it has no field {}", name())),
             Some(Field::Number(id)) => Ok(whole(id).to_owned()),
             Some(Field::Text(id)) if is_no_id(id.trim()) => Err(format!(
@@ -235,13 +235,6 @@ fn is_no_id(id: &str) -> bool {
     NO_ID.as_ref().is_some_and(|no_id| no_id.is_match(id))
 }
 
-/// `007` for `="007"`, by which exports keep a spreadsheet from reading an ID as a number.
-fn without_formula(id: Field<'_>) -> Field<'_> {
-    let Field::Text(text) = &id else { return id };
-    let inner = text.trim().strip_prefix("=\"").and_then(|rest| rest.strip_suffix('"'));
-    inner.map(|inner| Field::Text(inner.to_owned())).unwrap_or(id)
-}
-
 /// An ID without a fraction of zeros, which some programs add to all numbers.
 fn whole(id: &str) -> &str {
     Some(shortest(id)).filter(|short| short.parse::<i128>().is_ok()).unwrap_or(id)
@@ -285,7 +278,6 @@ mod tests {
         for (line, path, expected) in [
             (r#"{"id":" a'b "}"#, "id", "a'b"),
             (r#"{"id":"60.0"}"#, "id", "60"),
-            (r#"{"id":"=\"007\""}"#, "id", "007"),
             (r#"{"id":"\\ud83d\ud83d\ude00\ud83d"}"#, "id", "\\ud83d😀\u{fffd}"),
             (r#"{"ID":0,"id":1.10}"#, "id", "1.10"),
             (r#"{"Id":20261226120000000001}"#, "id", "20261226120000000001"),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{Directories, Followed, Listed, directory_of};
-use crate::input::content::Content;
+use crate::input::follow::recognition::State;
 use crate::input::follow::registry::Entry;
 use crate::input::follow::{SentLog, has_table_name, rotation};
 
@@ -27,20 +27,16 @@ impl Directories {
             let list = lists
                 .entry(known_as)
                 .or_insert_with(|| (self.rules.place_of)(known_as).and_then(SentLog::load));
-            let content = Content::open(path, true).ok();
-            match list
-                .as_ref()
-                .zip(content)
-                .and_then(|(list, content)| list.has_finished_other_than(&content))
-            {
-                Some(true) => changed.push((path.clone(), *listed)),
-                Some(false) => left_out.compared = Some(listed.version),
-                None => {}
+            let later = former.entry.files.rsplit(|file| *file == listed.file).next().unwrap_or_default();
+            match list.as_ref().and_then(|list| list.state_of(path, later).ok()) {
+                Some(State::Different) => changed.push((path.clone(), *listed)),
+                Some(State::Sent) => left_out.compared = Some(listed.version),
+                Some(State::Pending) | None => {}
             }
         }
         for (path, Listed { of, file, .. }) in changed {
             self.status.warn(format_args!(
-                "{} has changed since it was sent under another name, and is followed now. If it was edited, all its rows are sent again",
+                "{} has rows that were not sent under its former name, and is followed now. If it was edited, all its rows are sent again",
                 path.display()
             ));
             self.left_out.remove(&path);
