@@ -83,12 +83,12 @@ pub(crate) struct Load {
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
     ///
-    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without a time of its own, or with one over a day in the future, replaces those that were sent before it, and takes over their time. Later runs keep the option, unless they have `--by time`.
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without a time of its own, or with one over a day in the future, replaces those that were sent before it, and takes over their time. The database keeps the option for later runs, unless they have `--by time`.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers
     ///
-    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. Later runs keep the option, unless they have --decimal-point.
+    /// 4.50 and 1,234.50 are still accepted. A lone comma is always the decimal sign, so 2,500 is 2.5, with a warning: load files that have commas between thousands from another channel. A record with 2.500 is rejected, since that may be 2.5 or 2500. The database keeps the option for later runs, unless they have --decimal-point: give it again after restoring an older backup.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
     /// Drop the --decimal-comma of earlier runs

@@ -829,3 +829,10 @@ fn an_export_that_is_changed_after_it_was_renamed_is_followed_under_its_new_name
         wait_for_rows("a1 b1 c1 b2 a2 a3 d1");
     }
 }
+
+#[test]
+fn a_temporary_file_that_its_writer_has_left_is_named() {
+    let dir = with_directory();
+    shell(&dir, "echo 1 >logs/a.csv.part; touch -d @1000 logs/a.csv.part").success();
+    follow(&dir, "logs").wait_for_line("a.csv.part is not followed");
+}

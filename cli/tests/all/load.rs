@@ -819,3 +819,16 @@ fn an_id_that_is_a_formula_is_named() {
     send(&dir, "orders", &[r#"{"id":"=\"007\""}"#]);
     assert_says(&dir.run(LOAD).success(), "the ID =\"007\" is a spreadsheet's formula");
 }
+
+#[test]
+fn a_line_after_nul_bytes_can_be_read_in_the_rejects_until_it_is_sent_again() {
+    let dir = TestDir::new();
+    let rejects = || {
+        dir.run(LOAD).success();
+        select(&dir, "SELECT id || body FROM orders_rejects")
+    };
+    send(&dir, "orders", &[r#"{"id":1}"#, "\0\0\0{\"id\":7}"]);
+    assert_eq!(rejects(), [r#"7{"id":7}"#]);
+    send(&dir, "orders", &[r#"{"id":7}"#]);
+    assert_eq!((rejects().len(), states(&dir)), (0, "1 7".into()));
+}

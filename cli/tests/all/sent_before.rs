@@ -671,6 +671,18 @@ fn an_old_file_from_a_backup_is_added_once_and_an_edited_rotation_is_not() {
 }
 
 #[test]
+fn the_options_of_a_deleted_channel_are_not_asked_for() {
+    let dir = TestDir::new();
+    run(&dir, "seq 2 >a.log");
+    let sender = follow(&dir, "a.log --file-header file");
+    wait_for(&dir, "1 2");
+    sender.signal("TERM");
+    sender.wait();
+    run(&dir, "$NC rm x --yes; $NC send x a.log --resume");
+    assert_eq!(received(&dir), "1 2");
+}
+
+#[test]
 fn a_file_with_the_number_zero_that_no_rotation_renames_disturbs_no_order() {
     let rotate = "for n in 7 6 5 4 3 2 1; do if [ -e a.log.$n ]; then mv a.log.$n a.log.$((n + 1)); fi; done; mv a.log a.log.1";
     let send = "$NC send x a.log --resume";

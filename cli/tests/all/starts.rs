@@ -159,6 +159,10 @@ fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
     send(&[("a", 2099, 4)]);
     send(&[("a", 2098, 5)]);
     assert_eq!(current("s/a"), ["5"], "a clock that is ahead");
+    send(&[("a", 2099, 6), ("a", 2022, 7), ("a", 2020, 8)]);
+    assert_eq!(current("s/a"), ["7"], "it hides no later record");
+    send(&[("a", 1970, 9)]);
+    assert_eq!(current("s/a"), ["9"], "a clock that is not set");
     assert!(
         dir.run("recv s/a --current --by event-time --position p").code(2).stderr.contains("leave out --by")
     );

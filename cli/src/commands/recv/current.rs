@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{Filter, Record};
+use netchan::{Filter, Record, Timestamp};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term};
@@ -13,6 +13,18 @@ use crate::input::json;
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
+
+/// Nanoseconds by which a sensor's clock may be ahead of its node's.
+const AHEAD: i64 = 5_000_000_000;
+/// The end of 1970, in nanoseconds. A clock that was not set counts from its beginning.
+const UNSET: i64 = 365 * 86_400 * 1_000_000_000;
+
+/// The event time of a record, unless it is of a wrong clock. That is to hide neither the record nor later ones.
+pub(super) fn trusted_time(record: &Record) -> Option<Timestamp> {
+    record
+        .event_time()
+        .filter(|time| !(0..UNSET).contains(&time.0) && *time <= record.timestamp.plus_nanos(AHEAD))
+}
 
 /// Says if the event time of the value is late or in the future. `terms` are those of the filter. If `is_quiet`, only what misleads that is said.
 pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<String> {

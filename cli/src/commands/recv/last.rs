@@ -40,8 +40,8 @@ type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Current>;
 
 struct Current {
     position: Position,
-    /// With `--by event-time`, when its event happened.
-    time: Option<Timestamp>,
+    /// With `--by event-time`, the latest such time so far that can be trusted.
+    latest: Option<Timestamp>,
     /// It is kept for the first [`MAX_CHECKED`] keys.
     record: Option<Record>,
 }
@@ -282,12 +282,12 @@ impl Search<'_> {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key =
                     (channel.clone(), record.key().filter(|_| self.args.each_key).map(|key| key.to_vec()));
-                // A record from a clock that is ahead would be current until that time.
-                let time = (self.args.by == Some(args::By::EventTime))
-                    .then(|| record.event_time().map_or(record.timestamp, |time| time.min(record.timestamp)));
-                if newest.get(&key).is_none_or(|current| current.time <= time) {
+                let time =
+                    current::trusted_time(&record).filter(|_| self.args.by == Some(args::By::EventTime));
+                let latest = newest.get(&key).and_then(|current| current.latest);
+                if time.is_none() || latest <= time {
                     let record = (newest.len() <= MAX_CHECKED).then_some(record);
-                    newest.insert(key, Current { position, time, record });
+                    newest.insert(key, Current { position, latest: time.or(latest), record });
                 }
             }
             ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");

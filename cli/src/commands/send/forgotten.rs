@@ -75,7 +75,13 @@ pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
 /// `--resume` lacks one. The same command is not refused again.
 pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -> Result<()> {
     let (given, mut refusal) = (given(args), None);
-    for log in begins.iter().filter_map(|begin| begin.rotated_from.as_ref().or(begin.log.as_ref())) {
+    // The channel may have been deleted, with all records that had the options.
+    let has_records = |begin: &&Begin| args.follow || begin.sequence > 0 || begin.rotated_from.is_some();
+    for log in begins
+        .iter()
+        .filter(has_records)
+        .filter_map(|begin| begin.rotated_from.as_ref().or(begin.log.as_ref()))
+    {
         let Some(saved) = saved_place(log, args, target).map(|place| place.follower_options()) else {
             continue;
         };

@@ -63,7 +63,7 @@ impl NamedFields {
             |fault| self.named.len() < MAX_NAMED && self.named.insert((file.to_owned(), fault));
         if self.is_field && key.is_some_and(<[u8]>::is_empty) && is_first("empty") {
             self.status.warn(format_args!(
-                "{file}, {} {line}: the {name} is empty: such records are sent with an empty key",
+                "{file}, {} {line}: the {name} is empty: such records are sent with an empty key, and `netchan load` rejects them",
                 self.word
             ));
         }

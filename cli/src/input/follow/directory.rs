@@ -4,9 +4,14 @@ use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::rotation;
+use crate::input::content::Version;
 use crate::input::files::{is_backup, is_lock_file, is_temporary};
+
+/// After this time without a change, the writer of a temporary file may have died.
+const STALE_TIME: Duration = Duration::from_secs(60);
 
 /// A directory, or the files below it that match a pattern.
 #[derive(Clone, Debug)]
@@ -61,17 +66,22 @@ impl Directory {
         self.pattern.file_name().is_some_and(|pattern| !matches(pattern.as_bytes(), rotation::name(file)))
     }
 
-    /// Warnings of the directories and backups in it that are not followed. `mentioned` has those that were there before, and then those of now.
+    /// Warnings of the directories, backups and abandoned files in it that are not followed. `mentioned` has those that were there before, and then those of now.
     pub(super) fn mention_skipped(&self, mentioned: &mut Vec<PathBuf>) -> Vec<String> {
         let pattern = self.pattern.as_os_str().as_bytes();
         if !pattern.is_empty() && !pattern.ends_with(b"*") {
             return Vec::new();
         }
-        let is_dir = |name: &[u8]| pattern.is_empty() && matches(b"*", name);
-        let dirs = entries(&self.path, is_dir, Path::is_dir).unwrap_or_default();
+        let is_listed = |name: &[u8]| pattern.is_empty() && matches(b"*", name);
+        let dirs = entries(&self.path, is_listed, Path::is_dir).unwrap_or_default();
         let pattern = if pattern.is_empty() { b"*" } else { pattern };
         let backups = entries(&self.path, |name| matches(pattern, name) && is_backup(name), Path::is_file)
             .unwrap_or_default();
+        let is_stale = |file: &Path| {
+            file.metadata().is_ok_and(|it| it.is_file() && Version::of(&it).age() >= STALE_TIME)
+        };
+        let is_unfinished = |name: &[u8]| is_listed(name) && is_temporary(name);
+        let unfinished = entries(&self.path, is_unfinished, is_stale).unwrap_or_default();
         let new = |found: &[PathBuf]| {
             let mut new = found.iter().filter(|path| !mentioned.contains(path));
             let (first, more) = (new.next()?.display(), new.count());
@@ -88,8 +98,11 @@ impl Directory {
                 )
             }),
             new(&backups).map(|new| format!("{new}: names that end in ~, .bak or .orig count as backups")),
+            new(&unfinished).map(|new| {
+                format!("{new}: its name says that it is unfinished, but it has not changed for a minute. If it is complete, rename it")
+            }),
         ];
-        *mentioned = [dirs, backups].concat();
+        *mentioned = [dirs, backups, unfinished].concat();
         warnings.into_iter().flatten().collect()
     }
 }

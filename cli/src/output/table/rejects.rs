@@ -5,6 +5,7 @@ use netchan::{Offset, Received};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
+use super::row::after_nuls;
 use super::{file_of, integer, own_time, quoted};
 use crate::args::By;
 
@@ -92,6 +93,7 @@ impl<'a> Rejects<'a> {
 }
 
 fn body(payload: &[u8]) -> ValueRef<'_> {
+    let payload = after_nuls(payload);
     let is_text = std::str::from_utf8(payload).is_ok_and(|text| !text.contains('\0'));
     if is_text { ValueRef::Text(payload) } else { ValueRef::Blob(payload) }
 }

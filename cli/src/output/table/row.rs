@@ -44,8 +44,17 @@ pub(super) fn trimmed(payload: &[u8]) -> &[u8] {
     payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii()
 }
 
-/// The ID of a record that is cut off or damaged after it, unless a second record may be joined to it.
+/// A payload without the NUL bytes that a power failure leaves before the next line. SQLite would show nothing of that.
+pub(super) fn after_nuls(payload: &[u8]) -> &[u8] {
+    payload.iter().position(|byte| *byte != 0).map_or(payload, |start| &payload[start..])
+}
+
+/// The ID of a record that is cut off or damaged after it, or follows NUL bytes, unless a second record may be joined to it.
 pub(super) fn id_of_damaged(payload: &[u8], key: &FieldPath) -> Option<String> {
+    let payload = after_nuls(payload);
+    if let Ok(row) = Row::parse(payload) {
+        return row.id(key).ok();
+    }
     let name = format!("\"{}\"", key.0.last()?.to_lowercase());
     let text = String::from_utf8_lossy(payload).to_lowercase();
     let is_alone = text.matches(&name).count() == 1 && text.matches("{\"").count() == 1;

@@ -5,7 +5,7 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
-use super::row::{Row, is_same_name, trimmed};
+use super::row::{Row, after_nuls, is_same_name, trimmed};
 use super::{file_of, integer, may_repeat, own_time, quoted};
 use crate::args::By;
 
@@ -382,7 +382,7 @@ impl<'a> Versions<'a> {
 
 /// The body and the checksum of the version for a rejected record.
 fn kept_of(payload: &[u8]) -> (Option<&str>, i64) {
-    let line = trimmed(payload);
+    let line = trimmed(after_nuls(payload));
     let of_line = |_| {
         let digest = Sha256::digest(line);
         (None, i64::from_le_bytes(std::array::from_fn(|at| digest[at])))
