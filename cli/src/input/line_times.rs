@@ -258,6 +258,7 @@ impl LineTimes {
                 Place::Field { path, .. } if self.has_columns => {
                     format!("no time in the column '{}'", path.join("."))
                 }
+                Place::Field { .. } if is_first && line.trim_ascii().is_empty() => "the line is empty".into(),
                 Place::Field { path, .. } => {
                     match json::at_path(String::from_utf8_lossy(line).as_bytes(), &[]) {
                         Err(why) if is_first => {

@@ -7,7 +7,7 @@ use crate::input::{AFTER_LOSS, LOST_SINCE};
 use crate::terminal::status::Status;
 
 const SECOND: i64 = 1_000_000_000;
-/// Nanoseconds by which lost lines may be older than their mark says.
+/// Nanoseconds by which lost lines may be older or newer than their mark says.
 const MARGIN: i64 = 3_600 * SECOND;
 
 /// A loss, as the headers of the record after it describe it.
@@ -31,9 +31,17 @@ impl<'a> Loss<'a> {
         Some(Loss { record, file, since: since.and_then(time::from_jiff).filter(is_live) })
     }
 
-    /// Returns whether lost lines may have been written in this range of time.
-    pub(crate) fn may_be_in(&self, from: Option<Timestamp>, until: Option<Timestamp>) -> bool {
-        from.is_none_or(|from| from <= self.record.timestamp)
+    /// Returns whether lost lines may have been written in this range of time, which `is_of_events` or of sending.
+    pub(crate) fn may_be_in(
+        &self,
+        from: Option<Timestamp>,
+        until: Option<Timestamp>,
+        is_of_events: bool,
+    ) -> bool {
+        let event = self.record.event_time().filter(|_| is_of_events && self.since.is_some());
+        let sent = self.record.timestamp;
+        let end = event.map_or(sent, |time| time.plus_nanos(MARGIN).min(sent));
+        from.is_none_or(|from| from <= end)
             && self.since.zip(until).is_none_or(|(since, until)| since.plus_nanos(-MARGIN) <= until)
     }
 

@@ -256,6 +256,27 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
 }
 
 #[test]
+fn a_search_by_event_time_is_not_warned_of_a_loss_before_its_range() {
+    let dir = TestDir::new();
+    let send = "$NC send x a.log --resume --event-time ts --listen none";
+    let line = |day: u32| format!("echo '{{\"ts\":\"2020-01-{day}T12:00:00Z\"}}'");
+    let script = format!(
+        "{} >a.log; touch -d 2020-01-20T12:00:00Z a.log; {send}; {} >a.log.1; {} >new; mv new a.log; {send}",
+        line(20),
+        line(23),
+        line(24)
+    );
+    crate::disks::shell(&dir, &script).code(3);
+    for (since, is_warned) in [(21, true), (23, true), (24, false)] {
+        let said = dir
+            .run(&format!("recv x --since 2020-01-{since}T00:00:00Z --by event-time --no-follow"))
+            .success()
+            .stderr;
+        assert_eq!(said.contains("may be missing"), is_warned, "{since}: {said}");
+    }
+}
+
+#[test]
 fn an_edited_file_is_sent_again_only_from_its_start() {
     let dir = TestDir::new();
     fs::write(dir.path("list"), "1\n2\n").unwrap();

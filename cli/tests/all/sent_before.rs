@@ -119,7 +119,7 @@ fn rotated_files_that_were_reported_as_lost_can_be_added_without_a_repeat() {
         sender.signal("TERM");
         sender.wait().stderr
     };
-    assert!(said.contains("beside the log under the names of old rotations"), "{said}");
+    assert!(said.contains("beside the log with numbers that no rotation reaches"), "{said}");
     run(
         &dir,
         "mv old/* .; $NC send x a.log* --resume; mv a.log.2.gz a.log.3.gz; mv a.log.1 a.log.2; $NC send x a.log* --resume",

@@ -163,6 +163,10 @@ fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
     assert_eq!(current("s/a"), ["7"], "it hides no later record");
     send(&[("a", 1970, 9)]);
     assert_eq!(current("s/a"), ["9"], "a clock that is not set");
+    send(&[("a", 2020, 10)]);
+    let passed = dir.run("recv s/a --current --by event-time --no-follow -f %j{v}").success();
+    assert_eq!(passed.lines(), ["7"], "it was among old readings");
+    assert!(passed.stderr.contains("is not the current value"), "{}", passed.stderr);
     assert!(
         dir.run("recv s/a --current --by event-time --position p").code(2).stderr.contains("leave out --by")
     );

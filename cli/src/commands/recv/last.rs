@@ -38,12 +38,13 @@ const PROMPT: Duration = Duration::from_millis(250);
 /// The current record of each channel and key. Without `--each-key`, no record counts as having a key.
 type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Current>;
 
+#[derive(Clone)]
 struct Current {
     position: Position,
-    /// With `--by event-time`, the latest such time so far that can be trusted.
-    latest: Option<Timestamp>,
     /// It is kept for the first [`MAX_CHECKED`] keys.
     record: Option<Record>,
+    /// The last record, if that is left out for its older event time.
+    passed: Option<Offset>,
 }
 
 /// Receives a part of what the arguments ask for, to its end.
@@ -139,7 +140,12 @@ pub(super) async fn find_current(
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();
-    for ((channel, key), Current { position, record, .. }) in newest {
+    for ((channel, key), Current { position, record, passed }) in newest {
+        if let Some(offset) = passed.filter(|_| args.filter.is_some() || !status.is_quiet()) {
+            status.warn_often("passed", format_args!(
+                "{channel}: the later record at offset {offset} is not the current value, since its event is older: it was sent late, or its clock was set back"
+            ));
+        }
         // A stray line would be current for ever.
         if args.each_key
             && key.is_none()
@@ -278,17 +284,24 @@ impl Search<'_> {
     /// The newest record of each key in each channel, and where these end.
     async fn newest_by_key(&mut self) -> Result<(ByKey, ChannelPositions)> {
         let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
+        // The records with the latest event times.
+        let mut latest = BTreeMap::new();
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key =
                     (channel.clone(), record.key().filter(|_| self.args.each_key).map(|key| key.to_vec()));
                 let time =
                     current::trusted_time(&record).filter(|_| self.args.by == Some(args::By::EventTime));
-                let latest = newest.get(&key).and_then(|current| current.latest);
-                if time.is_none() || latest <= time {
-                    let record = (newest.len() <= MAX_CHECKED).then_some(record);
-                    newest.insert(key, Current { position, latest: time.or(latest), record });
+                let record = (newest.len() <= MAX_CHECKED).then_some(record);
+                let mut current = Current { position, record, passed: None };
+                match (time, latest.get(&key)) {
+                    (Some(time), Some((later, kept))) if time < *later => {
+                        current = Current { passed: Some(position.offset), ..Current::clone(kept) };
+                    }
+                    (Some(time), _) => drop(latest.insert(key.clone(), (time, current.clone()))),
+                    (None, _) => {}
                 }
+                newest.insert(key, current);
             }
             ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");
         }

@@ -21,19 +21,25 @@ pub(super) struct Wanted {
     filter: Option<Filter>,
     from: Option<Timestamp>,
     until: Option<Timestamp>,
+    is_by_event_time: bool,
 }
 
 impl Wanted {
     pub(super) fn new(args: &args::Recv) -> Wanted {
         let from = args.wanted_from.filter(|_| args.start.last.is_none());
-        Wanted { filter: args.filter.clone(), from, until: args.events_until }
+        Wanted {
+            filter: args.filter.clone(),
+            from,
+            until: args.events_until,
+            is_by_event_time: args.without_event_time.is_some(),
+        }
     }
 
     /// Warns of a loss before a record of `channel`, if it concerns the command. Returns false if the record has come only for that.
     #[inline]
     pub(super) fn see(&self, record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
         let Some(loss) = Loss::before(record) else { return true };
-        if loss.may_be_in(self.from, self.until) {
+        if loss.may_be_in(self.from, self.until, self.is_by_event_time) {
             loss.print(&channel(), status);
         }
         self.filter.as_ref().is_none_or(|filter| filter.matches(&record.into()) != Ok(false))

@@ -37,7 +37,7 @@ pub(super) fn cannot_list(path: &Path) -> String {
 /// How to send rotated files that were out of sight.
 fn how_to_add(path: &Path) -> String {
     format!(
-        "If you have the rotated files elsewhere, put them beside the log under the names of old rotations, and run this command with `--resume {}*`",
+        "If you have the rotated files elsewhere, copy them beside the log with numbers that no rotation reaches, such as .90, run this command with `--resume {}*`, and delete the copies",
         path.display()
     )
 }

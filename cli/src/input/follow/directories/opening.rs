@@ -171,7 +171,7 @@ impl Directories {
         let new = &new.path;
         if let Some(log) = others.find(|other| *other != new && roles::has_rows_of(new, other)) {
             self.status.warn(format_args!(
-                "{} has only lines that {} has too, and they may be sent from both: keep copies in another directory",
+                "{} has only lines that {} has too, and they may be sent from both. If that is not meant, keep copies in another directory",
                 new.display(),
                 log.display()
             ));
