@@ -38,7 +38,10 @@ impl<'a> Loss<'a> {
         until: Option<Timestamp>,
         is_of_events: bool,
     ) -> bool {
-        let event = self.record.event_time().filter(|_| is_of_events && self.since.is_some());
+        // A time from before the gap may be inherited, or that of a late line.
+        let is_after_gap =
+            |time: &Timestamp| self.since.is_some_and(|since| since.plus_nanos(MARGIN) < *time);
+        let event = self.record.event_time().filter(|time| is_of_events && is_after_gap(time));
         let sent = self.record.timestamp;
         let end = event.map_or(sent, |time| time.plus_nanos(MARGIN).min(sent));
         from.is_none_or(|from| from <= end)
@@ -50,7 +53,7 @@ impl<'a> Loss<'a> {
         let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
         let until = record
             .event_time()
-            .filter(|time| *since <= Some(*time))
+            .filter(|time| *since < Some(*time))
             .unwrap_or(record.timestamp)
             .min(record.timestamp);
         let since = since.map(|time| format!("after about {} and ", in_seconds(time))).unwrap_or_default();

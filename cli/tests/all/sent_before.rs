@@ -678,8 +678,8 @@ fn the_options_of_a_deleted_channel_are_not_asked_for() {
     wait_for(&dir, "1 2");
     sender.signal("TERM");
     sender.wait();
-    run(&dir, "$NC rm x --yes; $NC send x a.log --resume");
-    assert_eq!(received(&dir), "1 2");
+    run(&dir, "$NC rm x --yes; $NC send x a.log --resume; echo 3 >>a.log; $NC send x a.log --resume");
+    assert_eq!(received(&dir), "1 2 3");
 }
 
 #[test]

@@ -167,6 +167,10 @@ fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
     let passed = dir.run("recv s/a --current --by event-time --no-follow -f %j{v}").success();
     assert_eq!(passed.lines(), ["7"], "it was among old readings");
     assert!(passed.stderr.contains("is not the current value"), "{}", passed.stderr);
+    let ahead = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
+    let lines = format!("{{\"ts\":{ahead},\"v\":11}}\n{{\"ts\":1600000000,\"v\":12}}\n");
+    dir.run_with_stdin("send s/b --event-time ts", lines.as_bytes()).success();
+    assert_eq!([current("s/b"), current("s/b --each-key")], [["11"]; 2], "a clock in another time zone");
     assert!(
         dir.run("recv s/a --current --by event-time --position p").code(2).stderr.contains("leave out --by")
     );

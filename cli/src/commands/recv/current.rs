@@ -14,16 +14,35 @@ use crate::input::json;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
-/// Nanoseconds by which a sensor's clock may be ahead of its node's.
-const AHEAD: i64 = 5_000_000_000;
+/// Nanoseconds by which a clock in the wrong time zone may be ahead.
+const AHEAD: i64 = 86_400_000_000_000;
 /// The end of 1970, in nanoseconds. A clock that was not set counts from its beginning.
-const UNSET: i64 = 365 * 86_400 * 1_000_000_000;
+const UNSET: i64 = 365 * AHEAD;
 
-/// The event time of a record, unless it is of a wrong clock. That is to hide neither the record nor later ones.
-pub(super) fn trusted_time(record: &Record) -> Option<Timestamp> {
-    record
-        .event_time()
-        .filter(|time| !(0..UNSET).contains(&time.0) && *time <= record.timestamp.plus_nanos(AHEAD))
+/// Which of the records of one sensor is current by their event times.
+#[derive(Debug)]
+pub(super) struct ByEvent<T>(Option<(Timestamp, T)>);
+
+impl<T: Clone> ByEvent<T> {
+    pub(super) fn new() -> ByEvent<T> {
+        ByEvent(None)
+    }
+
+    /// Notes the next record, for which `value` stands. Returns the earlier one that stays current, if this one is late. A wrong clock hides neither
+    /// its record nor later ones.
+    pub(super) fn earlier(&mut self, record: &Record, value: &T) -> Option<T> {
+        let sent = record.timestamp;
+        let time = record
+            .event_time()
+            .filter(|time| !(0..UNSET).contains(&time.0) && *time <= sent.plus_nanos(AHEAD))?;
+        let latest = match &self.0 {
+            _ if time > sent => sent.plus_nanos(-(LATE.as_nanos() as i64)),
+            Some((latest, kept)) if time < *latest => return Some(kept.clone()),
+            _ => time,
+        };
+        self.0 = Some((latest, value.clone()));
+        None
+    }
 }
 
 /// Says if the event time of the value is late or in the future. `terms` are those of the filter. If `is_quiet`, only what misleads that is said.

@@ -18,7 +18,7 @@ use netchan::{
 };
 use tokio::time::Instant;
 
-use super::current;
+use super::current::{self, ByEvent};
 use super::source::Source;
 use crate::args;
 use crate::args::time::{self, When};
@@ -41,7 +41,7 @@ type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Current>;
 #[derive(Clone)]
 struct Current {
     position: Position,
-    /// It is kept for the first [`MAX_CHECKED`] keys.
+    /// With `--each-key`, it is kept only for the first [`MAX_CHECKED`] keys.
     record: Option<Record>,
     /// The last record, if that is left out for its older event time.
     passed: Option<Offset>,
@@ -149,7 +149,7 @@ pub(super) async fn find_current(
         // A stray line would be current for ever.
         if args.each_key
             && key.is_none()
-            && ends.get(&channel).is_some_and(|end| position.offset.plus(1) < end.offset)
+            && ends.get(&channel).is_some_and(|end| passed.unwrap_or(position.offset).plus(1) < end.offset)
         {
             continue;
         }
@@ -284,22 +284,18 @@ impl Search<'_> {
     /// The newest record of each key in each channel, and where these end.
     async fn newest_by_key(&mut self) -> Result<(ByKey, ChannelPositions)> {
         let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
-        // The records with the latest event times.
-        let mut latest = BTreeMap::new();
+        let mut by_event = BTreeMap::new();
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
                 let key =
                     (channel.clone(), record.key().filter(|_| self.args.each_key).map(|key| key.to_vec()));
-                let time =
-                    current::trusted_time(&record).filter(|_| self.args.by == Some(args::By::EventTime));
-                let record = (newest.len() <= MAX_CHECKED).then_some(record);
-                let mut current = Current { position, record, passed: None };
-                match (time, latest.get(&key)) {
-                    (Some(time), Some((later, kept))) if time < *later => {
-                        current = Current { passed: Some(position.offset), ..Current::clone(kept) };
-                    }
-                    (Some(time), _) => drop(latest.insert(key.clone(), (time, current.clone()))),
-                    (None, _) => {}
+                let is_kept = newest.len() <= MAX_CHECKED || !self.args.each_key;
+                let mut current = Current { position, record: is_kept.then(|| record.clone()), passed: None };
+                if self.args.by == Some(args::By::EventTime)
+                    && let Some(earlier) =
+                        by_event.entry(key.clone()).or_insert_with(ByEvent::new).earlier(&record, &current)
+                {
+                    current = Current { passed: Some(position.offset), ..earlier };
                 }
                 newest.insert(key, current);
             }

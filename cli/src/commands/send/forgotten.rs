@@ -10,7 +10,7 @@ use netchan::Target;
 use super::continuing::Begin;
 use super::logs::{MAX_TAILS, command_place, command_place_for, saved_place};
 use crate::args;
-use crate::input::follow::{SavedPlace, has_table_name};
+use crate::input::follow::{SavedPlace, SentLog, has_table_name};
 use crate::terminal::status::Status;
 
 /// The options of this run, while the file still has those of the last one.
@@ -75,16 +75,15 @@ pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
 /// `--resume` lacks one. The same command is not refused again.
 pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -> Result<()> {
     let (given, mut refusal) = (given(args), None);
-    // The channel may have been deleted, with all records that had the options.
-    let has_records = |begin: &&Begin| args.follow || begin.sequence > 0 || begin.rotated_from.is_some();
-    for log in begins
-        .iter()
-        .filter(has_records)
-        .filter_map(|begin| begin.rotated_from.as_ref().or(begin.log.as_ref()))
-    {
-        let Some(saved) = saved_place(log, args, target).map(|place| place.follower_options()) else {
-            continue;
-        };
+    for begin in begins {
+        let Some(log) = begin.rotated_from.as_ref().or(begin.log.as_ref()) else { continue };
+        let Some(place) = saved_place(log, args, target) else { continue };
+        let saved = place.follower_options();
+        let last = begin.sent.as_ref().filter(|_| begin.sequence == 0).zip(SentLog::load(place));
+        if last.is_some_and(|(now, last)| now.channel != last.channel) {
+            // The channel was deleted, with all records that had the options.
+            saved.clear();
+        }
         // The second line has the options of the last `--resume` that was refused.
         let (text, own) = (read(&saved), given.join(" "));
         let (followed, refused) = text.split_once('\n').map_or((&*text, None), |(one, two)| (one, Some(two)));

@@ -1,17 +1,21 @@
 //! Lists the files of a followed directory or pattern.
 
-use std::fs;
+use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::place::SECOND;
 use super::rotation;
 use crate::input::content::Version;
 use crate::input::files::{is_backup, is_lock_file, is_temporary};
 
 /// After this time without a change, the writer of a temporary file may have died.
 const STALE_TIME: Duration = Duration::from_secs(60);
+/// The time that a writer has to rename a file that it has finished.
+const RENAME_TIME: Duration = Duration::from_secs(6);
 
 /// A directory, or the files below it that match a pattern.
 #[derive(Clone, Debug)]
@@ -78,7 +82,11 @@ impl Directory {
         let backups = entries(&self.path, |name| matches(pattern, name) && is_backup(name), Path::is_file)
             .unwrap_or_default();
         let is_stale = |file: &Path| {
-            file.metadata().is_ok_and(|it| it.is_file() && Version::of(&it).age() >= STALE_TIME)
+            // `cp -p` gives an old time to a file that is about to be renamed.
+            let changed = |it: &Metadata| Version { len: 0, modified: it.ctime().saturating_mul(SECOND) };
+            file.metadata().is_ok_and(|it| {
+                it.is_file() && Version::of(&it).age() >= STALE_TIME && changed(&it).age() >= RENAME_TIME
+            })
         };
         let is_unfinished = |name: &[u8]| is_listed(name) && is_temporary(name);
         let unfinished = entries(&self.path, is_unfinished, is_stale).unwrap_or_default();
@@ -99,7 +107,7 @@ impl Directory {
             }),
             new(&backups).map(|new| format!("{new}: names that end in ~, .bak or .orig count as backups")),
             new(&unfinished).map(|new| {
-                format!("{new}: its name says that it is unfinished, but it has not changed for a minute. If it is complete, rename it")
+                format!("{new}: its name says that it is unfinished, but it was last written over a minute ago. If it is complete, rename it")
             }),
         ];
         *mentioned = [dirs, backups, unfinished].concat();

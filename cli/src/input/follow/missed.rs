@@ -10,7 +10,7 @@ use super::series::{Age, Series};
 use super::{Log, SentLog, is_copy_of, packed};
 use crate::input::content::Content;
 
-/// So many numbers in a row are not free because a rotated file was deleted by hand.
+/// Free numbers in a row that set restored files apart. Fewer may be those of rotated files that were deleted by hand.
 const APART: u64 = 4;
 
 impl SentLog {

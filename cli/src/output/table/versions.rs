@@ -276,11 +276,13 @@ impl<'a> Versions<'a> {
         Ok(self.connection.prepare_cached(&query)?.exists(params![id, checksum, body])?)
     }
 
-    /// Returns whether the file of a version has had only rejected lines with its ID, which have been corrected since.
+    /// Returns whether the current version has corrected a rejected line of the file of a new one.
     fn was_rejected_in(&self, id: &str, version: &Version) -> Result<bool> {
-        let query =
-            format!("SELECT count(*) > 0 AND count(log) = 0 FROM {} WHERE id = ?1 AND file = ?2", self.table);
-        Ok(self.connection.prepare_cached(&query)?.query_row(params![id, version.file], |row| row.get(0))?)
+        let query = format!(
+            "SELECT 1 FROM {0} WHERE id = ?1 AND file = ?2 AND log IS NULL AND rowid > (SELECT rowid FROM {0} WHERE id = ?1 AND is_current = 1)",
+            self.table
+        );
+        Ok(self.connection.prepare_cached(&query)?.exists(params![id, version.file])?)
     }
 
     /// Notes that the channel has lost the records from a position on. They count as those of a channel that was deleted.
