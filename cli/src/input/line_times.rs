@@ -242,7 +242,9 @@ impl LineTimes {
         let (is_first, effect) = if self.last.is_some() {
             self.counts.before += 1;
             let effect = match self.place {
-                Place::Field { .. } => "such lines get the last plausible time",
+                Place::Field { .. } => {
+                    "all lines without a valid time get the last plausible one, and the header time-inherited"
+                }
                 Place::InText { .. } => "such lines get the time of the line before",
             };
             (self.counts.before == 1, effect)

@@ -9,6 +9,8 @@ use crate::terminal::status::Status;
 const SECOND: i64 = 1_000_000_000;
 /// Nanoseconds by which lost lines may be older or newer than their mark says.
 const MARGIN: i64 = 3_600 * SECOND;
+/// Nanoseconds for which a logger may hold a line back.
+const LAG: i64 = 300 * SECOND;
 
 /// A loss, as the headers of the record after it describe it.
 pub(crate) struct Loss<'a> {
@@ -27,7 +29,7 @@ impl<'a> Loss<'a> {
             record.headers().get(LOST_SINCE).and_then(|time| std::str::from_utf8(time).ok()?.parse().ok());
         // It is the time of a file, and says nothing about a log that was copied or is written late.
         let is_live =
-            |since: &Timestamp| record.event_time().is_none_or(|time| time >= since.plus_nanos(-2 * SECOND));
+            |since: &Timestamp| record.event_time().is_none_or(|time| time >= since.plus_nanos(-LAG));
         Some(Loss { record, file, since: since.and_then(time::from_jiff).filter(is_live) })
     }
 
@@ -61,7 +63,7 @@ impl<'a> Loss<'a> {
             "loss",
             format_args!(
                 "{channel}: its sender has warned that lines of {} may be missing before offset {} (written {since}before {}). \
-                 This warning stays if they are added later",
+                 A file was deleted or changed, or a line was too long; this warning stays if they are added later",
                 String::from_utf8_lossy(file),
                 record.offset,
                 in_seconds(until.plus_nanos(SECOND))

@@ -631,3 +631,16 @@ fn wait_for_list(dir: &TestDir, text: &str) {
         fs::read_dir(dir.path("data/followed")).unwrap().flatten().any(has_text).then_some(())
     });
 }
+
+#[test]
+fn a_skipped_last_line_is_not_taken_for_an_edit() {
+    let dir = TestDir::new();
+    append(&dir, "a.log", b"1\n");
+    let mut sender = dir.spawn("send x --follow a.log --skip-invalid --acks --listen none");
+    sender.wait_for_stdout(2);
+    append(&dir, "a.log", &[vec![b'x'; 17_000_000], vec![b'\n']].concat());
+    sender.wait_for_line("skipped");
+    stop(sender);
+    let said = dir.run("send x --resume a.log --skip-invalid --listen none").success().stderr;
+    assert!(!said.contains("has not grown"), "{said}");
+}

@@ -177,6 +177,18 @@ fn the_current_value_by_event_time_is_not_one_that_was_sent_late() {
 }
 
 #[test]
+fn a_search_by_event_time_names_new_records_that_have_inherited_an_old_time() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send s --event-time ts --allow-bad-time", b"{\"ts\":1600000000}\n{\"ts\":\"?\"}\n")
+        .success();
+    let said = |since: &str| {
+        dir.run(&format!("recv s --since {since} --by event-time --no-follow")).success().stderr
+    };
+    assert!(said("1h").contains("the first at offset 1"), "{}", said("1h"));
+    assert!(!said("2020-01-01").contains("time-inherited"));
+}
+
+#[test]
 fn each_key_says_when_it_leaves_out_records_without_a_key() {
     let dir = TestDir::new();
     let said = |lines: &[u8]| {

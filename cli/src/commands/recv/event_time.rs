@@ -8,6 +8,7 @@ use netchan::{Filter, Node, Received, Start, Timestamp};
 use super::source::is_future;
 use crate::args::time::{self, When};
 use crate::args::{self, By, From};
+use crate::input::TIME_INHERITED;
 use crate::terminal::status::Status;
 
 /// The same command without `--by event-time`, unless that is for `--current`.
@@ -82,6 +83,15 @@ pub(super) async fn selects_others(node: &Node, args: &args::Recv) -> Option<boo
 pub(super) async fn first_without(node: &Node, args: &args::Recv) -> Option<Received> {
     let receiver =
         node.receiver_of(&args.target).from(Start::Earliest).filter(args.without_event_time.as_ref()?);
+    receiver.follow(false).open().await.ok()?.recv().await.ok()?
+}
+
+/// The first record that was sent since the start of a search by event time, but has inherited an earlier time.
+pub(super) async fn first_inherited(node: &Node, args: &args::Recv) -> Option<Received> {
+    let since = args.wanted_from.filter(|_| args.without_event_time.is_some())?;
+    let until = args.events_until.map(|until| format!(" and time < {until}")).unwrap_or_default();
+    let filter = format!("header.{TIME_INHERITED} exists and header.event-time < {since}{until}");
+    let receiver = node.receiver_of(&args.target).from(Start::Time(since)).filter(filter);
     receiver.follow(false).open().await.ok()?.recv().await.ok()?
 }
 

@@ -230,6 +230,17 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
             record.offset
         ));
     }
+    if args.via.is_none()
+        && !status.is_quiet()
+        && let Ok(Some(Received { channel, record })) =
+            timeout(ANSWER_TIME, event_time::first_inherited(node, args)).await
+    {
+        status.tell(format_args!(
+            "{channel} has records that were sent in this time without a valid event time, the first at offset {}: they have that of an earlier line, and are left out. \
+             --filter 'header.time-inherited exists' finds them, without --by",
+            record.offset
+        ));
+    }
     let is_bound = |term: &Term| term.field == Field::Time && term.test.bound().is_some();
     let has_range =
         is_empty && !args.current && args.filter.iter().flat_map(Filter::terms).any(|term| is_bound(&term));

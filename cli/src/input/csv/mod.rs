@@ -11,6 +11,8 @@ use self::header::{Columns, has_digits_as, is_remark, is_value};
 use super::encoding::{after_nuls, not_utf8, trim};
 use crate::terminal::units::counted;
 
+/// Characters of a row that a warning shows.
+const MAX_SHOWN: usize = 80;
 /// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
 const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -282,7 +284,11 @@ impl Table {
                 "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
             );
         } else if columns.may_be_footer(&fields, self.numbered > 1) {
-            self.warning = Some("it is sent as a row, though it may be a footer or a line of totals".into());
+            let start: String = String::from_utf8_lossy(row).trim().chars().take(MAX_SHOWN).collect();
+            self.warning = Some(
+                format!("it is sent as a row, though it may be a footer or a line of totals: {start:?}")
+                    .into(),
+            );
         } else if is_after_gap && !fields.iter().any(has_digit) {
             self.warning = Some(
                 "it follows an empty row and looks like the header of another table, but it and the rows after it are sent with the names above".into(),

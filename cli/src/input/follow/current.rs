@@ -390,6 +390,10 @@ impl Current {
                     }
                     self.advance(&[], len.min(left), 1)?;
                     out(Step::TooLong(error))?;
+                    if self.is_log && self.offset == version.len {
+                        // No later place may follow, and an earlier time would look like an edit.
+                        self.modified = version.modified;
+                    }
                     if !options.seals {
                         // So that the next run does not come across it again.
                         self.hand_over_place(self.next_place(), options, out)?;
