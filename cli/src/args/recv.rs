@@ -146,7 +146,7 @@ pub(crate) struct Recv {
     /// Start with the newest record of each channel, if --filter matches it
     ///
     /// It is the current value of a sensor. With --no-follow, `--filter 'json.celsius > 30'` gives the sensors that are too hot now, and
-    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels that the filter may misjudge, for want of a record, a field or a fitting time, are named on stderr, with --filter even under --quiet. If one has no record, or the filter can compare no value, as with a misspelt field, such a check exits with 3; so does --no-follow for a single channel without a record. --last 1 would go back to the last record that matches.
+    /// `--filter 'time < 10m ago'` those that have sent nothing for 10 minutes: run that at intervals. Channels that the filter may misjudge, for want of a record, a field or a fitting time, are named on stderr, with --filter even under --quiet. If one has no record, or the filter selects nothing and can compare no value, as with a misspelt field, such a check exits with 3; so does --no-follow for a single channel without a record. --last 1 would go back to the last record that matches.
     #[arg(long, conflicts_with_all = ["from", "since", "last", "until", "each"])]
     pub(crate) current: bool,
     /// With --current: the newest record of each key, for several sensors in one channel

@@ -683,6 +683,26 @@ fn the_options_of_a_deleted_channel_are_not_asked_for() {
 }
 
 #[test]
+fn of_two_backups_of_one_lost_file_each_line_is_added_once() {
+    let send = "$NC send x a.log* --resume";
+    for (first, second) in [(3, 6), (3000, 6000), (6000, 3000)] {
+        for (name, time) in [("90", "now"), ("91", "now"), ("91", "@1000"), ("91.gz", "1 hour")] {
+            let dir = TestDir::new();
+            let pack = if name.ends_with("gz") { "gzip" } else { "cat" };
+            run(&dir, &format!("echo 0 >a.log; {send}; seq {first} >a.log.90; {send}; rm a.log.90"));
+            run(
+                &dir,
+                &format!(
+                    "seq {second} | {pack} >a.log.{name}; touch -d '{time}' a.log.{name}; {send}; {send}"
+                ),
+            );
+            let all: Vec<String> = (0..=first.max(second)).map(|line| line.to_string()).collect();
+            assert!(received(&dir) == all.join(" "), "{first} {second} {name} {time}");
+        }
+    }
+}
+
+#[test]
 fn a_file_with_the_number_zero_that_no_rotation_renames_disturbs_no_order() {
     let rotate = "for n in 7 6 5 4 3 2 1; do if [ -e a.log.$n ]; then mv a.log.$n a.log.$((n + 1)); fi; done; mv a.log a.log.1";
     let send = "$NC send x a.log --resume";

@@ -53,29 +53,42 @@ impl SentLog {
     pub(crate) fn has_added(&self, content: &Content) -> bool {
         let has_time =
             |sent: &SentFile| content.version().is_ok_and(|now| sent.place.has_exact_time(now.modified));
-        self.added(content).iter().any(|sent| sent.place.file.is_surely_of(content) || has_time(sent))
+        self.added().any(|sent| {
+            sent.is_start_of(content) && (sent.place.file.is_surely_of(content) || has_time(&sent))
+        })
     }
 
-    /// The same for its lines, when they had another time. With the same time, the run that has added them goes on.
+    /// The same for all its lines, when they had another time or were in a longer file. Otherwise the run that has added them goes on.
     fn was_added_before(&self, file: &Path) -> bool {
+        let Ok(content) = Content::open(file, true) else { return false };
         let second = |time: i64| time.div_euclid(SECOND);
         let has_other_time =
             |sent: &SentFile| rotation::modified(file).map(second) != Some(second(sent.place.modified));
-        Content::open(file, true).is_ok_and(|content| self.added(&content).iter().any(has_other_time))
+        self.added().any(|sent| match sent.is_start_of(&content) {
+            true => has_other_time(&sent) && !content.has(b"\n", sent.place.offset).unwrap_or(true),
+            false => sent.has_head_of(&content) && content.len().is_ok_and(|len| len < sent.place.offset),
+        })
     }
 
-    /// The rotations with which `content` begins, and which were sent on their own.
-    fn added(&self, content: &Content) -> Vec<SentFile> {
-        let log = Log::alone(self.path.clone());
+    /// The rotations that were sent on their own.
+    fn added(&self) -> impl Iterator<Item = SentFile> {
         let lists = self.others().into_iter();
-        lists
-            .filter(|list| {
-                !list.is_once()
-                    && rotation::is_rotated(&list.path, &log.path)
-                    && log.has_usual_name(&list.path)
-            })
-            .filter_map(|mut list| list.files.pop().filter(|sent| sent.is_start_of(content)))
-            .collect()
+        lists.filter(|list| list.is_added_to(&self.path)).filter_map(|mut list| list.files.pop())
+    }
+
+    /// Returns whether it is the list of a rotation of `log` that `--resume` has sent on its own.
+    fn is_added_to(&self, log: &Path) -> bool {
+        !self.is_once()
+            && rotation::is_rotated(&self.path, log)
+            && Log::alone(log.to_owned()).has_usual_name(&self.path)
+    }
+
+    /// Returns whether it is such a list, and its file was an early backup of `file`, which begins with the `sent` lines. Short rotations
+    /// that are there side by side may only begin alike.
+    pub(super) fn is_early_backup_of(&self, file: &Path, content: &Content, sent: &SentFile) -> bool {
+        Log::of_rotated(file).is_some_and(|log| self.is_added_to(&log))
+            && (sent.place.offset >= WINDOW as u64 || !self.path.exists())
+            && content.len().is_ok_and(|len| len > sent.place.offset)
     }
 
     /// Returns whether `file` is older than the last place, and has surely not been sent as a part of the log.
@@ -86,15 +99,11 @@ impl SentLog {
     /// Returns whether `file` has surely not been sent as a part of the log so far.
     pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
         let Ok(content) = Content::open(file, true) else { return false };
-        // It may be a copy of the first lines alone.
-        let has_head_of = |sent: &SentFile| {
-            sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
-        };
         self.is_whole()
             && content.len().is_ok_and(|len| len > 0)
             && packed::advice(&content, file, false).is_none()
             && !self.files.is_empty()
-            && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
+            && !self.files.iter().any(|sent| sent.has_head_of(&content) || sent.is_start_of(&content))
             && !rotation::rotated(&self.path, &[])
                 .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
     }
@@ -120,5 +129,12 @@ impl SentLog {
             let mut before = series.files.iter().take_while(|file| file.id != holder);
             series.tells_what_follows(Some(holder)) && before.any(|file| file.id == content.id)
         })
+    }
+}
+
+impl SentFile {
+    /// Returns whether `content` may be a copy of its first lines alone.
+    fn has_head_of(&self, content: &Content) -> bool {
+        self.place.head.0 >= WINDOW as u64 && begins_with(content, self.place.head).unwrap_or(false)
     }
 }

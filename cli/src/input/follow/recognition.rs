@@ -122,7 +122,7 @@ impl SentLog {
         let is_named =
             is_rotated || is_of_same_log || rotation::unpacked(file).is_some_and(|plain| plain == log);
         let is_it = |(_, sent): &(usize, &SentFile)| {
-            let has_moved = self.has_moved(sent, &content);
+            let has_moved = self.has_moved(sent, &content) || self.is_early_backup_of(file, &content, sent);
             split.is_none_or(|split| sent.place.split == Hash::of_split(split))
                 && (has_moved || is_named && sent.place.may_have_time(modified))
                 && sent.is_start_of(&content)
