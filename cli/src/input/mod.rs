@@ -62,6 +62,8 @@ pub(crate) enum Step {
     TooLong(InputError),
     /// The next file may not be the one that came after the last.
     Gap,
+    /// This file is left out until it changes, and why. A warning has said so.
+    Unreadable(String, String),
     /// Tell that some records cannot be sent any more.
     Lost(String),
 }

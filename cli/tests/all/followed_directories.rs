@@ -836,3 +836,22 @@ fn a_temporary_file_that_its_writer_has_left_is_named() {
     shell(&dir, "echo 1 >logs/a.csv.part; touch -d @1000 logs/a.csv.part").success();
     follow(&dir, "logs").wait_for_line("a.csv.part is not followed");
 }
+
+#[test]
+fn a_followed_export_that_turns_into_utf_16_holds_up_no_other() {
+    for write in ["cat >logs/a.csv", "cat >new; mv new logs/a.csv"] {
+        let dir = with_directory();
+        append(&dir, "a.csv", "id\n1\n");
+        let mut sender = follow(&dir, "logs --csv --key-field id --mark-invalid");
+        let keys = |count: usize| {
+            dir.run(&format!("recv x --from earliest --count {count} -f %k,")).success().lines().concat()
+        };
+        assert_eq!(keys(1), "1,");
+        shell(&dir, &format!("printf '\\377\\376i\\0d\\0\\n\\0' | {write}")).success();
+        sender.wait_for_line("is UTF-16");
+        append(&dir, "b.csv", "id\n2\n");
+        assert_eq!(keys(3), "1,,2,", "{write}");
+        shell(&dir, &format!("printf 'id\\n3\\n' | {write}")).success();
+        assert_eq!(keys(4), "1,,2,3,", "{write}");
+    }
+}

@@ -199,7 +199,7 @@ impl<'a> Report<'a> {
                 Outcome::Taken(id, Change::Superseded) => {
                     self.outdated += 1;
                     status.tell_often("outdated", format_args!(
-                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. To change it back, {}put it into a file with a new name",
+                        "{}: row {id} stays as it is, since the file was sent again, and this version was corrected before. If it is valid and meant, {}put it into a file with a new name",
                         place(),
                         if may_repeat(record) { "append the row, or " } else { "" }
                     ));

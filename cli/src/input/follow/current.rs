@@ -311,6 +311,15 @@ impl Current {
         }
         // A line that the file may still lose is not sent: the next run would look for it there, and take the lines after it for others.
         let version = self.content.sync()?;
+        // One file is not to hold up the others of its directory.
+        if let Some(why) = self.refusal(options)?.filter(|_| options.scans) {
+            let path = self.path.display().to_string();
+            options
+                .status
+                .warn_often("unreadable", format_args!("{path} is left out until it changes: it {why}"));
+            self.see(version);
+            return out(Step::Unreadable(path, format!("it {why}")));
+        }
         if options.split.is_lines() {
             self.pass_hole(options)?;
         }
@@ -562,6 +571,14 @@ impl Current {
             self.path.display()
         ));
         self.advance(&[], hole, 0).map_err(Into::into)
+    }
+
+    /// Why no field can be read in a file of which nothing was sent.
+    fn refusal(&self, options: &Options) -> io::Result<Option<String>> {
+        if self.offset > 0 || !options.split.is_text() || !options.needs_utf8 {
+            return Ok(None);
+        }
+        Ok(Kind::of(&self.content.bytes(0, 8)?).map(|kind| kind.advice().to_string()))
     }
 
     /// Fields can be read in UTF-8 only, since places count bytes of the file.

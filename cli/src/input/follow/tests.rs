@@ -122,7 +122,9 @@ impl Run {
                 }
                 Step::Lost(text) => lost.push(text),
                 Step::File { .. } | Step::ChunkStart(_) | Step::CaughtUp | Step::Gap => {}
-                Step::Excess(_) | Step::TooLong(_) | Step::End(_) => panic!("{step:?}"),
+                Step::Excess(_) | Step::TooLong(_) | Step::End(_) | Step::Unreadable(..) => {
+                    panic!("{step:?}")
+                }
             }
             Ok(())
         });

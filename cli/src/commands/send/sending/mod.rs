@@ -367,6 +367,9 @@ impl Sending {
                     }
                 }
                 Step::Gap => self.files.add_gap(at),
+                Step::Unreadable(file, why) => {
+                    self.mark_file(Some(at), &file, &format!("{file} is not sent: {why}")).await?
+                }
                 Step::Lost(text) => {
                     self.has_lost = true;
                     self.sources[at].loss.begin();
