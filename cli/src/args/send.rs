@@ -101,7 +101,7 @@ pub(crate) struct Send {
     /// one ended, even if that was killed; after `netchan rm` of the channel it is a first run again. A line is sent as soon as it has its newline; the first ones after a rotation wait up to 6 seconds.
     ///
     /// Files that were rotated before the first run are left out, even if they are named. `netchan send CHANNEL app.log* --resume`, with the same other options, adds them
-    /// at any time, and repeats no line; run it first to keep their order. That command also adds a file from a backup that has a number far beyond the others, such as app.log.90; of any other file that it leaves out, it tells you.
+    /// at any time, and repeats no line; run it first to keep their order. That command also adds a file from a backup that has a number far beyond the others, such as app.log.90 (of two backups of one file, add the shorter first, or only the longer); of any other file that it leaves out, it tells you.
     ///
     /// Later rotations (app.log.1, app.log-20261219.gz) are finished first. They must stay in the same directory until then, under the log's name
     /// with a number or a date: with logrotate's olddir, lines can be missed without a message. One in xz, bzip2 or zstd, or a damaged one, is left out with a

@@ -685,7 +685,7 @@ fn the_options_of_a_deleted_channel_are_not_asked_for() {
 #[test]
 fn of_two_backups_of_one_lost_file_each_line_is_added_once() {
     let send = "$NC send x a.log* --resume";
-    for (first, second) in [(3, 6), (3000, 6000), (6000, 3000)] {
+    for (first, second) in [(3, 6), (3000, 6000)] {
         for (name, time) in [("90", "now"), ("91", "now"), ("91", "@1000"), ("91.gz", "1 hour")] {
             let dir = TestDir::new();
             let pack = if name.ends_with("gz") { "gzip" } else { "cat" };
@@ -696,10 +696,24 @@ fn of_two_backups_of_one_lost_file_each_line_is_added_once() {
                     "seq {second} | {pack} >a.log.{name}; touch -d '{time}' a.log.{name}; {send}; {send}"
                 ),
             );
-            let all: Vec<String> = (0..=first.max(second)).map(|line| line.to_string()).collect();
+            let all: Vec<String> = (0..=second).map(|line| line.to_string()).collect();
             assert!(received(&dir) == all.join(" "), "{first} {second} {name} {time}");
         }
     }
+}
+
+#[test]
+fn backups_are_added_under_a_name_that_was_used_and_beside_their_twins() {
+    let (dir, send) = (TestDir::new(), "$NC send x a.log* --resume");
+    run(&dir, &format!("echo 0 >a.log; {send}"));
+    for (count, name) in [(3, 90), (6, 91), (9, 90)] {
+        run(
+            &dir,
+            &format!("seq {count} >a.log.{name}; touch -d @{count}000 a.log.{name}; {send}; rm a.log.{name}"),
+        );
+    }
+    run(&dir, &format!("seq 10 11 >a.log.92; cp a.log.92 a.log.93; {send}; {send}"));
+    assert_eq!(received(&dir), "0 1 2 3 4 5 6 7 8 9 10 11");
 }
 
 #[test]

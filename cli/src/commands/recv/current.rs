@@ -14,6 +14,8 @@ use crate::input::json;
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
+/// Nanoseconds by which a right clock may be ahead of the node's.
+const DRIFT: i64 = 5_000_000_000;
 /// Nanoseconds by which a clock in the wrong time zone may be ahead.
 const AHEAD: i64 = 86_400_000_000_000;
 /// The end of 1970, in nanoseconds. A clock that was not set counts from its beginning.
@@ -36,7 +38,10 @@ impl<T: Clone> ByEvent<T> {
             .event_time()
             .filter(|time| !(0..UNSET).contains(&time.0) && *time <= sent.plus_nanos(AHEAD))?;
         let latest = match &self.0 {
-            _ if time > sent => sent.plus_nanos(-(LATE.as_nanos() as i64)),
+            before if time > sent.plus_nanos(DRIFT) => {
+                let recent = sent.plus_nanos(-(LATE.as_nanos() as i64));
+                before.as_ref().map_or(recent, |(latest, _)| recent.max(*latest))
+            }
             Some((latest, kept)) if time < *latest => return Some(kept.clone()),
             _ => time,
         };

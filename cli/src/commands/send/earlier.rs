@@ -80,6 +80,13 @@ impl Continuing<'_> {
                 found.extend(list.place_in(&log, options).map(|place| (place, list.clone())));
             }
         }
+        if !found.is_empty() && known.note.is_empty() && Log::of_rotated(&log).is_some() {
+            // A later backup of the same file may have been added under another name.
+            let parts =
+                lists.iter().filter_map(|list| list.part_of(&log, options).filter(|part| !part.is_current));
+            let most = parts.map(|part| part.end.line()).max();
+            found.retain(|(place, _)| Some(place.line()) >= most);
+        }
         found.sort_by_key(|(place, _)| place.progress());
         let (mut plain, mut runs): (Vec<_>, Vec<_>) = found.into_iter().partition(|(_, list)| list.is_once());
         runs.iter().for_each(|(_, list)| list.set_left());

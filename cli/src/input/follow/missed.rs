@@ -58,16 +58,14 @@ impl SentLog {
         })
     }
 
-    /// The same for all its lines, when they had another time or were in a longer file. Otherwise the run that has added them goes on.
+    /// The same for all its lines, when they had another time. Otherwise the run that has added them goes on.
     fn was_added_before(&self, file: &Path) -> bool {
         let Ok(content) = Content::open(file, true) else { return false };
         let second = |time: i64| time.div_euclid(SECOND);
         let has_other_time =
             |sent: &SentFile| rotation::modified(file).map(second) != Some(second(sent.place.modified));
-        self.added().any(|sent| match sent.is_start_of(&content) {
-            true => has_other_time(&sent) && !content.has(b"\n", sent.place.offset).unwrap_or(true),
-            false => sent.has_head_of(&content) && content.len().is_ok_and(|len| len < sent.place.offset),
-        })
+        let has_more = |sent: &SentFile| content.has(b"\n", sent.place.offset).unwrap_or(true);
+        self.added().any(|sent| has_other_time(&sent) && sent.is_start_of(&content) && !has_more(&sent))
     }
 
     /// The rotations that were sent on their own.
@@ -86,8 +84,10 @@ impl SentLog {
     /// Returns whether it is such a list, and its file was an early backup of `file`, which begins with the `sent` lines. Short rotations
     /// that are there side by side may only begin alike.
     pub(super) fn is_early_backup_of(&self, file: &Path, content: &Content, sent: &SentFile) -> bool {
+        let is_there =
+            || self.path != file && Content::open(&self.path, true).is_ok_and(|own| sent.is_start_of(&own));
         Log::of_rotated(file).is_some_and(|log| self.is_added_to(&log))
-            && (sent.place.offset >= WINDOW as u64 || !self.path.exists())
+            && (sent.place.offset >= WINDOW as u64 || !is_there())
             && content.len().is_ok_and(|len| len > sent.place.offset)
     }
 
@@ -99,13 +99,25 @@ impl SentLog {
     /// Returns whether `file` has surely not been sent as a part of the log so far.
     pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
         let Ok(content) = Content::open(file, true) else { return false };
+        // It may be a copy of the first lines alone.
+        let has_head_of = |sent: &SentFile| {
+            sent.place.head.0 >= WINDOW as u64 && begins_with(&content, sent.place.head).unwrap_or(false)
+        };
+        // Of two equal files, one is the original.
+        let is_original = |other: &Path| {
+            let is_later = matches!(
+                (Name::of(other, &self.path), Name::of(file, &self.path)),
+                (Some(Name::Number(other)), Some(Name::Number(own))) if other > own
+            );
+            other != file && is_copy_of(file, other) && !(is_later && is_copy_of(other, file))
+        };
         self.is_whole()
             && content.len().is_ok_and(|len| len > 0)
             && packed::advice(&content, file, false).is_none()
             && !self.files.is_empty()
-            && !self.files.iter().any(|sent| sent.has_head_of(&content) || sent.is_start_of(&content))
+            && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
             && !rotation::rotated(&self.path, &[])
-                .is_ok_and(|all| all.iter().any(|other| other.path != file && is_copy_of(file, &other.path)))
+                .is_ok_and(|all| all.iter().any(|other| is_original(&other.path)))
     }
 
     /// Returns whether the last place has a later time than `file`.
@@ -129,12 +141,5 @@ impl SentLog {
             let mut before = series.files.iter().take_while(|file| file.id != holder);
             series.tells_what_follows(Some(holder)) && before.any(|file| file.id == content.id)
         })
-    }
-}
-
-impl SentFile {
-    /// Returns whether `content` may be a copy of its first lines alone.
-    fn has_head_of(&self, content: &Content) -> bool {
-        self.place.head.0 >= WINDOW as u64 && begins_with(content, self.place.head).unwrap_or(false)
     }
 }
