@@ -832,3 +832,15 @@ fn a_line_after_nul_bytes_can_be_read_in_the_rejects_until_it_is_sent_again() {
     send(&dir, "orders", &[r#"{"id":7}"#]);
     assert_eq!((rejects().len(), states(&dir)), (0, "1 7".into()));
 }
+
+#[test]
+fn an_export_that_has_lost_a_column_is_named() {
+    let dir = TestDir::new();
+    database(&dir).execute("CREATE TABLE orders (id TEXT PRIMARY KEY, amount REAL, note TEXT)", []).unwrap();
+    send(&dir, "orders -H file=a.csv", &[r#"{"id":1,"amount":2}"#]);
+    send(&dir, "orders -H file=b.jsonl", &[r#"{"id":2}"#]);
+    send(&dir, "orders -H file=c.csv", &[r#"{"id":3}"#, r#"{"id":4}"#]);
+    let said = dir.run(LOAD).success().stderr;
+    let named: Vec<_> = said.lines().filter(|line| line.contains("lacks columns")).collect();
+    assert!(matches!(named[..], [line] if line.contains("c.csv") && line.ends_with(": amount")), "{said}");
+}

@@ -35,6 +35,9 @@ pub(super) struct Report<'a> {
     /// No record without an event time was named yet, though versions go by that.
     expects_times: bool,
     backlog: Backlog,
+    /// Columns that an export has had a field for, and the last export that was named for lacking one.
+    exported: BTreeSet<String>,
+    lacking: Option<String>,
 }
 
 impl<'a> Report<'a> {
@@ -52,6 +55,8 @@ impl<'a> Report<'a> {
             is_first: false,
             expects_times: table.by == By::EventTime,
             backlog: Backlog::default(),
+            exported: BTreeSet::new(),
+            lacking: None,
         }
     }
 
@@ -65,9 +70,10 @@ impl<'a> Report<'a> {
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
             self.status.tell(format_args!(
-                "{}: reading from the first record, since the options have changed (all those of the last run: `{}`); the rows of earlier runs stay",
+                "{}: reading from the first record, since the options have changed from `{}` to `{}`; the rows of earlier runs stay",
                 self.target,
-                saved.other_options.last().map_or("", String::as_str)
+                saved.other_options.last().map_or("", String::as_str),
+ self.table.source.options
             ));
         }
     }
@@ -104,11 +110,29 @@ impl<'a> Report<'a> {
         );
     }
 
+    /// Warns if an export lacks a field for one of the `columns`, and an earlier one had that.
+    fn export(&mut self, file: String, columns: Vec<(String, bool)>) {
+        let is_lost = |(name, has_field): &&(String, bool)| !has_field && self.exported.contains(name);
+        let lost: Vec<&str> = columns.iter().filter(is_lost).map(|(name, _)| name.as_str()).collect();
+        if !lost.is_empty() && self.lacking.as_ref() != Some(&file) {
+            self.status.warn_often(
+                "lacking",
+                format_args!(
+                    "{file} lacks columns that an earlier export had, so that its rows do not fill them: {}",
+                    lost.join(", ")
+                ),
+            );
+            self.lacking = Some(file);
+        }
+        self.exported.extend(columns.into_iter().filter(|(_, has_field)| *has_field).map(|(name, _)| name));
+    }
+
     pub(super) fn loaded(
         &mut self,
         records: &[Received],
-        Loaded { outcomes, left_out, unfilled, doubts }: Loaded,
+        Loaded { outcomes, left_out, unfilled, exports, doubts }: Loaded,
     ) {
+        exports.into_iter().for_each(|(file, columns)| self.export(file, columns));
         let (status, table) = (self.status, &self.table.name);
         if self.backlog.is_notice_due(records.len(), Instant::now())
             && let Some(Received { channel, record }) = records.last()

@@ -70,6 +70,8 @@ pub(crate) struct Loaded {
     pub(crate) left_out: BTreeSet<String>,
     /// Names of columns that no record has a field for, if there was a record with an ID.
     pub(crate) unfilled: Option<Vec<String>>,
+    /// For each export, the columns that are to be filled, and whether its first record has a field for them.
+    pub(crate) exports: Vec<(String, Vec<(String, bool)>)>,
     /// How a number was read that may be another one, by the index of its record.
     pub(crate) doubts: BTreeMap<usize, String>,
 }

@@ -237,10 +237,11 @@ fn parts(json: &str) -> Option<Fields> {
     serde_json::from_str(json).or_else(|_| serde_json::from_str(json).map(numbered)).ok()
 }
 
-/// Returns whether a text is what exports have in place of an ID: `N/A`, or `4.00638E+12` as spreadsheets round long numbers.
+/// Returns whether a text is what exports have in place of an ID: `N/A`, `#REF!`, `\N`, or `4.00638E+12` as spreadsheets round long numbers.
 fn is_no_id(id: &str) -> bool {
-    static NO_ID: LazyLock<Option<Regex>> =
-        LazyLock::new(|| Regex::new(r"(?i)^(null|#?n/a|undefined|[0-9]([.,][0-9]+)?e\+[0-9]+)$").ok());
+    static NO_ID: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"(?i)^(null|#?n/a|undefined|#(ref|value|num|null|div/0)!|#name\?|(?-i:\\N|None|NaN|nan)|-|[0-9]([.,][0-9]+)?e\+[0-9]+)$").ok()
+    });
     NO_ID.as_ref().is_some_and(|no_id| no_id.is_match(id))
 }
 
@@ -287,6 +288,7 @@ mod tests {
         for (line, path, expected) in [
             (r#"{"id":" a'b "}"#, "id", "a'b"),
             (r#"{"id":"60.0"}"#, "id", "60"),
+            (r#"{"id":"Nan"}"#, "id", "Nan"),
             (r#"{"id":"\\ud83d\ud83d\ude00\ud83d"}"#, "id", "\\ud83d😀\u{fffd}"),
             (r#"{"ID":0,"id":1.10}"#, "id", "1.10"),
             (r#"{"Id":20261226120000000001}"#, "id", "20261226120000000001"),
@@ -301,6 +303,9 @@ mod tests {
             (r#"{"id":[1]}"#, "neither"),
             (r#"{"id":7,"id":8}"#, "twice"),
             (r#"{"id":"N/A"}"#, "placeholder"),
+            (r##"{"id":"#REF!"}"##, "placeholder"),
+            (r#"{"id":"\\N"}"#, "placeholder"),
+            (r#"{"id":"None"}"#, "placeholder"),
             (r#"{"id":"4,00638E+12"}"#, "rounded"),
             (r#"{"id":1}{"id":2}"#, "not JSON"),
             ("[1]", "not an object"),

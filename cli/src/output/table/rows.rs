@@ -1,5 +1,7 @@
 //! Makes a row or a reject of each record, within a transaction.
 
+use std::path::Path;
+
 use anyhow::{Result, ensure};
 use netchan::{Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode};
@@ -9,9 +11,10 @@ use super::held::Held;
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
 use super::versions::{Change, Version, Versions};
-use super::{Loaded, header, may_repeat};
+use super::{Loaded, file_of, header, may_repeat};
 use crate::args::field_path::FieldPath;
 use crate::input::INVALID;
+use crate::input::follow::has_table_name;
 
 /// What has become of a record.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +81,18 @@ impl Rows<'_> {
                     .unfilled
                     .get_or_insert_with(|| self.columns.to_fill())
                     .retain(|name| row.field(name).is_none());
+                let is_new_export = |file: &String| {
+                    has_table_name(Path::new(file))
+                        && loaded.exports.last().is_none_or(|(last, _)| last != file)
+                };
+                if let Some(file) = file_of(&received.record).filter(is_new_export) {
+                    let columns = self
+                        .columns
+                        .to_fill()
+                        .into_iter()
+                        .map(|name| (name.clone(), row.field(&name).is_some()));
+                    loaded.exports.push((file, columns.collect()));
+                }
                 loaded.doubts.extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), doubt)));
                 let version = Version::new(received, position, &row);
                 self.write(
