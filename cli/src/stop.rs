@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use crate::exit::Exit;
 
 /// How long a clean stop may take, for instance while the output blocks.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A signal that follows the first one so soon is the same request: `timeout` sends it to the process, and then to its group.
 const ECHO_TIME: Duration = Duration::from_millis(20);
 

@@ -166,7 +166,7 @@ pub(crate) struct Recv {
     /// With `--by event-time`, the node scans the whole channel (or from --from on) and sends only the records in your time range. With a future
     /// --until, recv runs until then; with a past one, it scans to the current end and prints the events before that time.
     /// --last then counts the selected records in the order in which they were sent. With --current, all stored records are read to find the latest
-    /// event. The last record is current all the same if it has no event time, or a wrong one: in 1970, or over 5 seconds after its sending. If it is not current, a warning says so. Without --no-follow, all later records follow it, whatever their event times. `--by event-time` cannot be combined with --merge, --position or --cursor.
+    /// event. The last record is current all the same if it has no event time of its own, or a wrong one: in 1970, or over 5 seconds after its sending. If it is not current, a warning says so. Without --no-follow, all later records follow it, whatever their event times. `--by event-time` cannot be combined with --merge, --position or --cursor.
     #[arg(long, value_name = "CLOCK", value_enum, hide_short_help = true)]
     pub(crate) by: Option<By>,
     /// The earliest time that --since or --until select, by whichever clock.

@@ -26,7 +26,7 @@ use crate::limits::with_own_descriptors;
 use crate::output::batch::{Batch, Entry};
 use crate::output::closed::{OutputClosed, has_no_reader};
 use crate::output::encoder::Encoder;
-use crate::stop::Stop;
+use crate::stop::{STOP_TIMEOUT, Stop};
 use crate::terminal::status::Status;
 
 /// The first delay before a failed command is run again, and the longest.
@@ -34,6 +34,8 @@ const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_
 
 /// A command that runs this long may hang.
 const SLOW: Duration = Duration::from_secs(30);
+/// The same after a stop was asked for.
+const SLOW_AT_STOP: Duration = Duration::from_secs(3);
 
 /// Looks at the output without blocking.
 const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -104,6 +106,7 @@ impl Exec {
         let ended = tokio::select! {
             ended = self.run(batch) => ended.context("the command of --exec cannot be run")?,
             never = mention_slow(status) => match never {},
+            never = mention_at_stop(stop, status) => match never {},
         };
         if ended.is_success() {
             return Ok(Outcome::Done);
@@ -159,6 +162,17 @@ async fn mention_slow(status: Status) -> Infallible {
         ));
         after *= 2;
     }
+}
+
+/// Warns if the command still runs a while after a stop was asked for, since that has a time limit.
+async fn mention_at_stop(stop: &mut Stop, status: Status) -> Infallible {
+    stop.wait().await;
+    sleep_until(Instant::now() + SLOW_AT_STOP).await;
+    status.warn(format_args!(
+        "the command of --exec still runs: unless it ends within {} s of the signal, it is left running, and the next run gets its records again",
+        STOP_TIMEOUT.as_secs()
+    ));
+    std::future::pending().await
 }
 
 /// A shell command with this stdin and these environment variables, of which those without a value are unset.

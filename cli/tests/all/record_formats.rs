@@ -426,3 +426,17 @@ fn fields_of_json_payloads_are_printed_as_csv() {
     assert_eq!(row, [r#""x",0,0{x}"#]);
     dir.run("recv x --format %j").code(2);
 }
+
+#[test]
+fn a_stop_says_that_a_slow_command_may_run_again() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send x", b"1\n").success();
+    std::fs::write(dir.path("slow"), "echo begun >&2; until [ -e end ]; do sleep 0.1; done").unwrap();
+    crate::disks::shell(&dir, "chmod +x slow").success();
+    let mut receiver = dir.spawn("recv x --from earliest --exec ./slow");
+    receiver.wait_for_line("begun");
+    receiver.signal("TERM");
+    receiver.wait_for_line("the next run gets its records again");
+    std::fs::write(dir.path("end"), "").unwrap();
+    receiver.wait();
+}

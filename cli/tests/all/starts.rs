@@ -186,6 +186,9 @@ fn a_search_by_event_time_names_new_records_that_have_inherited_an_old_time() {
     };
     assert!(said("1h").contains("the first at offset 1"), "{}", said("1h"));
     assert!(!said("2020-01-01").contains("time-inherited"));
+    let lines = b"{\"ts\":1700000000}\n{\"ts\":1600000000}\ngarbled\n";
+    dir.run_with_stdin("send s --event-time ts --allow-bad-time", lines).success();
+    assert_eq!(dir.run("recv s --current --by event-time --no-follow").success().lines(), ["garbled"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
 use crate::args::time;
-use crate::input::json;
+use crate::input::{TIME_INHERITED, json};
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
@@ -33,6 +33,9 @@ impl<T: Clone> ByEvent<T> {
     /// Notes the next record, for which `value` stands. Returns the earlier one that stays current, if this one is late. A wrong clock hides neither
     /// its record nor later ones.
     pub(super) fn earlier(&mut self, record: &Record, value: &T) -> Option<T> {
+        if record.headers().get(TIME_INHERITED).is_some() {
+            return None;
+        }
         let sent = record.timestamp;
         let time = record
             .event_time()
