@@ -13,12 +13,19 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use sha2::{Digest, Sha256};
 
-use crate::output::position::Length;
 use crate::terminal::blocking::Blocking;
 use crate::terminal::status::{self, Status};
 
 /// Bytes at each end of an output by which an edit is noticed.
 const CHECKED: u64 = 256;
+
+/// The length of an output file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Length {
+    pub(crate) bytes: u64,
+    /// Of some of these bytes. After an edit, the length would cut a record in two.
+    pub(crate) checksum: Option<u32>,
+}
 
 /// The file of `--output FILE`, or stdout.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::hex::hex;
-use crate::output::file::lock;
+use crate::output::file::{Length, lock};
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -44,14 +44,6 @@ pub(crate) struct Saved {
     pub(crate) files: BTreeMap<ChannelName, FileEnd>,
     /// Nothing was written to the output files after these positions: what is behind these lengths is from others, and stays.
     pub(crate) is_closed: bool,
-}
-
-/// The length of an output file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Length {
-    pub(crate) bytes: u64,
-    /// Of some of these bytes. After an edit, the length would cut a record in two.
-    pub(crate) checksum: Option<u32>,
 }
 
 /// How a channel's own output file ends.

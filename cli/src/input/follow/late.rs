@@ -12,7 +12,7 @@ use super::current::{Current, End};
 use super::past::Mark;
 use super::place::Relation;
 use super::{Out, Tail, packed};
-use crate::input::files;
+use crate::input::content::FileId;
 
 /// How long a rotated file is read on after its last line, unless it is the newest one.
 pub(super) const LATE_TIME: Duration = Duration::from_secs(60);
@@ -60,12 +60,9 @@ impl Tail {
                 continue;
             }
             // It has become a log of its own.
-            if self
-                .options
-                .files
-                .iter()
-                .any(|log| *log != self.path && files::id(log) == Some(file.content.id))
-            {
+            if self.options.files.iter().any(|log| {
+                *log != self.path && log.metadata().is_ok_and(|log| FileId::of(&log) == file.content.id)
+            }) {
                 file.seen = Some(version);
                 continue;
             }

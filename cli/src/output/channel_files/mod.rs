@@ -15,10 +15,10 @@ use netchan_proto::{ChannelName, Position, Record};
 use self::confined_dir::ConfinedDir;
 use crate::output::encoder::Encoder;
 use crate::output::file::{
-    Syncs, append, has_earlier_content, is_cut_off, is_deleted, length_of, lock_output, sync_file_system,
-    truncate_to, with_checksum,
+    Length, Syncs, append, has_earlier_content, is_cut_off, is_deleted, length_of, lock_output,
+    sync_file_system, truncate_to, with_checksum,
 };
-use crate::output::position::{FileEnd, Length, Saved};
+use crate::output::position::{FileEnd, Saved};
 use crate::output::stream::MAX_WRITE;
 use crate::terminal::status::Status;
 
