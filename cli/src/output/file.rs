@@ -3,29 +3,17 @@
 //! Other programs rotate these files. One that was renamed is written on until it is [opened again](OutputFile::reopen), and one
 //! that was deleted is created again.
 
-use std::ffi::OsString;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
-use sha2::{Digest, Sha256};
+use anyhow::{Context, Result, ensure};
 
+use super::length::{Length, length_of, saved_length, truncate_to};
 use crate::terminal::blocking::Blocking;
 use crate::terminal::status::{self, Status};
-
-/// Bytes at each end of an output by which an edit is noticed.
-const CHECKED: u64 = 256;
-
-/// The length of an output file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Length {
-    pub(crate) bytes: u64,
-    /// Of some of these bytes. After an edit, the length would cut a record in two.
-    pub(crate) checksum: Option<u32>,
-}
 
 /// The file of `--output FILE`, or stdout.
 #[derive(Debug)]
@@ -192,7 +180,7 @@ impl OutputFile {
 
     /// The length of `--output FILE`, as it is known; `None` for stdout.
     pub(crate) fn length(&self) -> Option<Length> {
-        self.path.as_ref().map(|path| with_checksum(path, self.length))
+        self.path.is_some().then(|| Length::of(&self.file, self.length))
     }
 }
 
@@ -270,26 +258,11 @@ pub(crate) fn is_cut_off(path: &Path, delimiter: &[u8]) -> bool {
     is_cut_off().unwrap_or(false)
 }
 
-/// The length to save for the output at `path`.
-pub(crate) fn with_checksum(path: &Path, bytes: u64) -> Length {
-    Length { bytes, checksum: checksum_before(path, bytes) }
-}
-
-/// A checksum of the first bytes and the last ones before `end` in the regular file at `path`, if it has them.
-fn checksum_before(path: &Path, end: u64) -> Option<u32> {
-    let (file, len) = (path.is_file().then(|| File::open(path).ok())??, end.min(CHECKED));
-    let (mut hash, mut bytes) = (Sha256::new(), vec![0; usize::try_from(len).ok()?]);
-    for start in [0, end - len] {
-        file.read_exact_at(&mut bytes, start).ok()?;
-        hash.update(&bytes);
-    }
-    hash.finalize().first_chunk().copied().map(u32::from_le_bytes)
-}
-
 /// Opens a file to append, and says whether it was created.
 fn open_to_append(path: &Path) -> Result<(File, bool)> {
     let mut options = OpenOptions::new();
-    options.append(true);
+    // A regular file is read for its checksum, also after a rename. To read a pipe would hide that its reader is gone.
+    options.append(true).read(!path.exists() || path.is_file() && File::open(path).is_ok());
     let opened = match options.open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             options.create(true).open(path).map(|file| (file, true))
@@ -299,110 +272,12 @@ fn open_to_append(path: &Path) -> Result<(File, bool)> {
     opened.with_context(|| format!("the output {} cannot be opened", path.display()))
 }
 
-/// The length that was saved for the output at `path`.
-///
-/// # Errors
-/// There is none: the run before had no `--output`.
-pub(crate) fn saved_length(path: &Path, length: Option<Length>) -> Result<Length> {
-    let Some(length) = length else {
-        bail!(
-            "the position was saved by a run without --output, so that it does not say how much of {} to keep: use a new \
-             position file, and a new output too unless you start after the records that it has",
-            path.display()
-        );
-    };
-    Ok(length)
-}
-
-/// The length of an output file in bytes.
-///
-/// # Errors
-/// Its metadata cannot be read.
-pub(crate) fn length_of(file: &File, path: &Path) -> Result<u64> {
-    let metadata =
-        file.metadata().with_context(|| format!("the output {} cannot be read", path.display()))?;
-    Ok(metadata.len())
-}
-
 /// Whether the file has no name any more, so that nobody would find what is written to it.
 ///
 /// # Errors
 /// Its metadata cannot be read.
 pub(crate) fn is_deleted(file: &File) -> io::Result<bool> {
     Ok(file.metadata()?.nlink() == 0)
-}
-
-/// Truncates an output file to the length that a saved position belongs to, and returns its length. An empty file is a new one,
-/// after a rotation. A longer one stays as it is if nothing was written after that position (`is_closed`), or if it was edited.
-///
-/// # Errors
-/// A part of it is lost, or it cannot be truncated.
-pub(crate) fn truncate_to(
-    file: &File,
-    path: &Path,
-    Length { bytes: expected, checksum }: Length,
-    is_closed: bool,
-    status: Status,
-) -> Result<u64> {
-    let length = length_of(file, path)?;
-    if length == 0 && expected > 0 {
-        if !is_closed {
-            status.warn_often(
-                "rotated",
-                format_args!(
-                    "{} is new or was emptied: it gets the records after the saved position. The last command was killed, so that the old \
-                     one may have some of them too",
-                    path.display()
-                ),
-            );
-        }
-        return Ok(0);
-    }
-    if length < expected {
-        bail!(
-            "{} has {length} bytes, but {expected} were written before the saved position: it is not the output that \
-             was written, or a part of it is lost. Move it away, and a new file gets the records after that position",
-            path.display()
-        );
-    }
-    if length == expected || is_closed {
-        return Ok(length);
-    }
-    if checksum.zip(checksum_before(path, expected)).is_some_and(|(then, now)| then != now) {
-        status.warn(format_args!(
-            "{} was edited, and stays as it is, though the last run was killed: the last records that it has may come twice",
-            path.display()
-        ));
-        return Ok(length);
-    }
-    let kept = keep_end(path, expected).map_or(String::new(), |kept| {
-        format!(". If another program had added some, they are in {}, until the next kill", kept.display())
-    });
-    file.set_len(expected)
-        .and_then(|()| file.sync_data())
-        .with_context(|| format!("{} cannot be truncated", path.display()))?;
-    status.tell_often(
-        "truncated output",
-        format_args!(
-            "{}: the last run was killed, and there are {} bytes beyond its saved position. They are removed, and \
-             its records among them are received again{kept}",
-            path.display(),
-            length - expected
-        ),
-    );
-    Ok(expected)
-}
-
-/// Copies what a file has after `length` into a hidden one beside it, and returns the path of that.
-fn keep_end(path: &Path, length: u64) -> io::Result<PathBuf> {
-    let mut name = OsString::from(".");
-    name.extend([path.file_name().unwrap_or_default(), ".removed".as_ref()]);
-    let (kept, mut file) = (path.with_file_name(name), File::open(path)?);
-    file.seek(SeekFrom::Start(length))?;
-    // It may be a link that somebody else has put there.
-    let _ = std::fs::remove_file(&kept);
-    io::copy(&mut file, &mut OpenOptions::new().write(true).create_new(true).mode(0o600).open(&kept)?)?;
-    Ok(kept)
 }
 
 /// Makes the name of a new file survive a power failure.
@@ -443,13 +318,15 @@ pub(crate) fn sync_file_system(dir: impl AsFd) -> io::Result<()> {
 mod tests {
     use std::fs;
 
+    use anyhow::bail;
+
     use super::*;
 
     fn open(path: &Path, saved: Option<Option<u64>>) -> Result<OutputFile> {
         let mut file = OutputFile::open(path)?;
         if let Some(length) = saved {
             file.truncate(
-                length.map(|bytes| Length { bytes, checksum: None }),
+                length.map(Length::plain),
                 false,
                 Status::new(false, true),
             )?;

@@ -17,7 +17,9 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::hex::hex;
-use crate::output::file::{Length, lock};
+use crate::input::follow::Identity;
+use crate::output::file::lock;
+use crate::output::length::Length;
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -359,10 +361,14 @@ fn push_end(value: &mut Value, unterminated: bool, length: Option<Length>) {
     if unterminated {
         value["unterminated"] = true.into();
     }
-    if let Some(Length { bytes, checksum }) = length {
+    if let Some(Length { bytes, checksum, file }) = length {
         value["length"] = bytes.into();
         if let Some(checksum) = checksum {
             value["checksum"] = checksum.into();
+        }
+        if let Some(Identity(file)) = file {
+            // As text, since jq would round the number.
+            value["file"] = format!("{file:x}").into();
         }
     }
 }
@@ -377,6 +383,7 @@ fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
         length => Some(Length {
             bytes: length.as_u64()?,
             checksum: value["checksum"].as_u64().and_then(|checksum| checksum.try_into().ok()),
+ file: value["file"].as_str().and_then(|file| u64::from_str_radix(file, 16).ok()).map(Identity),
         }),
     };
     Some((unterminated, length))
@@ -415,7 +422,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
-        let length = Length { bytes: 1 << 60, checksum: Some(7) };
+        let length = Length { bytes: 1 << 60, checksum: Some(7), file: Some(Identity(u64::MAX)) };
         let end = FileEnd { length, unterminated: false };
         let files = BTreeMap::from([(channel("a/b"), end)]);
         for saved in [
@@ -468,7 +475,7 @@ mod tests {
         let file = of_pattern(&path, "a/*");
         assert_eq!(file.load().unwrap(), None);
         let positions = ["a/b", "a/c"].map(|name| (channel(name), position(7)));
-        let length = |bytes| Length { bytes, checksum: None };
+        let length = Length::plain;
         let many = Saved {
             positions: positions.into_iter().collect(),
             unterminated: true,

@@ -140,6 +140,33 @@ fn an_output_that_was_renamed_is_opened_again_on_sighup() {
 }
 
 #[test]
+fn a_kill_between_the_rename_of_an_output_and_sighup_repeats_nothing() {
+    for (output, file, old) in [("out", "out", "out.1"), ("copy/", "copy/x.log", "copy/old")] {
+        let dir = TestDir::new();
+        if dir.path("").metadata().unwrap().created().is_err() {
+            return eprintln!("not run: this file system has no creation times");
+        }
+        send(&dir, "x", "one\n");
+        let words = format!("recv x --from earliest --position at --output {output}");
+        let receiver = dir.spawn(&words);
+        wait_until("the first record", || (text(&dir, file) == "one\n").then_some(()));
+        fs::rename(dir.path(file), dir.path(old)).unwrap();
+        send(&dir, "x", "two\n");
+        wait_until("its position", || text(&dir, "at").contains("\"offset\":2").then_some(()));
+        receiver.kill();
+        // As if the kill had come after the write of the next record.
+        send(&dir, "x", "three\n");
+        fs::write(dir.path(old), "one\ntwo\nthree\n").unwrap();
+        let backup = format!("{file}.0");
+        fs::copy(dir.path(old), dir.path(&backup)).unwrap();
+        let done = dir.run(&format!("{words} --no-follow")).success();
+        assert!(done.stderr.contains(&format!("{old}: the last run was killed")), "{}", done.stderr);
+        assert_eq!((text(&dir, old), text(&dir, file)), ("one\ntwo\n".into(), "three\n".into()));
+        assert_eq!(text(&dir, &backup), "one\ntwo\nthree\n", "a copy is not the output");
+    }
+}
+
+#[test]
 fn an_output_that_was_rotated_between_two_runs_continues_in_a_new_file() {
     for rotate in [
         |path| fs::remove_file(path).unwrap(),

@@ -12,10 +12,10 @@ const LOW: u64 = 0xffff_ffff;
 /// An inode, with a hash of the file's creation time XORed into its upper half, since a note has no room for another number. It is the plain
 /// inode if the file system keeps no such time, and in places of earlier builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity(pub(super) u64);
+pub(crate) struct Identity(pub(crate) u64);
 
 impl Identity {
-    pub(super) fn new(inode: u64, created: Option<SystemTime>) -> Identity {
+    pub(crate) fn new(inode: u64, created: Option<SystemTime>) -> Identity {
         let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         // Some file systems give zero for a time that they do not keep.
         let hash = created.filter(|time| !time.is_zero()).map_or(0, |time| {

@@ -66,7 +66,7 @@ pub(crate) use self::directories::{Change, Directories, Missing, Rules, SCAN_INT
 pub(crate) use self::directory::Directory;
 use self::history::History;
 pub(crate) use self::history::Watcher;
-use self::identity::Identity;
+pub(crate) use self::identity::Identity;
 use self::joined::Rest;
 use self::late::Late;
 pub(crate) use self::link::EarlierTarget;

@@ -79,8 +79,10 @@ impl ConfinedDir {
         }
         let dir = parent.as_ref().unwrap_or(&self.dir);
         // NONBLOCK: to open a named pipe would wait for its reader.
-        let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-        Ok(openat(dir, file, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666))?.into())
+        let flags = OFlags::APPEND | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let open = |access| openat(dir, file, flags | access, Mode::from_raw_mode(0o666));
+        // It is read only for its checksum.
+        Ok(open(OFlags::RDWR).or_else(|_| open(OFlags::WRONLY))?.into())
     }
 }
 

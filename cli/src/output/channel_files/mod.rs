@@ -14,10 +14,8 @@ use netchan_proto::{ChannelName, Position, Record};
 
 use self::confined_dir::ConfinedDir;
 use crate::output::encoder::Encoder;
-use crate::output::file::{
-    Length, Syncs, append, has_earlier_content, is_cut_off, is_deleted, length_of, lock_output,
-    sync_file_system, truncate_to, with_checksum,
-};
+use crate::output::file::{Syncs, append, has_earlier_content, is_cut_off, is_deleted, lock_output, sync_file_system};
+use crate::output::length::{Length, length_of, truncate_to};
 use crate::output::position::{FileEnd, Saved};
 use crate::output::stream::MAX_WRITE;
 use crate::terminal::status::Status;
@@ -99,7 +97,7 @@ impl ChannelFiles {
             if length <= end.length.bytes {
                 state.written_unterminated = end.unterminated && length > 0;
             }
-            state.length = Some(with_checksum(path, length));
+            state.length = Some(Length::of(file, length));
         }
         Ok(())
     }
@@ -188,7 +186,7 @@ impl ChannelFiles {
                 status.warn(has_earlier_content(path));
             }
             self.has_new |= length == 0;
-            state.length = Some(with_checksum(path, length));
+            state.length = Some(Length::of(file, length));
             state.written_unterminated = is_cut_off(path, self.encoder.ending());
         }
         Ok(is_new)
@@ -216,9 +214,9 @@ impl ChannelFiles {
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
             let bytes = length_of(file, path)?;
             state.length = Some(if self.is_saved {
-                with_checksum(path, bytes)
+                Length::of(file, bytes)
             } else {
-                Length { bytes, checksum: None }
+                Length::plain(bytes)
             });
             state.written_unterminated = state.unterminated;
             state.is_buffered = false;
@@ -317,7 +315,7 @@ mod tests {
         assert!(output.ends()[&channel("a/b")].unterminated, "while the next record is only buffered");
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a/b.log")).unwrap(), b"two\nfour\n");
-        let length = with_checksum(&dir.path().join("a/b.log"), 9);
+        let length = Length::of(&File::open(dir.path().join("a/b.log")).unwrap(), 9);
         assert_eq!(output.ends()[&channel("a/b")], FileEnd { length, unterminated: false });
         for expected in ["two\nfour\nend", "two\nfour\nend\nend"] {
             output.reopen().unwrap();
@@ -333,7 +331,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("a.log"), "one\ntwo\nthr").unwrap();
         fs::write(dir.path().join("b.log"), "from elsewhere\n").unwrap();
-        let end = |bytes| FileEnd { length: Length { bytes, checksum: None }, unterminated: false };
+        let end = |bytes| FileEnd { length: Length::plain(bytes), unterminated: false };
         let saved = |bytes| BTreeMap::from([(channel("a"), end(bytes))]);
         let mut output = open(dir.path(), &saved(4)).unwrap();
         for name in ["a", "b"] {
