@@ -238,7 +238,8 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
             "nothing was sent to it yet".to_owned()
         } else {
             format!(
-                "its records were deleted (on its machine, `netchan set {name} --least-records 1` keeps the last one)"
+                "its records were deleted, by `netchan truncate` or by retention (which keeps the last one after `netchan set {name} \
+                 --least-records 1` on its machine)"
             )
         };
         status.warn(format_args!("{name} has no current value: {why}"));

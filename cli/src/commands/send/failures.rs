@@ -136,6 +136,20 @@ pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     }
 }
 
+/// Ready when the channel of `senders` is deleted. A quiet pipe would show that only with its next line, and lose it.
+pub(super) async fn deleted(senders: OpenLogs) -> netchan::Error {
+    loop {
+        sleep(CLOSED_CHECK_INTERVAL).await;
+        if let Some(sender) = senders.now().iter().find(|sender| sender.is_closed()) {
+            // A closed sender refuses each record, and says why.
+            return match sender.try_send("") {
+                Err(error) if error.kind() == ErrorKind::Deleted => error,
+                _ => pending().await,
+            };
+        }
+    }
+}
+
 /// Says what has happened and what follows, if one of `senders` has ended because the channel no longer has lines that it had acknowledged.
 pub(super) async fn restored(senders: OpenLogs) -> Option<&'static str> {
     for sender in senders.now().iter().filter(|sender| sender.is_closed()) {

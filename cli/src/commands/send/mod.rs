@@ -379,7 +379,7 @@ async fn deliver(
     stop: &mut Stop,
 ) -> Result<End> {
     let Channel { node, args, target, connections } = channel;
-    let closed = failures::closed(sending.logs());
+    let (closed, deleted) = (failures::closed(sending.logs()), failures::deleted(sending.logs()));
     let sent = {
         let mut all = pin!(sending.send_all(steps));
         tokio::select! {
@@ -389,7 +389,16 @@ async fn deliver(
                 false => Ok(Some(exit)),
             },
             error = closed, if args.follow => return Err(error),
+            error = deleted, if is_piped => Err(error.into()),
         }
+    };
+    let is_deleted = |error: &anyhow::Error| error.downcast_ref().map(netchan::Error::kind) == Some(ErrorKind::Deleted);
+    let sent = match sent {
+        Err(error) if is_deleted(&error) => {
+            let outcome = "What this run has read is gone with it, and the rest is not sent. A new run creates the channel again";
+            return Err(with_outcome(error, outcome));
+        }
+        sent => sent,
     };
     let data_dir = args.home.data_dir().unwrap_or_default();
     // After an error there was time enough.

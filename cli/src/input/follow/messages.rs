@@ -120,7 +120,7 @@ pub(super) fn edited(log: &Path) -> String {
          channel twice{}",
         log.display(),
         if super::has_json_name(log) || super::has_table_name(log) {
-            ", and receivers get them again. A table of `netchan load`, if there is one, still has one row for each ID"
+            ", and `recv` gets them again (`load` keeps one row for each ID)"
         } else {
             ""
         }

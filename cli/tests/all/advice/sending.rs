@@ -1,6 +1,7 @@
 //! `send`: its input, and what it leaves out.
 
 use std::fs;
+use std::io::Write;
 use std::time::Duration;
 
 use super::assert_says;
@@ -200,4 +201,18 @@ fn a_sender_whose_data_directory_is_replaced_says_so_and_ends() {
 #[test]
 fn json_over_several_lines_is_named() {
     assert_says(&TestDir::new().run_with_stdin("send x", b"{\n  \"a\": 1\n}\n").success().stderr, &["jq -c"]);
+}
+
+#[test]
+fn the_sender_of_a_quiet_pipe_ends_when_its_channel_is_deleted() {
+    let dir = TestDir::new();
+    let (sender, mut stdin) = dir.spawn_piped("send x --listen none");
+    stdin.write_all(b"one\n").unwrap();
+    wait_until("the line", || {
+        (dir.run("recv x --from earliest --no-follow").stdout == b"one\n").then_some(())
+    });
+    dir.run("rm x --yes").success();
+    let said = sender.wait().code(1).stderr;
+    assert_says(&said, &["the channel was deleted", "the rest is not sent"]);
+    assert!(!said.contains("durable"), "{said}");
 }
