@@ -2,8 +2,10 @@
 //!
 //! A line without a time, such as one of a stack trace, gets that of the line before. So does an indented one that only quotes a time.
 
+use std::borrow::Cow;
+
 use jiff::tz::TimeZone;
-use netchan_proto::{AsRecord, NewRecord, Timestamp};
+use netchan_proto::{AsRecord, NewRecord, Record, Timestamp};
 
 use crate::args::time::{self, Clock, TimeUnit};
 use crate::args::time_format::{Known, TimeFormat};
@@ -14,12 +16,12 @@ use crate::input::{TIME_INHERITED, json};
 const AHEAD: i64 = 300_000_000_000;
 /// Nanoseconds by which the lines of a log may be out of order, as at the end of summer time.
 const BEHIND: i64 = 2 * 3_600_000_000_000;
-/// Nanoseconds of a step back that no mix of time zones explains.
+/// Nanoseconds of a difference that no mix of time zones explains.
 const DAY: i64 = 86_400_000_000_000;
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
-/// Where a number of seconds ends up that is read as a smaller unit, in nanoseconds.
-const YEAR_1970: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
+/// The times of a clock that was not set, and of seconds that are read as a smaller unit, in nanoseconds.
+pub(crate) const YEAR_1970: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
 /// The length of a time in a header.
 const HEADER_TIME: usize = "2026-01-02T03:04:05.123456789Z".len();
 
@@ -334,7 +336,10 @@ impl LineTimes {
                     json::at_path(line, path).map(|text| text.or_else(in_other_case))
                 };
                 // As for a filter, another encoding in other fields does not matter.
-                let text = field_of(line).or_else(|_| field_of(String::from_utf8_lossy(line).as_bytes()));
+                let text = field_of(line).or_else(|error| match String::from_utf8_lossy(line) {
+                    Cow::Borrowed(_) => Err(error),
+                    Cow::Owned(line) => field_of(line.as_bytes()),
+                });
                 let text = text.ok().flatten();
                 let text = text.filter(|text| !text.is_empty());
                 return text.map(|text| unit.read(&path.join("."), &text)).transpose();
@@ -364,6 +369,12 @@ impl LineTimes {
         }
         Ok(None)
     }
+}
+
+/// The event time of a received record, unless it is only that of an earlier line, or further ahead than a wrong time zone explains.
+pub(crate) fn own_time(record: &Record) -> Option<Timestamp> {
+    let latest = record.timestamp.plus_nanos(DAY);
+    record.event_time().filter(|time| *time <= latest && record.headers().get(TIME_INHERITED).is_none())
 }
 
 /// Returns whether a time is neither in the future, nor that of a clock which was not set.

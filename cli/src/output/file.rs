@@ -325,11 +325,7 @@ mod tests {
     fn open(path: &Path, saved: Option<Option<u64>>) -> Result<OutputFile> {
         let mut file = OutputFile::open(path)?;
         if let Some(length) = saved {
-            file.truncate(
-                length.map(Length::plain),
-                false,
-                Status::new(false, true),
-            )?;
+            file.truncate(length.map(Length::plain), false, Status::new(false, true))?;
         }
         Ok(file)
     }

@@ -383,7 +383,7 @@ fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
         length => Some(Length {
             bytes: length.as_u64()?,
             checksum: value["checksum"].as_u64().and_then(|checksum| checksum.try_into().ok()),
- file: value["file"].as_str().and_then(|file| u64::from_str_radix(file, 16).ok()).map(Identity),
+            file: value["file"].as_str().and_then(|file| u64::from_str_radix(file, 16).ok()).map(Identity),
         }),
     };
     Some((unterminated, length))

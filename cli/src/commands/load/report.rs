@@ -9,8 +9,9 @@ use super::backlog::Backlog;
 use crate::args::By;
 use crate::args::time::in_message;
 use crate::input::INVALID;
+use crate::input::line_times::own_time;
 use crate::output::loss::Loss;
-use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat, own_time};
+use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -73,7 +74,7 @@ impl<'a> Report<'a> {
                 "{}: reading from the first record, since the options have changed from `{}` to `{}`; the rows of earlier runs stay",
                 self.target,
                 saved.other_options.last().map_or("", String::as_str),
- self.table.source.options
+                self.table.source.options
             ));
         }
     }

@@ -9,17 +9,14 @@ use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
 use crate::args::time;
-use crate::input::{TIME_INHERITED, json};
+use crate::input::json;
+use crate::input::line_times::{YEAR_1970, own_time};
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);
 
 /// Nanoseconds by which a right clock may be ahead of the node's.
 const DRIFT: i64 = 5_000_000_000;
-/// Nanoseconds by which a clock in the wrong time zone may be ahead.
-const AHEAD: i64 = 86_400_000_000_000;
-/// The end of 1970, in nanoseconds. A clock that was not set counts from its beginning.
-const UNSET: i64 = 365 * AHEAD;
 
 /// Which of the records of one sensor is current by their event times.
 #[derive(Debug)]
@@ -33,13 +30,8 @@ impl<T: Clone> ByEvent<T> {
     /// Notes the next record, for which `value` stands. Returns the earlier one that stays current, if this one is late. A wrong clock hides neither
     /// its record nor later ones.
     pub(super) fn earlier(&mut self, record: &Record, value: &T) -> Option<T> {
-        if record.headers().get(TIME_INHERITED).is_some() {
-            return None;
-        }
         let sent = record.timestamp;
-        let time = record
-            .event_time()
-            .filter(|time| !(0..UNSET).contains(&time.0) && *time <= sent.plus_nanos(AHEAD))?;
+        let time = own_time(record).filter(|time| !YEAR_1970.contains(&time.0))?;
         let latest = match &self.0 {
             before if time > sent.plus_nanos(DRIFT) => {
                 let recent = sent.plus_nanos(-(LATE.as_nanos() as i64));

@@ -3,7 +3,7 @@
 //! A channel is ordered by the time at which records were added, so that event times can only be compared record by record: by a
 //! filter, at the channel's node.
 
-use netchan::{Filter, Node, Received, Start, Timestamp};
+use netchan::{Error, Filter, Node, Received, Start, Timestamp};
 
 use super::source::is_future;
 use crate::args::time::{self, When};
@@ -75,15 +75,12 @@ pub(super) async fn selects_others(node: &Node, args: &args::Recv) -> Option<boo
     let other = and(args.filter.as_ref());
     let differs = format!("(({0}) and not ({by_time}) or {by_time} and not ({0})){other}", by_event.text());
     let start = if until.is_some() { Start::Earliest } else { Start::Time(since) };
-    let receiver = node.receiver_of(&args.target).from(start).filter(differs).follow(false);
-    Some(receiver.open().await.ok()?.recv().await.ok()?.is_some())
+    Some(first(node, args, start, &differs).await.ok()?.is_some())
 }
 
 /// The first record that a search by event time has judged by its time of sending, and that the rest of the filter matches.
 pub(super) async fn first_without(node: &Node, args: &args::Recv) -> Option<Received> {
-    let receiver =
-        node.receiver_of(&args.target).from(Start::Earliest).filter(args.without_event_time.as_ref()?);
-    receiver.follow(false).open().await.ok()?.recv().await.ok()?
+    first(node, args, Start::Earliest, args.without_event_time.as_ref()?).await.ok()?
 }
 
 /// The first record that was sent since the start of a search by event time, but has inherited an earlier time.
@@ -91,8 +88,17 @@ pub(super) async fn first_inherited(node: &Node, args: &args::Recv) -> Option<Re
     let since = args.wanted_from.filter(|_| args.without_event_time.is_some())?;
     let until = args.events_until.map(|until| format!(" and time < {until}")).unwrap_or_default();
     let filter = format!("header.{TIME_INHERITED} exists and header.event-time < {since}{until}");
-    let receiver = node.receiver_of(&args.target).from(Start::Time(since)).filter(filter);
-    receiver.follow(false).open().await.ok()?.recv().await.ok()?
+    first(node, args, Start::Time(since), &filter).await.ok()?
+}
+
+/// The first stored record of the command's channels that matches `filter`.
+async fn first(
+    node: &Node,
+    args: &args::Recv,
+    start: Start,
+    filter: &str,
+) -> Result<Option<Received>, Error> {
+    node.receiver_of(&args.target).from(start).filter(filter).follow(false).open().await?.recv().await
 }
 
 /// What adds a filter to a condition.

@@ -79,8 +79,9 @@ pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -
         let Some(log) = begin.rotated_from.as_ref().or(begin.log.as_ref()) else { continue };
         let Some(place) = saved_place(log, args, target) else { continue };
         let saved = place.follower_options();
-        let last = begin.sent.as_ref().filter(|_| begin.sequence == 0).zip(SentLog::load(place));
-        if last.is_some_and(|(now, last)| now.channel != last.channel) {
+        if let (0, Some(now)) = (begin.sequence, &begin.sent)
+            && SentLog::load(place).is_some_and(|last| now.channel != last.channel)
+        {
             // The channel was deleted, with all records that had the options.
             saved.clear();
         }

@@ -392,7 +392,8 @@ async fn deliver(
             error = deleted, if is_piped => Err(error.into()),
         }
     };
-    let is_deleted = |error: &anyhow::Error| error.downcast_ref().map(netchan::Error::kind) == Some(ErrorKind::Deleted);
+    let is_deleted =
+        |error: &anyhow::Error| error.downcast_ref().map(netchan::Error::kind) == Some(ErrorKind::Deleted);
     let sent = match sent {
         Err(error) if is_deleted(&error) => {
             let outcome = "What this run has read is gone with it, and the rest is not sent. A new run creates the channel again";

@@ -312,8 +312,11 @@ impl Current {
         // A line that the file may still lose is not sent: the next run would look for it there, and take the lines after it for others.
         let version = self.content.sync()?;
         // One file is not to hold up the others of its directory.
-        if let Some(why) = self.refusal(options)?.filter(|_| options.scans) {
-            let path = self.path.display().to_string();
+        if options.scans
+            && options.needs_utf8
+            && let Some(kind) = self.foreign_kind(options)?
+        {
+            let (path, why) = (self.path.display().to_string(), kind.advice());
             options
                 .status
                 .warn_often("unreadable", format_args!("{path} is left out until it changes: it {why}"));
@@ -573,21 +576,18 @@ impl Current {
         self.advance(&[], hole, 0).map_err(Into::into)
     }
 
-    /// Why no field can be read in a file of which nothing was sent.
-    fn refusal(&self, options: &Options) -> io::Result<Option<String>> {
-        if self.offset > 0 || !options.split.is_text() || !options.needs_utf8 {
+    /// The kind of a file that should be text and is not UTF-8, if nothing of it was sent.
+    fn foreign_kind(&self, options: &Options) -> io::Result<Option<Kind>> {
+        if self.offset > 0 || !options.split.is_text() {
             return Ok(None);
         }
-        Ok(Kind::of(&self.content.bytes(0, 8)?).map(|kind| kind.advice().to_string()))
+        Ok(Kind::of(&self.content.bytes(0, 8)?))
     }
 
     /// Fields can be read in UTF-8 only, since places count bytes of the file.
     fn check_text(&self, options: &Options) -> Result<()> {
-        if self.offset > 0 || !options.split.is_text() {
-            return Ok(());
-        }
         let path = self.path.display();
-        match Kind::of(&self.content.bytes(0, 8)?) {
+        match self.foreign_kind(options)? {
             Some(kind) if options.needs_utf8 => bail!("{path} {}", kind.advice()),
             Some(kind) => {
                 options

@@ -77,10 +77,13 @@ impl Directory {
             return Vec::new();
         }
         let is_listed = |name: &[u8]| pattern.is_empty() && matches(b"*", name);
-        let dirs = entries(&self.path, is_listed, Path::is_dir).unwrap_or_default();
+        let all = entries(&self.path, |_| true, |_| true).unwrap_or_default();
+        let find = |has_name: &dyn Fn(&[u8]) -> bool, is_kind: fn(&Path) -> bool| -> Vec<PathBuf> {
+            all.iter().filter(|path| has_name(rotation::name(path)) && is_kind(path)).cloned().collect()
+        };
+        let dirs = find(&is_listed, Path::is_dir);
         let pattern = if pattern.is_empty() { b"*" } else { pattern };
-        let backups = entries(&self.path, |name| matches(pattern, name) && is_backup(name), Path::is_file)
-            .unwrap_or_default();
+        let backups = find(&|name| matches(pattern, name) && is_backup(name), Path::is_file);
         let is_stale = |file: &Path| {
             // `cp -p` gives an old time to a file that is about to be renamed.
             let changed = |it: &Metadata| Version { len: 0, modified: it.ctime().saturating_mul(SECOND) };
@@ -88,8 +91,7 @@ impl Directory {
                 it.is_file() && Version::of(&it).age() >= STALE_TIME && changed(&it).age() >= RENAME_TIME
             })
         };
-        let is_unfinished = |name: &[u8]| is_listed(name) && is_temporary(name);
-        let unfinished = entries(&self.path, is_unfinished, is_stale).unwrap_or_default();
+        let unfinished = find(&|name| is_listed(name) && is_temporary(name), is_stale);
         let new = |found: &[PathBuf]| {
             let mut new = found.iter().filter(|path| !mentioned.contains(path));
             let (first, more) = (new.next()?.display(), new.count());

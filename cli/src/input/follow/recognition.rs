@@ -32,7 +32,7 @@ pub(super) enum State {
     /// The log has not gone past it yet.
     Pending,
     Sent,
-    /// It has changed since it was sent, or was renamed before the log could read it.
+    /// The file has changed since it was sent, or was renamed before the log could read it.
     Different,
 }
 

@@ -14,7 +14,9 @@ use netchan_proto::{ChannelName, Position, Record};
 
 use self::confined_dir::ConfinedDir;
 use crate::output::encoder::Encoder;
-use crate::output::file::{Syncs, append, has_earlier_content, is_cut_off, is_deleted, lock_output, sync_file_system};
+use crate::output::file::{
+    Syncs, append, has_earlier_content, is_cut_off, is_deleted, lock_output, sync_file_system,
+};
 use crate::output::length::{Length, length_of, truncate_to};
 use crate::output::position::{FileEnd, Saved};
 use crate::output::stream::MAX_WRITE;
@@ -213,11 +215,7 @@ impl ChannelFiles {
             append(file, &state.buffer)
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
             let bytes = length_of(file, path)?;
-            state.length = Some(if self.is_saved {
-                Length::of(file, bytes)
-            } else {
-                Length::plain(bytes)
-            });
+            state.length = Some(if self.is_saved { Length::of(file, bytes) } else { Length::plain(bytes) });
             state.written_unterminated = state.unterminated;
             state.is_buffered = false;
             state.buffer.clear();

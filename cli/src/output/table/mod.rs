@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use netchan::{ChannelPositions, Offset, Position, Received, Timestamp};
+use netchan::{ChannelPositions, Offset, Position, Received};
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
@@ -35,13 +35,10 @@ pub(crate) use self::versions::Change;
 use self::versions::Versions;
 use crate::args::By;
 use crate::args::field_path::FieldPath;
-use crate::input::{MAY_REPEAT, TIME_INHERITED};
+use crate::input::MAY_REPEAT;
 
 /// How long one attempt waits for a lock on the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Nanoseconds by which the time of a change may be after that of its sending: a day, for wrong time zones.
-const MAX_AHEAD: i64 = 86_400_000_000_000;
 
 /// The header that names the file of a record.
 const FILE: &str = "file";
@@ -323,12 +320,6 @@ fn header(record: &netchan::Record, name: &str) -> Option<String> {
 /// Returns whether a record is of a file that is sent again.
 pub(crate) fn may_repeat(record: &netchan::Record) -> bool {
     record.headers().any(|(name, _)| name == MAY_REPEAT)
-}
-
-/// The event time of a record, unless it is only that of an earlier line, or far ahead: no correction could replace that.
-pub(crate) fn own_time(record: &netchan::Record) -> Option<Timestamp> {
-    let latest = record.timestamp.plus_nanos(MAX_AHEAD);
-    record.event_time().filter(|time| *time <= latest && record.headers().get(TIME_INHERITED).is_none())
 }
 
 /// The file that a record was read from, if its sender has said so.

@@ -5,9 +5,10 @@ use netchan::{Offset, Received};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
-use super::row::after_nuls;
-use super::{file_of, integer, own_time, quoted};
+use super::{file_of, integer, quoted};
 use crate::args::By;
+use crate::input::encoding::after_nuls;
+use crate::input::line_times::own_time;
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {
@@ -93,7 +94,8 @@ impl<'a> Rejects<'a> {
 }
 
 fn body(payload: &[u8]) -> ValueRef<'_> {
-    let payload = after_nuls(payload);
+    // SQLite would show nothing after a NUL byte.
+    let payload = Some(after_nuls(payload)).filter(|rest| !rest.is_empty()).unwrap_or(payload);
     let is_text = std::str::from_utf8(payload).is_ok_and(|text| !text.contains('\0'));
     if is_text { ValueRef::Text(payload) } else { ValueRef::Blob(payload) }
 }

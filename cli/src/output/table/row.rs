@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use crate::args::field_path::FieldPath;
+use crate::input::encoding::after_nuls;
 use crate::input::json;
 
 /// Arrays and objects that are nested deeper are compared as texts.
@@ -42,11 +43,6 @@ pub(super) enum Field<'a> {
 /// A payload without a byte-order mark, and the white space around it.
 pub(super) fn trimmed(payload: &[u8]) -> &[u8] {
     payload.strip_prefix("\u{feff}".as_bytes()).unwrap_or(payload).trim_ascii()
-}
-
-/// A payload without the NUL bytes that a power failure leaves before the next line. SQLite would show nothing of that.
-pub(super) fn after_nuls(payload: &[u8]) -> &[u8] {
-    payload.iter().position(|byte| *byte != 0).map_or(payload, |start| &payload[start..])
 }
 
 /// The ID of a record that is cut off or damaged after it, or follows NUL bytes, unless a second record may be joined to it.

@@ -5,9 +5,11 @@ use netchan::{Position, Received};
 use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
-use super::row::{Row, after_nuls, is_same_name, trimmed};
-use super::{file_of, integer, may_repeat, own_time, quoted};
+use super::row::{Row, is_same_name, trimmed};
+use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
+use crate::input::encoding::after_nuls;
+use crate::input::line_times::own_time;
 
 /// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;

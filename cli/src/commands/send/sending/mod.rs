@@ -316,8 +316,7 @@ impl Sending {
                     continue;
                 }
                 Message::Unreadable(file, why) => {
-                    let file = file.to_string_lossy();
-                    self.mark_file(None, &file, &format!("{file} is not sent: {why}")).await?;
+                    self.mark_unreadable(None, &file.to_string_lossy(), &why).await?;
                     continue;
                 }
             };
@@ -367,9 +366,7 @@ impl Sending {
                     }
                 }
                 Step::Gap => self.files.add_gap(at),
-                Step::Unreadable(file, why) => {
-                    self.mark_file(Some(at), &file, &format!("{file} is not sent: {why}")).await?
-                }
+                Step::Unreadable(file, why) => self.mark_unreadable(Some(at), &file, &why).await?,
                 Step::Lost(text) => {
                     self.has_lost = true;
                     self.sources[at].loss.begin();

@@ -98,6 +98,15 @@ impl Sending {
         self.flush_marked().await
     }
 
+    pub(super) async fn mark_unreadable(
+        &mut self,
+        source: Option<usize>,
+        file: &str,
+        why: &str,
+    ) -> Result<()> {
+        self.mark_file(source, file, &format!("{file} is not sent: {why}")).await
+    }
+
     pub(super) async fn flush_marked(&mut self) -> Result<()> {
         let Some(marked) = &mut self.marked else { return Ok(()) };
         marked.flush().await.map_err(with_advice)
