@@ -309,7 +309,7 @@ fn the_current_value_of_a_channel_is_its_newest_record_whatever_the_filter_says(
     assert_eq!(current("--filter time<10m"), [""; 0]);
     assert_eq!(dir.run("recv cooled --current --no-follow --filter payload>30").success().stderr, "");
     dir.run_with_stdin("send odd", br#"{"celsius":NaN}"#).success();
-    let none = dir.run("recv odd --current --no-follow --filter json.celsius>30").success().stderr;
+    let none = dir.run("recv odd --current --no-follow --filter json.celsius>30").code(3).stderr;
     assert!(none.contains("no number in json.celsius"), "{none}");
     dir.run_with_stdin("send warm", br#"{"celsius":40}"#).success();
     let blank = dir.run("recv warm --current --no-follow --format %j{rh}").success().stderr;

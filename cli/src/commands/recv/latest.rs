@@ -86,8 +86,12 @@ pub(super) async fn mention(
             channels_of.entry(hint.to_owned()).or_default().push(channel);
         }
     }
+    let is_unfit = |record| {
+        names.cannot_compare(record)
+            || args.current && !args.each_key && current::has_no_value(record, names.terms())
+    };
     let fields = match &latest {
-        all if all.iter().all(|(_, record)| names.cannot_compare(record)) => Fields::Unfit,
+        all if all.iter().all(|(_, record)| is_unfit(record)) => Fields::Unfit,
         all if all.iter().all(|(_, record)| names.finds_numbers_in(record)) => Fields::Numbers,
         _ => Fields::Unknown,
     };

@@ -48,7 +48,8 @@ fn a_current_value_that_cannot_be_compared_with_a_limit_is_named() {
         ("46 C", "not payload <= 30", ""),
     ] {
         dir.run_with_stdin("send x", format!("{line}\n").as_bytes()).success();
-        let said = dir.spawn_with("recv x --current --no-follow --filter", filter).wait().success().stderr;
+        let done = dir.spawn_with("recv x --current --no-follow --filter", filter).wait();
+        let said = done.code(if expected.is_empty() { 0 } else { 3 }).stderr;
         assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{filter}: {said}");
     }
 }
@@ -143,4 +144,7 @@ fn a_check_with_a_misspelt_field_does_not_pass() {
     dir.spawn_with("recv x --current --no-follow --filter", "json.celsius > 50 or json.Celsius > 50")
         .wait()
         .success();
+    dir.run_with_stdin("send garbled", b"ERR\n").success();
+    dir.run("recv * --current --no-follow --filter json.celcius>30").code(3);
+    dir.run("recv * --current --no-follow --filter json.celsius>50").success();
 }
