@@ -157,6 +157,13 @@ impl LineTimes {
         self.run = 0;
     }
 
+    /// Passes over a line that is not sent, and begins with `head`. Its stack trace is to have its time.
+    pub(crate) fn pass(&mut self, head: &[u8]) {
+        if matches!(self.place, Place::InText { .. }) && !self.is_rest(head) {
+            self.last = self.find(head).ok().flatten().or(self.last);
+        }
+    }
+
     pub(crate) fn counts(&self) -> Counts {
         self.counts
     }

@@ -227,3 +227,17 @@ fn resume_ends_though_a_record_grows_for_ever() {
         $NC send x a.log --resume --multiline '^[0-9]'; code=$?; kill $!; exit $code";
     crate::disks::shell(&dir, script).success();
 }
+
+#[test]
+fn the_stack_trace_of_a_line_that_is_too_long_has_the_time_of_that_line() {
+    for how in ["", "--resume", "--resume --multiline ^20"] {
+        let dir = TestDir::new();
+        let long = "z".repeat(17 << 20);
+        let log = format!("2020-01-15 before\n2020-02-15 {long}\nTraceback\n2020-03-15 after\n");
+        fs::write(dir.path("log"), log).unwrap();
+        dir.run(&format!("send x log --skip-invalid --event-time %F {how}"));
+        let times =
+            dir.run("recv x --from earliest --no-follow --filter payload~'Trace*' --format %e").lines();
+        assert!(matches!(&times[..], [time] if time.starts_with("2020-02")), "{how}: {times:?}");
+    }
+}

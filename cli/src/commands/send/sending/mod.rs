@@ -303,7 +303,7 @@ impl Sending {
     /// # Cancel safety
     /// If it is dropped, the records counted so far were sent, and no others.
     pub(super) async fn send_all(&mut self, mut steps: Steps) -> Result<()> {
-        let mut start = None;
+        let (mut start, mut is_in_excess) = (None, false);
         while let Some(step) = steps.recv().await {
             let (at, step) = match step? {
                 Message::Step(at, step) => (at, step),
@@ -352,11 +352,15 @@ impl Sending {
                 Step::ChunkStart(next) => start = Some(next),
                 Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
                 Step::Excess(bytes) => {
+                    if !std::mem::replace(&mut is_in_excess, true) {
+                        self.sources[at].times.iter_mut().for_each(|times| times.pass(&bytes));
+                    }
                     if let Some(invalid) = self.invalid.as_mut().filter(|_| self.sources[at].skip == 0) {
                         invalid.keep(&bytes)?;
                     }
                 }
                 Step::TooLong(error) => {
+                    is_in_excess = false;
                     self.sources[at].lines += 1;
                     // The message has the number.
                     self.refuse(at, &error.to_string(), &[]).await?;
