@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 use crate::hex::hex;
 use crate::input::follow::Identity;
 use crate::output::file::lock;
-use crate::output::length::Length;
+use crate::output::length::{Length, Origin};
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -366,9 +366,9 @@ fn push_end(value: &mut Value, unterminated: bool, length: Option<Length>) {
         if let Some(checksum) = checksum {
             value["checksum"] = checksum.into();
         }
-        if let Some(Identity(file)) = file {
+        if let Some(Origin { identity: Identity(file), name }) = file {
             // As text, since jq would round the number.
-            value["file"] = format!("{file:x}").into();
+            value["file"] = format!("{file:x}-{name:x}").into();
         }
     }
 }
@@ -383,10 +383,18 @@ fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
         length => Some(Length {
             bytes: length.as_u64()?,
             checksum: value["checksum"].as_u64().and_then(|checksum| checksum.try_into().ok()),
-            file: value["file"].as_str().and_then(|file| u64::from_str_radix(file, 16).ok()).map(Identity),
+            file: value["file"].as_str().and_then(origin_from_text),
         }),
     };
     Some((unterminated, length))
+}
+
+fn origin_from_text(text: &str) -> Option<Origin> {
+    let (file, name) = text.split_once('-')?;
+    Some(Origin {
+        identity: Identity(u64::from_str_radix(file, 16).ok()?),
+        name: u32::from_str_radix(name, 16).ok()?,
+    })
 }
 
 #[cfg(test)]
@@ -422,7 +430,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
-        let length = Length { bytes: 1 << 60, checksum: Some(7), file: Some(Identity(u64::MAX)) };
+        let length = Length {
+            bytes: 1 << 60,
+            checksum: Some(7),
+            file: Some(Origin { identity: Identity(u64::MAX), name: 7 }),
+        };
         let end = FileEnd { length, unterminated: false };
         let files = BTreeMap::from([(channel("a/b"), end)]);
         for saved in [

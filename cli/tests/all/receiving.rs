@@ -167,6 +167,20 @@ fn a_kill_between_the_rename_of_an_output_and_sighup_repeats_nothing() {
 }
 
 #[test]
+fn a_copy_of_a_position_does_not_shorten_the_output_of_the_first_command() {
+    let dir = TestDir::new();
+    send(&dir, "x", "one\n");
+    let receiver = dir.spawn("recv x --from earliest --position at --output out");
+    wait_until("its position", || text(&dir, "at").contains("\"offset\":1").then_some(()));
+    fs::copy(dir.path("at"), dir.path("copy")).unwrap();
+    send(&dir, "x", "two\n");
+    wait_until("the next record", || (text(&dir, "out") == "one\ntwo\n").then_some(()));
+    receiver.kill();
+    dir.run("recv x --position copy --output other --no-follow").success();
+    assert_eq!((text(&dir, "out"), text(&dir, "other")), ("one\ntwo\n".into(), "two\n".into()));
+}
+
+#[test]
 fn an_output_that_was_rotated_between_two_runs_continues_in_a_new_file() {
     for rotate in [
         |path| fs::remove_file(path).unwrap(),

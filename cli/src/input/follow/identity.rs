@@ -30,7 +30,7 @@ impl Identity {
     }
 
     /// Returns whether the file may have this inode, which is all that a directory entry tells.
-    pub(super) fn may_have(self, inode: u64) -> bool {
+    pub(crate) fn may_have(self, inode: u64) -> bool {
         self.0 & LOW == inode & LOW
     }
 
