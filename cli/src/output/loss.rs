@@ -1,5 +1,7 @@
 //! The warning for a record that says that its sender may have missed lines before it.
 
+use std::borrow::Cow;
+
 use netchan::{Record, Timestamp};
 
 use crate::args::time::{self, in_message};
@@ -50,8 +52,13 @@ impl<'a> Loss<'a> {
             && self.since.zip(until).is_none_or(|(since, until)| since.plus_nanos(-MARGIN) <= until)
     }
 
-    pub(crate) fn print(&self, channel: &str, status: Status) {
-        let Loss { record, file, since } = self;
+    pub(crate) fn file(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.file)
+    }
+
+    /// Says which lines may be missing.
+    pub(crate) fn text(&self) -> String {
+        let Loss { record, since, .. } = self;
         let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
         let until = record
             .event_time()
@@ -59,14 +66,21 @@ impl<'a> Loss<'a> {
             .unwrap_or(record.timestamp)
             .min(record.timestamp);
         let since = since.map(|time| format!("after about {} and ", in_seconds(time))).unwrap_or_default();
+        format!(
+            "lines of {} may be missing before offset {} (written {since}before {})",
+            self.file(),
+            record.offset,
+            in_seconds(until.plus_nanos(SECOND))
+        )
+    }
+
+    pub(crate) fn print(&self, channel: &str, status: Status) {
         status.warn_often(
             "loss",
             format_args!(
-                "{channel}: its sender has warned that lines of {} may be missing before offset {} (written {since}before {}). \
-                 A file was deleted or changed, or a line was too long; this warning stays if they are added later",
-                String::from_utf8_lossy(file),
-                record.offset,
-                in_seconds(until.plus_nanos(SECOND))
+                "{channel}: its sender has warned that {}. A file was deleted or changed, or a line was too long; this warning stays if \
+                 they are added later",
+                self.text()
             ),
         );
     }

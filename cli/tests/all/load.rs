@@ -844,3 +844,40 @@ fn an_export_that_has_lost_a_column_is_named() {
     let named: Vec<_> = said.lines().filter(|line| line.contains("lacks columns")).collect();
     assert!(matches!(named[..], [line] if line.contains("c.csv") && line.ends_with(": amount")), "{said}");
 }
+
+#[test]
+fn lines_that_a_sender_has_lost_stay_in_the_rejects_until_the_user_deletes_them() {
+    let dir = TestDir::new();
+    send(&dir, "orders --header after-loss=o.jsonl --header file=o.jsonl", &[r#"{"id":1}"#]);
+    send(&dir, "orders --header file=o.jsonl", &[r#"{"id":1,"state":"paid"}"#]);
+    for load in [LOAD.to_owned(), format!("{LOAD} --from-start")] {
+        dir.run(&load).success();
+        let reasons = select(&dir, "SELECT reason FROM orders_rejects");
+        assert!(
+            matches!(&reasons[..], [one] if one.contains("lines of o.jsonl may be missing")),
+            "{reasons:?}"
+        );
+    }
+    assert_eq!(states(&dir), "1paid");
+}
+
+#[test]
+fn two_rows_that_have_run_together_stay_in_the_rejects_when_the_first_is_corrected() {
+    let dir = TestDir::new();
+    let rows = [
+        "id,name,sum",
+        "101,a,2.5102,b,3",
+        "103,a104,b,3",
+        "105,\"Lee, A106,\"Lee, B\",3",
+        "107,Lee, A,3",
+        "108,a",
+    ];
+    send(&dir, "orders --csv --key-field id --mark-invalid", &[&rows[..], &["109,a,1"]].concat());
+    send(
+        &dir,
+        "orders",
+        &[r#"{"id":101}"#, r#"{"id":103}"#, r#"{"id":105}"#, r#"{"id":107}"#, r#"{"id":108}"#],
+    );
+    dir.run(LOAD).success();
+    assert_eq!(select(&dir, "SELECT body FROM orders_rejects ORDER BY body"), rows[1..4]);
+}

@@ -8,6 +8,8 @@ use super::{SEPARATORS, clean, fields, is_empty};
 const MIN_ID: usize = 3;
 /// Characters of an ID in hexadecimal digits.
 const MIN_HEX: usize = 8;
+/// Characters at the end of a key by which another one is recognized. Keys may differ in length.
+const KEY_END: usize = 3;
 /// Names of a row that a message lists.
 const MAX_LISTED: usize = 20;
 const TOTALS: [&str; 9] =
@@ -276,17 +278,33 @@ impl Columns {
             || fields.len() > 1 && fields.iter().any(is_key) && !fields.iter().any(|field| is_value(field))
     }
 
-    /// The key of a row that may be damaged. Unless it has all its fields, only the first column is certain.
+    /// The key of a row that may be damaged. Unless it has all its fields, only the first column is certain. A row to
+    /// which another may be joined has none: a correction of the first would hide the second.
     pub(super) fn key_of(&self, row: &str) -> Option<String> {
         let key = match self.split(row.as_bytes()) {
             Ok(fields) if fields.len() == self.names.len() => fields.get(self.key?)?.clone(),
             _ if self.key == Some(0) => {
-                self.split(row.split_once(char::from(self.separator))?.0.as_bytes()).ok()?.pop()?
+                let (first, rest) = row.split_once(char::from(self.separator))?;
+                self.split(first.as_bytes()).ok()?.pop().filter(|_| !self.may_end_with_row(rest, first))?
             }
             _ => return None,
         };
         Some(key.trim().to_owned())
             .filter(|key| !key.is_empty() && !key.contains(char::REPLACEMENT_CHARACTER))
+    }
+
+    /// Returns whether `text` has room for a whole row after a field that ends like `key`.
+    fn may_end_with_row(&self, text: &str, key: &str) -> bool {
+        let is_number = !key.contains(char::is_alphabetic);
+        let is_like = |(one, other): (char, char)| match is_number {
+            true => one == other || one.is_ascii_digit() && other.is_ascii_digit(),
+            false => one == other || one.is_alphanumeric() && other.is_alphanumeric(),
+        };
+        let mut fields = text.rsplit(char::from(self.separator)).skip(self.names.len().saturating_sub(1));
+        let end = || key.chars().rev().take(KEY_END);
+        fields.any(|field| {
+            field.chars().count() >= end().count() && end().zip(field.chars().rev()).all(is_like)
+        })
     }
 
     /// Returns whether the key of a row is one word with a digit.

@@ -1,4 +1,4 @@
-//! The table of the records that cannot be rows.
+//! The table of the records that cannot be rows, and of the lines that a sender has lost.
 
 use anyhow::Result;
 use netchan::{Offset, Received};
@@ -9,6 +9,7 @@ use super::{file_of, integer, quoted};
 use crate::args::By;
 use crate::input::encoding::after_nuls;
 use crate::input::line_times::own_time;
+use crate::output::loss::Loss;
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {
@@ -54,6 +55,21 @@ impl<'a> Rejects<'a> {
             id,
             own_time(record).map(|time| time.0)
         ];
+        self.connection.prepare_cached(&insert)?.execute(values)?;
+        Ok(())
+    }
+
+    /// Notes the loss that a record tells of. Only the user can tell when it is repaired.
+    pub(super) fn add_loss(&self, Received { channel, record }: &Received, loss: &Loss<'_>) -> Result<()> {
+        let insert = format!(
+            "INSERT OR IGNORE INTO {} (body, reason, times, file, channel, \"offset\") VALUES (?1, ?2, 1, ?3, ?4, ?5)",
+            self.table
+        );
+        // The times would differ with the zone of the command.
+        let body = format!("(lines of {} before offset {})", loss.file(), record.offset);
+        let reason =
+            format!("the sender has warned that {}: delete this entry when you have added them", loss.text());
+        let values = params![body, reason, loss.file(), channel.as_str(), integer(record.offset)];
         self.connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())
     }

@@ -15,6 +15,7 @@ use super::{Loaded, file_of, header, may_repeat};
 use crate::args::field_path::FieldPath;
 use crate::input::INVALID;
 use crate::input::follow::has_table_name;
+use crate::output::loss::Loss;
 
 /// What has become of a record.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,6 +57,9 @@ impl Rows<'_> {
         held: Option<&Held>,
         loaded: &mut Loaded,
     ) -> Result<Outcome> {
+        if let Some(loss) = Loss::before(&received.record) {
+            self.rejects.add_loss(received, &loss)?;
+        }
         let payload = trimmed(&received.record.payload);
         let outcome = match Row::parse(payload).and_then(|row| Ok((row.id(self.key)?, row))) {
             parsed if received.record.headers().get(INVALID).is_some() => {
