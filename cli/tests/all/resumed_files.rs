@@ -410,6 +410,36 @@ fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() 
             .stderr
             .contains("is sent whole")
     );
+    assert!(!shell(&dir, "$NC rm y --yes && $NC send y a.log").success().stderr.contains("is sent whole"));
+}
+
+#[test]
+fn empty_rotations_with_the_same_time_hold_up_no_other() {
+    let dir = TestDir::new();
+    shell(
+        &dir,
+        "echo 1 >a.log.3; : >a.log.1; gzip <a.log.1 >a.log.2.gz; touch -d @1000 a.log.*; echo 2 >a.log",
+    )
+    .success();
+    let sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 1").success();
+    sender.kill();
+    shell(&dir, "$NC send x a.log* --resume").success();
+    assert_eq!(received(&dir), "21");
+}
+
+#[test]
+fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
+    let dir = TestDir::new();
+    shell(&dir, "seq 10000 13999 >a.log").success();
+    let sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 4000").success();
+    shell(&dir, "mv a.log oops; sleep 0.3; echo 1 >>oops").success();
+    dir.run("recv x --from 4000 --count 1").success();
+    shell(&dir, "mv oops a.log; sleep 0.5; echo 2 >>a.log").success();
+    dir.run("recv x --from 4001 --count 1").success();
+    let said = sender.kill().stderr;
+    assert!(!said.contains("has not grown"), "{said}");
 }
 
 #[test]

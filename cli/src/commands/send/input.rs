@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
 use super::directories::{Changes, Opener, Order, Paths, Unopened, followed};
-use super::logs::{TailInput, mention_order, mention_sent, split, written};
+use super::logs::{TailInput, mention_order, split, written};
 use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
@@ -131,7 +131,7 @@ impl Input {
             Input::Once(sources) => {
                 let files: Vec<_> = sources.iter().filter_map(Source::path).collect();
                 super::followed::check(&files, channel, &senders[0]).await?;
-                mention_sent(&files, args, channel.target, status);
+                super::followed::mention_sent(&files, channel, &senders[0], status).await;
                 let reading = Reading { split, limit, needs_utf8, skips, status };
                 let steps = on_a_thread(READ_AHEAD, move |out| {
                     let read = files::read(sources, &reading, &mut |step| give(&out, 0, step));

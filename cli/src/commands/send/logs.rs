@@ -123,22 +123,6 @@ impl TailInput {
     }
 }
 
-/// Warns of the given files that earlier runs have sent with `--follow` or `--resume`, if this one has neither.
-pub(super) fn mention_sent(files: &[&Path], args: &args::Send, target: &Target, status: Status) {
-    let was_sent = |file: &&&Path| {
-        let Ok(file) = file.canonicalize() else { return false };
-        let log = Log::of_rotated(&file).unwrap_or(file);
-        saved_place(&log, args, target).is_some_and(|saved| saved.load().is_some())
-            || registered_as(&log, args, target).is_some()
-    };
-    if let Some(file) = files.iter().take(MAX_TAILS).find(was_sent) {
-        status.warn(format_args!(
-            "{} is sent whole, though an earlier run with --follow or --resume may have sent it to {target}: --resume sends only the rest",
-            file.display()
-        ));
-    }
-}
-
 /// Says so if a log is given before one of its rotated files, as a shell's `app.log*` does it.
 pub(super) fn mention_order(files: &[PathBuf], status: Status) {
     let files = &files[..files.len().min(MAX_TAILS)];

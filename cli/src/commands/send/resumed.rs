@@ -190,7 +190,9 @@ fn take_backlog(
             match backlog.known_as(&file, args.files.len() == 1 && paths.len() == 1) {
                 Some(known_as) => match found.iter().find(|(_, other)| *other == known_as) {
                     None => found.push((file, known_as)),
-                    Some((twin, _)) if follow::is_copy_of(&file, twin) => paths.retain(|path| *path != file),
+                    Some((twin, _)) if is_empty(&file) || follow::is_copy_of(&file, twin) => {
+                        paths.retain(|path| *path != file)
+                    }
                     Some((other, _)) => bail!(
                         "{} and {} begin alike and have the same time, so that they cannot be told apart: send them without --resume",
                         other.display(),
@@ -215,6 +217,10 @@ fn take_backlog(
         }
     }
     Ok(found)
+}
+
+fn is_empty(file: &Path) -> bool {
+    Content::open(file, true).and_then(|content| content.bytes(0, 1)).is_ok_and(|bytes| bytes.is_empty())
 }
 
 /// This machine's lists for the channel. If none was made under this address of it, those of all channels: it may have had another.

@@ -112,8 +112,11 @@ impl Current {
                 self.is_edited = true;
                 return Ok(false);
             }
-            // Only its first and last bytes were compared.
-            if self.offset > 2 * WINDOW as u64 && !self.rows.has_checksum_of(self.offset) {
+            if self.seen == Some(version) {
+                // It was read while it had another name.
+                self.modified = version.modified;
+            } else if self.offset > 2 * WINDOW as u64 && !self.rows.has_checksum_of(self.offset) {
+                // Only its first and last bytes were compared.
                 options.status.tell(format_args!(
                     "{} was modified, but has not grown: if lines in its middle were edited, that is not sent. To send it again, {}give it \
                      alone and add --from-start, which sends all its lines a second time",

@@ -109,6 +109,8 @@ struct Source {
     has_moved: bool,
     /// A line of its current file was skipped.
     has_invalid: bool,
+    /// A part of a line that is too long has come, and its end has not.
+    is_in_excess: bool,
     above: AboveHeader,
     /// See [`Begin::rejected`].
     rejected: Option<Rejected>,
@@ -202,6 +204,7 @@ impl Sending {
             // A killed run has left records after its last place.
             has_moved: begin.start.skip > 0 && !self.is_in_order,
             has_invalid: false,
+            is_in_excess: false,
             above: AboveHeader::default(),
             rejected: begin.rejected.clone(),
             saved: begin.saved.clone(),
@@ -303,7 +306,7 @@ impl Sending {
     /// # Cancel safety
     /// If it is dropped, the records counted so far were sent, and no others.
     pub(super) async fn send_all(&mut self, mut steps: Steps) -> Result<()> {
-        let (mut start, mut is_in_excess) = (None, false);
+        let mut start = None;
         while let Some(step) = steps.recv().await {
             let (at, step) = match step? {
                 Message::Step(at, step) => (at, step),
@@ -352,7 +355,7 @@ impl Sending {
                 Step::ChunkStart(next) => start = Some(next),
                 Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
                 Step::Excess(bytes) => {
-                    if !std::mem::replace(&mut is_in_excess, true) {
+                    if !std::mem::replace(&mut self.sources[at].is_in_excess, true) {
                         self.sources[at].times.iter_mut().for_each(|times| times.pass(&bytes));
                     }
                     if let Some(invalid) = self.invalid.as_mut().filter(|_| self.sources[at].skip == 0) {
@@ -360,7 +363,7 @@ impl Sending {
                     }
                 }
                 Step::TooLong(error) => {
-                    is_in_excess = false;
+                    self.sources[at].is_in_excess = false;
                     self.sources[at].lines += 1;
                     // The message has the number.
                     self.refuse(at, &error.to_string(), &[]).await?;
