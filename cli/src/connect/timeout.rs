@@ -114,8 +114,14 @@ impl ConnectTimeout {
         ) {
             self.silent_owner = None;
         }
-        if matches!(event, Event::Lost { .. }) && self.is_channel_missing() {
-            // The last report named another reason.
+        let has_other_reason = match event {
+            Event::Lost { .. } => self.is_channel_missing(),
+            Event::Waiting => !self.is_channel_missing(),
+            Event::Connected { .. } => self.is_pattern && !self.is_channel_missing(),
+            _ => false,
+        };
+        if has_other_reason {
+            // The next report is not to wait for its minute.
             self.report_at = None;
         }
         match event {
@@ -235,9 +241,9 @@ impl ConnectTimeout {
                 return;
             }
             self.was_reported = true;
-            // Status lines report each attempt, but not what to do.
+            // Status lines report each attempt, but not what to do, nor that nothing matches a pattern.
             let advice = self.advice_for(why);
-            if status.is_verbose() && advice.is_empty() {
+            if status.is_verbose() && advice.is_empty() && !(self.is_pattern && self.is_channel_missing()) {
                 return;
             }
             let why_text = reason(why, &self.target);
@@ -317,6 +323,15 @@ mod tests {
         timeout.report(Status::new(false, false));
         timeout.see(&lost(), now);
         assert_eq!(timeout.report_at, Some(now));
+    }
+
+    #[test]
+    fn a_channel_that_is_missing_after_an_outage_is_reported_soon() {
+        let (mut timeout, now) = (new(None, false, true), Instant::now());
+        timeout.see(&lost(), now);
+        timeout.report(Status::new(false, false));
+        timeout.see(&Event::Waiting, now);
+        assert_eq!(timeout.report_at, Some(now + SENDER_STARTS));
     }
 
     #[tokio::test(start_paused = true)]
