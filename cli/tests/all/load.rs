@@ -864,20 +864,21 @@ fn lines_that_a_sender_has_lost_stay_in_the_rejects_until_the_user_deletes_them(
 #[test]
 fn two_rows_that_have_run_together_stay_in_the_rejects_when_the_first_is_corrected() {
     let dir = TestDir::new();
-    let rows = [
-        "id,name,sum",
-        "101,a,2.5102,b,3",
-        "103,a104,b,3",
-        "105,\"Lee, A106,\"Lee, B\",3",
-        "107,Lee, A,3",
-        "108,a",
-    ];
-    send(&dir, "orders --csv --key-field id --mark-invalid", &[&rows[..], &["109,a,1"]].concat());
-    send(
-        &dir,
-        "orders",
-        &[r#"{"id":101}"#, r#"{"id":103}"#, r#"{"id":105}"#, r#"{"id":107}"#, r#"{"id":108}"#],
-    );
+    let joined = ["101,a,2.5102,b,3", "103,a104,b,3", r#"105,"Lee, A106,"Lee, B",3"#, "A-99,a,2.5A-100,b,3"];
+    let rows = [&["id,name,sum"], &joined[..], &["ORD107,Lee, Ann,3", "108,a", "109,a,1"]].concat();
+    send(&dir, "orders --csv --key-field id --mark-invalid", &rows);
+    let corrections = ["101", "103", "105", "A-99", "ORD107", "108"].map(|id| format!(r#"{{"id":"{id}"}}"#));
+    send(&dir, "orders", &corrections.each_ref().map(String::as_str));
     dir.run(LOAD).success();
-    assert_eq!(select(&dir, "SELECT body FROM orders_rejects ORDER BY body"), rows[1..4]);
+    assert_eq!(select(&dir, "SELECT body FROM orders_rejects ORDER BY body"), joined);
+}
+
+#[test]
+fn an_earlier_version_that_cannot_undo_a_later_one_is_named() {
+    let dir = TestDir::new();
+    let (right, wrong) =
+        (r#"{"id":1,"at":"2020-01-01T00:00:00Z"}"#, r#"{"id":1,"at":"2020-01-02T00:00:00Z"}"#);
+    send(&dir, "orders --event-time at", &[right, wrong, right]);
+    let done = dir.run(&format!("{LOAD} --by event-time")).success();
+    assert_says(&done, "offset 2: row 1 stays as it is, since it has a later event time");
 }

@@ -150,7 +150,13 @@ impl<'a> Report<'a> {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
-            Loss::before(record).inspect(|loss| loss.print(channel.as_str(), status));
+            if let Some(loss) = Loss::before(record) {
+                loss.print(channel.as_str(), status);
+                status.tell_often(
+                    "noted loss",
+                    format_args!("{} has an entry for that loss", self.table.rejects()),
+                );
+            }
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && own_time(record).is_none() {
                 self.expects_times = false;
                 let advice =

@@ -8,7 +8,7 @@ use super::{SEPARATORS, clean, fields, is_empty};
 const MIN_ID: usize = 3;
 /// Characters of an ID in hexadecimal digits.
 const MIN_HEX: usize = 8;
-/// Characters at the end of a key by which another one is recognized. Keys may differ in length.
+/// Digits at the end of a key by which another one is recognized. Keys may differ in length.
 const KEY_END: usize = 3;
 /// Names of a row that a message lists.
 const MAX_LISTED: usize = 20;
@@ -283,9 +283,8 @@ impl Columns {
     pub(super) fn key_of(&self, row: &str) -> Option<String> {
         let key = match self.split(row.as_bytes()) {
             Ok(fields) if fields.len() == self.names.len() => fields.get(self.key?)?.clone(),
-            _ if self.key == Some(0) => {
-                let (first, rest) = row.split_once(char::from(self.separator))?;
-                self.split(first.as_bytes()).ok()?.pop().filter(|_| !self.may_end_with_row(rest, first))?
+            _ if self.key == Some(0) && !self.may_be_two(row) => {
+                self.split(row.split_once(char::from(self.separator))?.0.as_bytes()).ok()?.pop()?
             }
             _ => return None,
         };
@@ -293,18 +292,18 @@ impl Columns {
             .filter(|key| !key.is_empty() && !key.contains(char::REPLACEMENT_CHARACTER))
     }
 
-    /// Returns whether `text` has room for a whole row after a field that ends like `key`.
-    fn may_end_with_row(&self, text: &str, key: &str) -> bool {
-        let is_number = !key.contains(char::is_alphabetic);
-        let is_like = |(one, other): (char, char)| match is_number {
-            true => one == other || one.is_ascii_digit() && other.is_ascii_digit(),
-            false => one == other || one.is_alphanumeric() && other.is_alphanumeric(),
-        };
-        let mut fields = text.rsplit(char::from(self.separator)).skip(self.names.len().saturating_sub(1));
-        let end = || key.chars().rev().take(KEY_END);
-        fields.any(|field| {
-            field.chars().count() >= end().count() && end().zip(field.chars().rev()).all(is_like)
-        })
+    /// Returns whether a row has so many fields that it may be two. With one too many, the first row ends in its second field, and
+    /// the next key is joined to that.
+    fn may_be_two(&self, row: &str) -> bool {
+        let plain = |_| row.split(char::from(self.separator)).map(str::to_owned).collect();
+        let fields: Vec<String> = self.split(row.as_bytes()).unwrap_or_else(plain);
+        let digits = |field: &str| field.bytes().rev().take(KEY_END).take_while(u8::is_ascii_digit).count();
+        match (fields.len().saturating_sub(self.names.len()), &fields[..]) {
+            (0, _) => false,
+            (1, [key, second, ..]) if digits(key) == 0 => second.len() >= key.len(),
+            (1, [key, second, ..]) => digits(second) >= digits(key),
+            _ => true,
+        }
     }
 
     /// Returns whether the key of a row is one word with a digit.

@@ -67,8 +67,10 @@ impl<'a> Rejects<'a> {
         );
         // The times would differ with the zone of the command.
         let body = format!("(lines of {} before offset {})", loss.file(), record.offset);
-        let reason =
-            format!("the sender has warned that {}: delete this entry when you have added them", loss.text());
+        let reason = format!(
+            "the sender has warned that {}. A file was deleted or changed, or a line was too long: delete this entry when you have added them",
+            loss.text()
+        );
         let values = params![body, reason, loss.file(), channel.as_str(), integer(record.offset)];
         self.connection.prepare_cached(&insert)?.execute(values)?;
         Ok(())

@@ -149,7 +149,9 @@ impl<'a> Versions<'a> {
             _ => (By::Time, version.was_sent_before(current)),
         };
         if is_older {
-            return Ok(if self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
+            // An earlier version that is sent anew may be meant to undo the current one.
+            let is_meant = !version.may_repeat && current.was_sent_before(version);
+            return Ok(if !is_meant && self.has(id, new)? { Change::Repeat } else { Change::Older(by) });
         }
         if self.by == By::EventTime
             && version.event_time.is_none()
