@@ -27,7 +27,7 @@ const MIN_UNMATCHED: usize = 3;
 /// Lines of which `--multiline` is expected to match one.
 const MIN_LINES: usize = 2;
 
-/// Bytes of a record of several lines that a message quotes.
+/// Characters of a record of several lines that a message quotes.
 const QUOTED: usize = 40;
 
 /// How the input is split.
@@ -58,8 +58,10 @@ impl Split {
         if !self.is_multiline() {
             return format!("{} {number}", self.word());
         }
-        let line = record[..record.len().min(QUOTED)].split(|byte| *byte == b'\n').next().unwrap_or_default();
-        format!("the record that begins {:?}", String::from_utf8_lossy(line))
+        let bytes = &record[..record.len().min(QUOTED * 4)];
+        let line: String =
+            String::from_utf8_lossy(bytes).chars().take_while(|c| *c != '\n').take(QUOTED).collect();
+        format!("the record that begins {line:?}")
     }
 
     /// The bytes after a record.

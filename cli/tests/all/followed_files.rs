@@ -487,6 +487,8 @@ fn a_run_without_an_option_of_the_last_one_says_so() {
     fs::write(dir.path("a.log"), "1\n2\n").unwrap();
     assert!(said("--file-header file").contains("--event-time"), "the run before sent nothing");
     assert_eq!(said("--file-header file"), "");
+    dir.run("rm x --yes").success();
+    assert!(!said("").contains("the last run had"), "no record has the option now");
 }
 
 #[test]

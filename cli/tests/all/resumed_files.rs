@@ -432,14 +432,20 @@ fn empty_rotations_with_the_same_time_hold_up_no_other() {
 fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     let dir = TestDir::new();
     shell(&dir, "seq 10000 13999 >a.log").success();
-    let sender = dir.spawn("send x a.log --follow --listen none");
+    let mut sender = dir.spawn("send x a.log --follow --listen none");
     dir.run("recv x --from earliest --count 4000").success();
     shell(&dir, "mv a.log oops; sleep 0.3; echo 1 >>oops").success();
     dir.run("recv x --from 4000 --count 1").success();
     shell(&dir, "mv oops a.log; sleep 0.5; echo 2 >>a.log").success();
     dir.run("recv x --from 4001 --count 1").success();
-    let said = sender.kill().stderr;
+    let said = std::fs::read_to_string(&sender.stderr).unwrap();
     assert!(!said.contains("has not grown"), "{said}");
+    shell(
+        &dir,
+        "mv a.log oops; printf 9 | dd of=oops bs=1 seek=12000 conv=notrunc; sleep 0.5; mv oops a.log",
+    )
+    .success();
+    sender.wait_for_line("has not grown");
 }
 
 #[test]

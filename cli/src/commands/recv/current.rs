@@ -89,12 +89,13 @@ pub(super) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
     Some(format!("the current value has no {kind} in {field}, so that the comparison is false"))
 }
 
-/// Returns whether the filter tests the payload only by limits, and the record has no value for any of them.
-pub(super) fn has_no_value(record: &Record, terms: &[Term]) -> bool {
-    let is_of_payload = |term: &&Term| matches!(term.field, Field::Payload | Field::Json(_));
-    let mut of_payload = terms.iter().filter(is_of_payload).peekable();
-    of_payload.peek().is_some()
-        && of_payload.all(|term| unreadable(record, std::slice::from_ref(term)).is_some())
+/// Returns whether the filter tests the payload only by limits, and the record lacks the values for them. Of alternatives, one is enough.
+pub(super) fn has_no_value(record: &Record, filter: &str, terms: &[Term]) -> bool {
+    let of_payload = || terms.iter().filter(|term| matches!(term.field, Field::Payload | Field::Json(_)));
+    let has_and = filter.split(|c: char| !c.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case("and"));
+    of_payload().all(|term| term.test.bound().is_some())
+        && unreadable(record, terms).is_some()
+        && (has_and || of_payload().all(|term| unreadable(record, std::slice::from_ref(term)).is_some()))
 }
 
 /// A field that does not have the kind of value that it is compared with.

@@ -86,9 +86,10 @@ pub(super) async fn mention(
             channels_of.entry(hint.to_owned()).or_default().push(channel);
         }
     }
+    let filter = args.filter.as_ref().map_or("", |filter| filter.text());
     let is_unfit = |record| {
         names.cannot_compare(record)
-            || args.current && !args.each_key && current::has_no_value(record, names.terms())
+            || args.current && !args.each_key && current::has_no_value(record, filter, names.terms())
     };
     let fields = match &latest {
         all if all.iter().all(|(_, record)| is_unfit(record)) => Fields::Unfit,

@@ -450,7 +450,7 @@ fn open(
                 .is_some_and(|saved| saved.is_closed && saved.length.is_some_and(|length| length.bytes > 0));
             if was_written && is_missing && args.start.place().is_some() {
                 status.tell(format_args!(
-                    "{} is new: it gets only the records after the saved position. To have all in it, delete the position file too",
+                    "{} is new: it gets only the records after the saved position. To begin anew, stop this command, and delete the position file and this output",
                     path.display()
                 ));
             }

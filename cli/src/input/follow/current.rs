@@ -54,6 +54,8 @@ pub(super) struct Current {
     pub(super) seen: Option<Version>,
     /// The offset after that read, if it left nothing. The length of a compressed file does not tell.
     pub(super) seen_end: Option<u64>,
+    /// The file when a read last found it longer.
+    pub(super) grown: Option<Version>,
     /// See [`Content::changed`].
     pub(super) changed: i128,
     /// When it was modified while it was the log: older files were modified before, and newer ones later. A rotated file may get any time.
@@ -120,6 +122,7 @@ impl Current {
             tail,
             seen: None,
             seen_end: None,
+            grown: None,
             changed: 0,
             modified,
             is_log: false,
@@ -482,6 +485,9 @@ impl Current {
     }
 
     fn see(&mut self, version: Version) {
+        if self.seen.is_some_and(|seen| seen.len < version.len) {
+            self.grown = Some(version);
+        }
         (self.seen, self.seen_end) = (Some(version), self.rest.is_none().then_some(self.offset));
         if self.is_log {
             self.modified = version.modified;

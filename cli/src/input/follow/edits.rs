@@ -112,8 +112,8 @@ impl Current {
                 self.is_edited = true;
                 return Ok(false);
             }
-            if self.seen == Some(version) {
-                // It was read while it had another name.
+            if self.grown == Some(version) {
+                // It has got its last lines under another name.
                 self.modified = version.modified;
             } else if self.offset > 2 * WINDOW as u64 && !self.rows.has_checksum_of(self.offset) {
                 // Only its first and last bytes were compared.

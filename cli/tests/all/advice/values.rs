@@ -144,6 +144,12 @@ fn a_check_with_a_misspelt_field_does_not_pass() {
     dir.spawn_with("recv x --current --no-follow --filter", "json.celsius > 50 or json.Celsius > 50")
         .wait()
         .success();
+    dir.spawn_with(
+        "recv x --current --no-follow --filter",
+        "json.celsius > 0 and json.serviced < 2020-01-01",
+    )
+    .wait()
+    .code(3);
     dir.run_with_stdin("send garbled", b"ERR\n").success();
     dir.run("recv * --current --no-follow --filter json.celcius>30").code(3);
     dir.run("recv * --current --no-follow --filter json.celsius>50").success();
