@@ -268,7 +268,7 @@ pub(crate) struct Recv {
     /// the next run gets everything sent since. One that never reaches the node saves the time instead, by this machine's clock; with --last or --current, the next run counts back anew, and also gets all that was sent since, unless --no-follow is given.
     ///
     /// After a crash, records that were already written may come again: at most 64 KiB of output, or one larger record. With --output as well,
-    /// none comes again, unless that file is edited, compressed or moved to another directory before the next run, which then warns.
+    /// none comes again, unless that file is edited, compressed or moved to another directory, or the next run has another --output: that run then warns.
     ///
     /// A record counts as received once it is in a pipe. If sqlite3 dies in `recv | sqlite3`, the next run skips what was in the pipe.
     /// --exec, --output, `netchan copy` and `netchan load` skip nothing.

@@ -180,7 +180,7 @@ impl OutputFile {
 
     /// The length of `--output FILE`, as it is known; `None` for stdout.
     pub(crate) fn length(&self) -> Option<Length> {
-        self.path.is_some().then(|| Length::of(&self.file, self.length))
+        self.path.as_ref().map(|path| Length::of(&self.file, path, self.length))
     }
 }
 

@@ -23,16 +23,25 @@ pub(crate) struct Length {
     /// Of some of these bytes. After an edit, the length would cut a record in two.
     pub(crate) checksum: Option<u32>,
     /// Finds the file after a rename.
-    pub(crate) file: Option<Identity>,
+    pub(crate) file: Option<Origin>,
+}
+
+/// The file that a run has written, and under which name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    pub(crate) identity: Identity,
+    /// A checksum of the name. A run with a copy of the position and another output is not to touch the file.
+    pub(crate) name: u32,
 }
 
 impl Length {
-    /// The length to save for the first `bytes` of `file`.
-    pub(crate) fn of(file: &File, bytes: u64) -> Length {
-        match file.metadata().ok().filter(Metadata::is_file) {
-            Some(it) => Length { bytes, checksum: checksum_before(file, bytes), file: identity(&it) },
-            None => Length::plain(bytes),
-        }
+    /// The length to save for the first `bytes` of `file`, which was opened as `path`.
+    pub(crate) fn of(file: &File, path: &Path, bytes: u64) -> Length {
+        let Some(metadata) = file.metadata().ok().filter(Metadata::is_file) else {
+            return Length::plain(bytes);
+        };
+        let origin = identity(&metadata).map(|identity| Origin { identity, name: checksum_of_name(path) });
+        Length { bytes, checksum: checksum_before(file, bytes), file: origin }
     }
 
     /// A length that fits any file.
@@ -59,7 +68,16 @@ fn checksum_before(file: &File, end: u64) -> Option<u32> {
         file.read_exact_at(&mut bytes, start).ok()?;
         hash.update(&bytes);
     }
-    hash.finalize().first_chunk().copied().map(u32::from_le_bytes)
+    Some(short(hash))
+}
+
+fn checksum_of_name(path: &Path) -> u32 {
+    short(Sha256::new_with_prefix(path.file_name().unwrap_or_default().as_encoded_bytes()))
+}
+
+fn short(hash: Sha256) -> u32 {
+    let [a, b, c, d, ..]: [u8; 32] = hash.finalize().into();
+    u32::from_le_bytes([a, b, c, d])
 }
 
 /// The length that was saved for the output at `path`.
@@ -130,7 +148,8 @@ pub(crate) fn truncate_to(
 
 /// Truncates the file that a killed run has written as `path`, or warns if that cannot be done.
 fn truncate_renamed(path: &Path, saved: Length, status: Status) -> Result<()> {
-    let is_replaced = saved.file.is_some() && path.metadata().is_ok_and(|it| identity(&it) != saved.file);
+    let is_same = |origin: Origin| path.metadata().is_ok_and(|it| identity(&it) == Some(origin.identity));
+    let is_replaced = saved.file.is_some_and(|origin| !is_same(origin));
     match is_replaced.then(|| find_renamed(path, saved)).flatten() {
         Some((file, path)) => remove_end(&file, &path, saved.bytes, status)?,
         None if saved.bytes > 0 || is_replaced => status.warn_often(
@@ -146,10 +165,10 @@ fn truncate_renamed(path: &Path, saved: Length, status: Status) -> Result<()> {
     Ok(())
 }
 
-/// Opens the file of a saved length, if it is still beside `path`, was not edited, and no other run writes to it.
+/// Opens the file of a saved length, if it was written as `path`, is still beside that, was not edited, and no other run writes to it.
 fn find_renamed(path: &Path, saved: Length) -> Option<(File, PathBuf)> {
-    let is_it = |it: Metadata| it.is_file() && it.len() >= saved.bytes && identity(&it) == saved.file;
-    let wanted = saved.file?;
+    let wanted = saved.file.filter(|origin| origin.name == checksum_of_name(path))?.identity;
+    let is_it = |it: Metadata| it.is_file() && it.len() >= saved.bytes && identity(&it) == Some(wanted);
     let entries = fs::read_dir(path.canonicalize().ok()?.parent()?).ok()?;
     let found = entries
         .flatten()

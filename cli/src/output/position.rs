@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 use crate::hex::hex;
 use crate::input::follow::Identity;
 use crate::output::file::lock;
-use crate::output::length::Length;
+use crate::output::length::{Length, Origin};
 
 /// The position in a channel that did not exist yet: the next run starts with its first record.
 pub(crate) const BEFORE_FIRST: Position =
@@ -64,8 +64,6 @@ pub(crate) struct PositionFile {
     next: PathBuf,
     /// Locked by the run that uses `path`, which itself is replaced again and again.
     lock: PathBuf,
-    /// A hash of its full path, which tells it from a copy.
-    name: String,
     scope: Scope,
     /// Its first run began with new records.
     began_at_end: bool,
@@ -83,11 +81,8 @@ impl PositionFile {
             name.push(ending);
             PathBuf::from(name)
         };
-        let dir = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
-        let full = dir.unwrap_or_default().join(path.file_name().unwrap_or_default());
         PositionFile {
             path: path.to_owned(),
-            name: hex(&Sha256::digest(full.as_os_str().as_encoded_bytes())[..4]),
             next: beside(".next"),
             lock: beside(".lock"),
             scope,
@@ -196,15 +191,9 @@ impl PositionFile {
                 },
             },
         };
-        let mut saved = saved.with_context(|| {
+        saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
             format!("{path} is not a position file; name another file, and choose where to start with --from")
-        })?;
-        if value["name"].as_str().is_some_and(|name| name != self.name) {
-            // A copy looks like the position of a killed run, whose output is not to be looked for under other names.
-            let ends = saved.files.values_mut().map(|end| &mut end.length);
-            saved.length.iter_mut().chain(ends).for_each(|length| length.file = None);
-        }
-        Ok(Some(Saved { is_closed, ..saved }))
+        })
     }
 
     /// Its path, if there is no such file.
@@ -222,8 +211,6 @@ impl PositionFile {
         let Some(mut value) = self.to_json(saved) else { return Ok(false) };
         if saved.is_closed {
             value["closed"] = true.into();
-        } else if saved.length.is_some() || !saved.files.is_empty() {
-            value["name"] = self.name.as_str().into();
         }
         if self.began_at_end {
             value["began_at_end"] = true.into();
@@ -379,9 +366,9 @@ fn push_end(value: &mut Value, unterminated: bool, length: Option<Length>) {
         if let Some(checksum) = checksum {
             value["checksum"] = checksum.into();
         }
-        if let Some(Identity(file)) = file {
+        if let Some(Origin { identity: Identity(file), name }) = file {
             // As text, since jq would round the number.
-            value["file"] = format!("{file:x}").into();
+            value["file"] = format!("{file:x}-{name:x}").into();
         }
     }
 }
@@ -396,10 +383,18 @@ fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
         length => Some(Length {
             bytes: length.as_u64()?,
             checksum: value["checksum"].as_u64().and_then(|checksum| checksum.try_into().ok()),
-            file: value["file"].as_str().and_then(|file| u64::from_str_radix(file, 16).ok()).map(Identity),
+            file: value["file"].as_str().and_then(origin_from_text),
         }),
     };
     Some((unterminated, length))
+}
+
+fn origin_from_text(text: &str) -> Option<Origin> {
+    let (file, name) = text.split_once('-')?;
+    Some(Origin {
+        identity: Identity(u64::from_str_radix(file, 16).ok()?),
+        name: u32::from_str_radix(name, 16).ok()?,
+    })
 }
 
 #[cfg(test)]
@@ -435,7 +430,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
-        let length = Length { bytes: 1 << 60, checksum: Some(7), file: Some(Identity(u64::MAX)) };
+        let length = Length {
+            bytes: 1 << 60,
+            checksum: Some(7),
+            file: Some(Origin { identity: Identity(u64::MAX), name: 7 }),
+        };
         let end = FileEnd { length, unterminated: false };
         let files = BTreeMap::from([(channel("a/b"), end)]);
         for saved in [

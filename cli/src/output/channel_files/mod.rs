@@ -99,7 +99,7 @@ impl ChannelFiles {
             if length <= end.length.bytes {
                 state.written_unterminated = end.unterminated && length > 0;
             }
-            state.length = Some(Length::of(file, length));
+            state.length = Some(Length::of(file, path, length));
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ impl ChannelFiles {
                 status.warn(has_earlier_content(path));
             }
             self.has_new |= length == 0;
-            state.length = Some(Length::of(file, length));
+            state.length = Some(Length::of(file, path, length));
             state.written_unterminated = is_cut_off(path, self.encoder.ending());
         }
         Ok(is_new)
@@ -215,7 +215,8 @@ impl ChannelFiles {
             append(file, &state.buffer)
                 .with_context(|| format!("the output {} cannot be written", path.display()))?;
             let bytes = length_of(file, path)?;
-            state.length = Some(if self.is_saved { Length::of(file, bytes) } else { Length::plain(bytes) });
+            state.length =
+                Some(if self.is_saved { Length::of(file, path, bytes) } else { Length::plain(bytes) });
             state.written_unterminated = state.unterminated;
             state.is_buffered = false;
             state.buffer.clear();
@@ -313,7 +314,7 @@ mod tests {
         assert!(output.ends()[&channel("a/b")].unterminated, "while the next record is only buffered");
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a/b.log")).unwrap(), b"two\nfour\n");
-        let length = Length::of(&File::open(dir.path().join("a/b.log")).unwrap(), 9);
+        let length = Length::of(&File::open(dir.path().join("a/b.log")).unwrap(), Path::new("b.log"), 9);
         assert_eq!(output.ends()[&channel("a/b")], FileEnd { length, unterminated: false });
         for expected in ["two\nfour\nend", "two\nfour\nend\nend"] {
             output.reopen().unwrap();
