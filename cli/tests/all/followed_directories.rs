@@ -336,13 +336,18 @@ fn a_log_that_is_deleted_just_after_a_rotation_is_sent() {
     append(&dir, "a.log", "2\n");
     // The new file is opened at once, but read only a second later.
     let is_open = |file: fs::DirEntry| fs::read_link(file.path()).is_ok_and(|file| file.ends_with("a.log"));
-    wait_until("the new log to be open", || {
-        fs::read_dir(format!("/proc/{}/fd", sender.child.id())).unwrap().flatten().any(is_open).then_some(())
+    let has_open = || fs::read_dir(format!("/proc/{}/fd", sender.child.id())).unwrap().flatten().any(is_open);
+    // Other threads open it too, but only for a moment.
+    let mut looks = 0;
+    wait_until("the new log to stay open", || {
+        looks = if has_open() { looks + 1 } else { 0 };
+        (looks >= 100).then_some(())
     });
     fs::remove_file(dir.path("logs/a.log")).unwrap();
     append(&dir, "a.log", "3\n");
-    wait_for(&dir, "x", "1 2 3");
+    dir.run("recv x --from earliest --count 1 --filter payload>2").success();
     assert_eq!(sender.kill().stderr, "");
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "2", "3"]);
 }
 
 #[test]

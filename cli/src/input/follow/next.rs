@@ -289,6 +289,13 @@ impl Tail {
         {
             return Ok(Next::Soon);
         }
-        Ok(self.open_log()?.map_or(Next::None, |(content, path)| Next::File(content, path)))
+        Ok(match self.open_log()? {
+            // It was replaced this moment: the next look finds the file that comes first.
+            Some((log, _)) if self.upcoming.as_ref().is_some_and(|upcoming| upcoming.id != log.id) => {
+                Next::Soon
+            }
+            Some((content, path)) => Next::File(content, path),
+            None => Next::None,
+        })
     }
 }
