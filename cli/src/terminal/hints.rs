@@ -45,6 +45,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         return format!("{text}. {outcome}");
     }
     let text = one_line(error);
+    // The library names a deleted channel without its node.
+    let text = match target.zip(text.split_once(": DELETED: ")) {
+        Some((target, (name, _))) if target.ends_with(&format!("/{name}")) => at_node(text, target),
+        _ => text,
+    };
     let Some(error) = error.downcast_ref::<Error>() else { return text };
     match (error.kind(), target) {
         (ErrorKind::NoChannel, Some(target)) if host_without_port(target).is_some() => {

@@ -864,10 +864,17 @@ fn lines_that_a_sender_has_lost_stay_in_the_rejects_until_the_user_deletes_them(
 #[test]
 fn two_rows_that_have_run_together_stay_in_the_rejects_when_the_first_is_corrected() {
     let dir = TestDir::new();
-    let joined = ["101,a,2.5102,b,3", "103,a104,b,3", r#"105,"Lee, A106,"Lee, B",3"#, "A-99,a,2.5A-100,b,3"];
-    let rows = [&["id,name,sum"], &joined[..], &["ORD107,Lee, Ann,3", "108,a", "109,a,1"]].concat();
+    let joined = [
+        "101,a,2.5102,b,3",
+        "103,a104,b,3",
+        r#"105,"Lee, A106,"Lee, B",3"#,
+        "A-99,a,2.5A-100,b,3",
+        "f207,Annc0fe,b,3",
+    ];
+    let rows = [&["id,name,sum"], &joined[..], &["ORD107,Lee, Ann,3", "108,a,1,,", "109,a,1"]].concat();
     send(&dir, "orders --csv --key-field id --mark-invalid", &rows);
-    let corrections = ["101", "103", "105", "A-99", "ORD107", "108"].map(|id| format!(r#"{{"id":"{id}"}}"#));
+    let corrections =
+        ["101", "103", "105", "A-99", "f207", "ORD107", "108"].map(|id| format!(r#"{{"id":"{id}"}}"#));
     send(&dir, "orders", &corrections.each_ref().map(String::as_str));
     dir.run(LOAD).success();
     assert_eq!(select(&dir, "SELECT body FROM orders_rejects ORDER BY body"), joined);

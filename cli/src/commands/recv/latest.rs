@@ -241,8 +241,8 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
             timeout(ANSWER_TIME, event_time::first_inherited(node, args)).await
     {
         status.tell(format_args!(
-            "{channel} has records that were sent in this time without a valid event time, the first at offset {}: they have that of an earlier line, and are left out. \
-             --filter 'header.time-inherited exists' finds them, without --by",
+            "{channel} has records that were sent in this time without a valid event time, and have that of an earlier line. Those for which that \
+             is too early are left out, the first at offset {}. Without --by, --filter 'header.time-inherited exists' finds both them and those that are shown",
             record.offset
         ));
     }

@@ -84,7 +84,11 @@ pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -
         {
             // The channel was deleted, with all records that had the options.
             saved.clear();
-            command_place(args, target).iter().for_each(|command| command.clone().beside("options").clear());
+            if let Some(command) =
+                command_place(args, target).filter(|_| begins.iter().all(|begin| begin.sequence == 0))
+            {
+                command.beside("options").clear();
+            }
         }
         // The second line has the options of the last `--resume` that was refused.
         let (text, own) = (read(&saved), given.join(" "));

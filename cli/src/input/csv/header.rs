@@ -298,9 +298,13 @@ impl Columns {
         let plain = |_| row.split(char::from(self.separator)).map(str::to_owned).collect();
         let fields: Vec<String> = self.split(row.as_bytes()).unwrap_or_else(plain);
         let digits = |field: &str| field.bytes().rev().take(KEY_END).take_while(u8::is_ascii_digit).count();
+        let has_digit = |field: &str| field.contains(|c: char| c.is_ascii_digit());
+        if fields.iter().skip(self.names.len()).all(|field| field.trim().is_empty()) {
+            return false;
+        }
         match (fields.len().saturating_sub(self.names.len()), &fields[..]) {
-            (0, _) => false,
-            (1, [key, second, ..]) if digits(key) == 0 => second.len() >= key.len(),
+            (1, [key, second, ..]) if !has_digit(key) => second.len() >= key.len(),
+            (1, [key, second, ..]) if key.contains(char::is_alphabetic) => has_digit(second),
             (1, [key, second, ..]) => digits(second) >= digits(key),
             _ => true,
         }

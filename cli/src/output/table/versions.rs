@@ -344,8 +344,11 @@ impl<'a> Versions<'a> {
                 .retain(|name| changed.is_empty() || current.field(name).and(earlier.field(name)).is_some());
             let is_meant = changed.is_empty() && *file == version.file;
             let is_changed = |name: &String| changed.iter().any(|other| is_same_name(name, other));
+            let as_in_row = |name: String| {
+                row.names().find(|own| is_same_name(own, &name)).map_or(name.clone(), str::to_owned)
+            };
             (file.is_some() && !is_meant && !corrected.is_empty() && !corrected.iter().any(is_changed))
-                .then_some(corrected)
+                .then(|| corrected.into_iter().map(as_in_row).collect())
         }))
     }
 
