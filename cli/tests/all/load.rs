@@ -889,3 +889,12 @@ fn an_earlier_version_that_cannot_undo_a_later_one_is_named() {
     let done = dir.run(&format!("{LOAD} --by event-time")).success();
     assert_says(&done, "offset 2: row 1 stays as it is, since it has a later event time");
 }
+
+#[test]
+fn a_wrong_key_field_that_has_a_column_is_told_the_right_one() {
+    let dir = TestDir::new();
+    database(&dir).execute_batch("CREATE TABLE orders (id TEXT PRIMARY KEY, item)").unwrap();
+    send(&dir, "orders", &[r#"{"id":1,"item":"tea"}"#]);
+    dir.run(LOAD).success();
+    assert_says(&dir.run("load orders shop.db --key-field item").code(1), "was loaded with --key-field id");
+}

@@ -178,7 +178,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             && !args.acks
             && let Some(text) = failures::restored(sending.logs()).await
         {
-            status.warn(format_args!("{target}: {text}"));
+            status.warn(format_args!("{target}: {text}. The command begins a new run, which counts from zero; this one has sent {}", sending.sent()));
             bail!(StartAgain);
         }
     }

@@ -84,6 +84,10 @@ impl Table {
             return Ok(Saved::default());
         }
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
+        if self.is_prepared(&connection)? {
+            // Before the column of a wrong field is found unfit.
+            self.check_key(&connection, &self.source.read(&connection, &self.name)?)?;
+        }
         let (transaction, _, mut saved) = self.prepare(&mut connection)?;
         saved.is_emptied = !self.rewrites
             && has_rows(&transaction, &self.versions())?
