@@ -382,6 +382,29 @@ fn a_file_goes_on_although_the_channel_has_forgotten_its_producer() {
 }
 
 #[test]
+fn a_file_that_is_deleted_while_a_new_run_waits_for_its_node_is_marked_once() {
+    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
+    let serve = || dir.spawn(&format!("serve --listen {address} --data-dir node"));
+    let node = serve();
+    fs::write(dir.path("app.log"), "1\n").unwrap();
+    dir.run(&format!("send {address}/app app.log --resume --wait 30s")).success();
+    node.kill();
+    fs::write(dir.path("app.log"), "1\n2\n").unwrap();
+    let mut sender = dir.spawn(&format!("send {address}/app app.log --follow"));
+    sender.wait_for_line("retrying");
+    for line in ["3\n", "4\n"] {
+        fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
+        fs::write(dir.path("app.log"), line).unwrap();
+        // The sender is to see each file under the log's name.
+        std::thread::sleep(Duration::from_millis(400));
+    }
+    let _node = serve();
+    let all = dir.run(&format!("recv {address}/app --from earliest --count 3")).success();
+    assert_eq!(all.lines(), ["1", "3", "4"]);
+    assert_eq!(all.stderr.matches("may be missing").count(), 1, "{}", all.stderr);
+}
+
+#[test]
 fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
     let dir = TestDir::new();
     let send = || dir.run("send app app.log --resume");

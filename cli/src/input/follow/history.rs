@@ -131,6 +131,12 @@ impl History {
         self.pass_all(|seen| seen.head == place.head && seen.version.len == place.offset);
     }
 
+    /// Counts the files as read that are older than `content`. That itself may have been seen only while it was empty.
+    pub(super) fn pass_before(&self, content: &Content) {
+        let Ok(first) = content.version() else { return };
+        self.pass_all(|seen| seen.version.modified < first.modified && !seen.is_head_of(content));
+    }
+
     fn pass_all(&self, is_read: impl Fn(&Seen) -> bool) {
         let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         files.iter_mut().for_each(|seen| seen.is_read = seen.is_read || is_read(seen));

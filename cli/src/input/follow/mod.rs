@@ -271,6 +271,8 @@ pub(crate) struct Tail {
     lost: Option<String>,
     /// The last file was not found again.
     has_gap: bool,
+    /// That was reported as a loss of all files before the oldest one that is left.
+    is_after_loss: bool,
     /// Since when the new file after a rotation has content.
     next_since: Option<Instant>,
     /// The log, while the file before it is still read. It may be deleted meanwhile.
@@ -370,6 +372,7 @@ impl Tail {
             first_file: file,
             lost: None,
             has_gap: false,
+            is_after_loss: false,
             next_since: None,
             upcoming: None,
             unreadable: None,

@@ -107,6 +107,9 @@ impl Tail {
             // It was rotated since the directory was read.
             return self.begin(out);
         }
+        if std::mem::take(&mut self.is_after_loss) {
+            self.history.pass_before(&first.content);
+        }
         self.report_gone(&first, is_log, out)?;
         let beside = self.past.newest(&self.path, &self.options.files)?;
         // An empty file cannot be recognised once it is compressed or copied, and no older one shows that none is missing.

@@ -472,6 +472,7 @@ impl Tail {
                 self.lost = Some(
                     gone(&self.path, &self.options, lines, (lines > 0).then_some(place.modified)) + unless,
                 );
+                self.is_after_loss = true;
             }
         }
         self.history.pass_sent(place);
