@@ -8,7 +8,7 @@ use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
-use crate::args::time;
+use crate::args::{self, time};
 use crate::input::json;
 use crate::input::line_times::{YEAR_1970, own_time};
 
@@ -46,7 +46,7 @@ impl<T: Clone> ByEvent<T> {
 }
 
 /// Says if the event time of the value is late or in the future. `terms` are those of the filter. If `is_quiet`, only what misleads that is said.
-pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<String> {
+pub(super) fn hints(record: &Record, terms: &[Term], args: &args::Recv, is_quiet: bool) -> Vec<String> {
     let mut hints = Vec::new();
     let Some(event_time) = record.event_time() else { return hints };
     let bounds =
@@ -60,8 +60,12 @@ pub(super) fn hints(record: &Record, terms: &[Term], is_quiet: bool) -> Vec<Stri
         Some(limit) => (event_time < limit && limit <= record.timestamp)
             .then_some(". `time` is the time of sending: to find old values, filter by header.event-time"),
         None if is_quiet => None,
-        None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp)
-            .then_some(": --current goes by the order of sending, unless --by event-time is given"),
+        None => (event_time.plus_nanos(LATE.as_nanos() as i64) < record.timestamp).then_some(
+            match args.position.is_some() || args.cursor.is_some() {
+                true => ": --current goes by the order of sending",
+                false => ": --current goes by the order of sending, unless --by event-time is given",
+            },
+        ),
     };
     hints.extend(advice.map(|advice| {
         format!("the current value has an old event time, so it was sent late or its clock is wrong{advice}")

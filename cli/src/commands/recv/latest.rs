@@ -109,7 +109,7 @@ pub(super) async fn mention(
             let blank = || names.blank(record).filter(|_| args.filter.is_none());
             hints.extend(missing.or_else(blank).filter(|_| !is_explained));
             if args.by != Some(args::By::EventTime) {
-                hints.extend(current::hints(record, names.terms(), status.is_quiet()));
+                hints.extend(current::hints(record, names.terms(), &args, status.is_quiet()));
             }
         } else if !is_terse
             && !is_json(record)

@@ -146,7 +146,8 @@ impl Continuing<'_> {
             // Real rotations get this in each run, so a job must be able to silence it.
             self.options.status.tell(format_args!(
                 "{files} not sent separately, but read as rotated or copied from {}: this run goes on where the last one \
-                 ended. If an earlier run has missed such a file, send it alone",
+                 ended. This machine has no full list of the files that were sent. If the channel lacks one, send it alone: look first, since that may \
+                 repeat all its lines",
                 log.path.display()
             ));
         }

@@ -77,7 +77,7 @@ impl Sending {
             let Source { name, path, above, .. } = &mut self.sources[at];
             if !std::mem::replace(&mut above.is_marked, true) {
                 let file = path.as_ref().unwrap_or(name).clone();
-                let why = format!("{why}. No row of the file is sent until it has a valid header");
+                let why = format!("{why}. No row of the file is sent, since no valid header was found");
                 self.mark_file(Some(at), &file, &why).await?;
             }
         }
