@@ -383,6 +383,10 @@ fn a_file_goes_on_although_the_channel_has_forgotten_its_producer() {
 
 #[test]
 fn a_file_that_is_deleted_while_a_new_run_waits_for_its_node_is_marked_once() {
+    [false, true].into_iter().for_each(delete_while_waiting);
+}
+
+fn delete_while_waiting(has_later_loss: bool) {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
     let serve = || dir.spawn(&format!("serve --listen {address} --data-dir node"));
     let node = serve();
@@ -398,10 +402,21 @@ fn a_file_that_is_deleted_while_a_new_run_waits_for_its_node_is_marked_once() {
         // The sender is to see each file under the log's name.
         std::thread::sleep(Duration::from_millis(400));
     }
+    // A later loss has its own mark, whatever the time of the rotated file is.
+    if has_later_loss {
+        fs::remove_file(dir.path("app.log")).unwrap();
+        fs::write(dir.path("app.log"), "55\n").unwrap();
+        fs::write(dir.path("app.log.1"), "3\n").unwrap();
+    }
     let _node = serve();
     let all = dir.run(&format!("recv {address}/app --from earliest --count 3")).success();
-    assert_eq!(all.lines(), ["1", "3", "4"]);
-    assert_eq!(all.stderr.matches("may be missing").count(), 1, "{}", all.stderr);
+    assert_eq!(all.lines(), ["1", "3", if has_later_loss { "55" } else { "4" }]);
+    assert_eq!(
+        all.stderr.matches("may be missing").count(),
+        1 + usize::from(has_later_loss),
+        "{}",
+        all.stderr
+    );
 }
 
 #[test]

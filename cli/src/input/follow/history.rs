@@ -131,10 +131,14 @@ impl History {
         self.pass_all(|seen| seen.head == place.head && seen.version.len == place.offset);
     }
 
-    /// Counts the files as read that are older than `content`. That itself may have been seen only while it was empty.
+    /// Counts the files as read that were surely the log before `content` was. That may have been seen only while it was empty.
     pub(super) fn pass_before(&self, content: &Content) {
-        let Ok(first) = content.version() else { return };
-        self.pass_all(|seen| seen.version.modified < first.modified && !seen.is_head_of(content));
+        let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let modified = content.version().map_or(i64::MIN, |version| version.modified);
+        let older =
+            || files.iter().take_while(|seen| seen.head.0 > 0 && seen.version.modified < modified).count();
+        let count = files.iter().position(|seen| seen.is_head_of(content)).unwrap_or_else(older);
+        files.iter_mut().take(count).for_each(|seen| seen.is_read = true);
     }
 
     fn pass_all(&self, is_read: impl Fn(&Seen) -> bool) {

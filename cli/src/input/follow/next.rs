@@ -107,7 +107,8 @@ impl Tail {
             // It was rotated since the directory was read.
             return self.begin(out);
         }
-        if std::mem::take(&mut self.is_after_loss) {
+        // Before the log itself, both reports share one mark.
+        if std::mem::take(&mut self.is_after_loss) && !is_log {
             self.history.pass_before(&first.content);
         }
         self.report_gone(&first, is_log, out)?;
