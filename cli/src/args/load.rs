@@ -83,7 +83,7 @@ pub(crate) struct Load {
     pub(crate) filters: Vec<Filter>,
     /// Timestamp by which the newest version of a row is chosen [default: time]
     ///
-    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. A version without a time of its own, or with one over a day in the future, replaces those that were sent before it, and takes over their time. The database keeps the option for later runs, unless they have `--by time`.
+    /// With `--by event-time`, versions can arrive in any order. Send them with `--event-time FIELD`, where FIELD is the time of the change. Between equal times, the order of sending decides. A version without a time of its own, or with one over a day in the future, replaces those that were sent before it, and takes over their time. The database keeps the option for later runs, unless they have `--by time`.
     #[arg(long, value_name = "CLOCK", value_enum)]
     pub(crate) by: Option<By>,
     /// Accept texts such as 4,50 and 1.234,50 in columns for numbers

@@ -701,7 +701,9 @@ fn a_damaged_record_leaves_the_rejects_when_it_is_repaired() {
     let dir = TestDir::new();
     database(&dir).execute_batch("CREATE TABLE orders (id INTEGER PRIMARY KEY, item, itme)").unwrap();
     send(&dir, "orders", &[r#"{"id":1,"item":"te"#, r#"{"id":"x"}"#, r#"{"id":1,"item":"tea"}"#]);
-    assert_says(&dir.run(LOAD).success(), "no field for these columns of the table orders: itme\n");
+    let done = dir.run(LOAD).success();
+    assert_says(&done, "no field for these columns of the table orders: itme\n");
+    assert_says(&done, "2 rejected. orders_rejects has 1 row now");
     assert_eq!(select(&dir, "SELECT id || substr(reason, 7, 13) FROM orders_rejects"), ["x is no number"]);
 }
 
@@ -888,6 +890,14 @@ fn an_earlier_version_that_cannot_undo_a_later_one_is_named() {
     send(&dir, "orders --event-time at", &[right, wrong, right]);
     let done = dir.run(&format!("{LOAD} --by event-time")).success();
     assert_says(&done, "offset 2: row 1 stays as it is, since it has a later event time");
+    let untimed = r#"{"id":1}"#;
+    send(&dir, "orders", &[untimed]);
+    send(&dir, "orders --event-time at", &[r#"{"id":1,"at":"2020-01-03T00:00:00Z"}"#]);
+    send(&dir, "orders", &[untimed]);
+    assert_says(
+        &dir.run(LOAD).success(),
+        "offset 5: row 1 stays as it is, since this version has come before",
+    );
 }
 
 #[test]

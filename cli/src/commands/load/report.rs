@@ -235,9 +235,16 @@ impl<'a> Report<'a> {
                         if may_repeat(record) { "append the row, or " } else { "" }
                     ));
                 }
+                Outcome::Taken(id, Change::UntimedRepeat) => {
+                    self.outdated += 1;
+                    status.tell_often("outdated", format_args!(
+                        "{}: row {id} stays as it is, since this version has come before, and has no valid event time",
+                        place()
+                    ));
+                }
                 Outcome::Taken(id, Change::Older(by)) => {
                     let clock = if by == By::EventTime {
-                        "has a later event time than this record (a correction needs a later one still)"
+                        "has a later event time than this record (a correction needs that time, or a later one)"
                     } else {
                         "was sent later than this record"
                     };
@@ -337,7 +344,14 @@ impl<'a> Report<'a> {
         match total {
             0 if has_succeeded => self.status.tell(format_args!("{target}: there is nothing new to load")),
             0 => {}
-            _ if self.rejected > 0 => self.status.warn(text),
+            _ if self.rejected > 0 => match self.table.count_rejects() {
+                Ok(count) => self.status.warn(format_args!(
+                    "{text}. {} has {} now, from all runs; those that a later record has repaired are gone",
+                    self.table.rejects(),
+                    counted(count, "row")
+                )),
+                Err(_) => self.status.warn(text),
+            },
             _ => self.status.tell(text),
         }
     }

@@ -96,7 +96,9 @@ pub(super) fn missing_value(record: &Record, terms: &[Term]) -> Option<String> {
 /// Returns whether the filter tests the payload only by limits, and the record lacks the values for them. Of alternatives, one is enough.
 pub(super) fn has_no_value(record: &Record, filter: &str, terms: &[Term]) -> bool {
     let of_payload = || terms.iter().filter(|term| matches!(term.field, Field::Payload | Field::Json(_)));
-    let has_and = filter.split([' ', '(', ')']).any(|word| word.eq_ignore_ascii_case("and"));
+    let has_and = filter
+        .split(|c: char| c.is_whitespace() || "()".contains(c))
+        .any(|word| word.eq_ignore_ascii_case("and"));
     of_payload().all(|term| term.test.bound().is_some())
         && unreadable(record, terms).is_some()
         && (has_and || of_payload().all(|term| unreadable(record, std::slice::from_ref(term)).is_some()))

@@ -211,6 +211,14 @@ impl Table {
         format!("{}_rejects", self.name)
     }
 
+    /// # Errors
+    /// The database cannot be read, or [is locked](is_locked).
+    pub(crate) fn count_rejects(&self) -> Result<u64> {
+        let query = format!("SELECT count(*) FROM {}", quoted(&self.rejects()));
+        let count: i64 = self.connect(OpenFlags::empty())?.query_row(&query, [], |row| row.get(0))?;
+        Ok(count.unsigned_abs())
+    }
+
     /// The name of the table of versions.
     fn versions(&self) -> String {
         format!("{}_versions", self.name)

@@ -37,6 +37,8 @@ pub(crate) enum Change {
     Superseded,
     /// The row has a later time of this kind.
     Older(By),
+    /// It has come before, and has no event time by which it could replace the row.
+    UntimedRepeat,
 }
 
 impl Change {
@@ -159,7 +161,7 @@ impl<'a> Versions<'a> {
             && self.has(id, new)?
         {
             // Only its sending is new.
-            return Ok(Change::Older(By::EventTime));
+            return Ok(Change::UntimedRepeat);
         }
         // A file that the current version is from has the last word.
         let may_be_old = version.file != current.file
