@@ -193,7 +193,10 @@ fn print_limited(colour: &str, kind: &'static str, line: &str) {
 
 fn print_suppressed(suppressed: Vec<Suppressed>) {
     for Suppressed { count, last } in suppressed {
-        print(YELLOW, format_args!("and {count} more like this (after {MAX_LINES} within a minute): {last}"));
+        print(
+            YELLOW,
+            format_args!("and {count} more like this (after {MAX_LINES} within a minute), the last: {last}"),
+        );
     }
 }
 

@@ -704,6 +704,7 @@ fn a_damaged_record_leaves_the_rejects_when_it_is_repaired() {
     let done = dir.run(LOAD).success();
     assert_says(&done, "no field for these columns of the table orders: itme\n");
     assert_says(&done, "2 rejected. orders_rejects has 1 row now");
+    assert_says(&dir.run(&format!("{LOAD} --decimal-comma")).success(), "repaired are named again");
     assert_eq!(select(&dir, "SELECT id || substr(reason, 7, 13) FROM orders_rejects"), ["x is no number"]);
 }
 

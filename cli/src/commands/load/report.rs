@@ -16,7 +16,7 @@ use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
-/// The most fields without a column that are named.
+/// The most fields without a column that are named, and exports that are remembered as named.
 const MAX_NAMED: usize = 100;
 
 pub(super) struct Report<'a> {
@@ -35,10 +35,12 @@ pub(super) struct Report<'a> {
     is_first: bool,
     /// No record without an event time was named yet, though versions go by that.
     expects_times: bool,
+    /// Records are read again, and no reject was named yet.
+    rereads: bool,
     backlog: Backlog,
-    /// Columns that an export has had a field for, and the last export that was named for lacking one.
+    /// Columns that an export has had a field for, and the last exports that were named for lacking one.
     exported: BTreeSet<String>,
-    lacking: Option<String>,
+    lacking: BTreeSet<String>,
 }
 
 impl<'a> Report<'a> {
@@ -55,9 +57,10 @@ impl<'a> Report<'a> {
             named: BTreeSet::new(),
             is_first: false,
             expects_times: table.by == By::EventTime,
+            rereads: table.rewrites,
             backlog: Backlog::default(),
             exported: BTreeSet::new(),
-            lacking: None,
+            lacking: BTreeSet::new(),
         }
     }
 
@@ -70,6 +73,7 @@ impl<'a> Report<'a> {
             ));
         }
         if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
+            self.rereads = true;
             self.status.tell(format_args!(
                 "{}: reading from the first record, since the options have changed from `{}` to `{}`; the rows of earlier runs stay",
                 self.target,
@@ -84,6 +88,7 @@ impl<'a> Report<'a> {
         if saved.start.is_empty() {
             *self = Report::new(self.target, self.table, self.status);
         }
+        self.rereads = true;
         let (path, table) = (self.table.database.display(), &self.table.name);
         let text = match saved.start.is_empty() {
             true => format!(
@@ -115,7 +120,7 @@ impl<'a> Report<'a> {
     fn export(&mut self, file: String, columns: Vec<(String, bool)>) {
         let is_lost = |(name, has_field): &&(String, bool)| !has_field && self.exported.contains(name);
         let lost: Vec<&str> = columns.iter().filter(is_lost).map(|(name, _)| name.as_str()).collect();
-        if !lost.is_empty() && self.lacking.as_ref() != Some(&file) {
+        if !lost.is_empty() && !self.lacking.contains(&file) {
             self.status.warn_often(
                 "lacking",
                 format_args!(
@@ -123,7 +128,10 @@ impl<'a> Report<'a> {
                     lost.join(", ")
                 ),
             );
-            self.lacking = Some(file);
+            if self.lacking.len() == MAX_NAMED {
+                self.lacking.clear();
+            }
+            self.lacking.insert(file);
         }
         self.exported.extend(columns.into_iter().filter(|(_, has_field)| *has_field).map(|(name, _)| name));
     }
@@ -260,6 +268,12 @@ impl<'a> Report<'a> {
                     let since =
                         if record.headers().get(INVALID).is_some() { "its sender says: " } else { "" };
                     self.rejected += 1;
+                    if std::mem::take(&mut self.rereads) {
+                        status.tell(format_args!(
+                            "earlier records are read again, so that rejects which were repaired are named again too: they leave {} when their repair is read",
+                            self.table.rejects()
+                        ));
+                    }
                     status.warn_often(
                         "rejected",
                         format_args!(
