@@ -128,7 +128,7 @@ pub(crate) struct Send {
     /// Send only what earlier runs have not sent of FILE
     ///
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv, --columns or --multiline each time.
-    /// A last line without a newline waits for the next run, unless --complete or --seal is given.
+    /// Except in a rotated file that is sent with its log or added to it, a last line without a newline waits for the next run, unless --complete or --seal is given.
     ///
     /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it shares no rows with the last one. If FILE was edited instead, so that the first or
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning

@@ -429,6 +429,23 @@ fn empty_rotations_with_the_same_time_hold_up_no_other() {
 }
 
 #[test]
+fn the_cut_off_last_line_of_an_old_rotation_is_added_once() {
+    let dir = TestDir::new();
+    shell(
+        &dir,
+        "printf '1\\n2' | gzip >a.log.2.gz; printf 3 >a.log.1; touch -d @1000 a.log.*; echo 4 >a.log",
+    )
+    .success();
+    let sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 1").success();
+    sender.kill();
+    shell(&dir, "$NC send x a.log* --resume && $NC send x a.log* --resume").success();
+    assert_eq!(received(&dir), "4123");
+    let said = shell(&dir, "$NC rm x --yes && $NC send x a.log* --resume").success().stderr;
+    assert_eq!(received(&dir), "1234", "{said}");
+}
+
+#[test]
 fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     let dir = TestDir::new();
     shell(&dir, "seq 10000 13999 >a.log").success();

@@ -274,15 +274,15 @@ impl Continuing<'_> {
         // The lists are read once, though a directory may have many new files.
         let is_first = self.options.files.first() == Some(&own.path);
         let lists = is_first.then(|| SentLog::all(&own.saved())).into_iter().flatten();
-        let channels: Vec<_> = lists.filter(is_of_file).map(|list| list.channel).collect();
-        if !channels.is_empty() && !channels.contains(&own.channel) {
+        let lists: Vec<_> = lists.filter(is_of_file).collect();
+        if let Some(other) = lists.first().filter(|_| lists.iter().all(|list| list.channel != own.channel)) {
             let advice = match target.remote.is_none() && args.via.is_none() {
                 true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
                 false => String::new(),
             };
             self.options.status.tell(format_args!(
                 "{} was sent to another or a deleted channel before, and is new to {target}{advice}",
-                own.path.display()
+                other.path.display()
             ));
         }
     }

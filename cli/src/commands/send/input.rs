@@ -226,7 +226,7 @@ impl Input {
                 _ => {}
             }
             let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
-            let (tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
+            let (mut tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
                 Ok(opened) => opened,
                 Err(error) => {
                     forget_file(&path, args, channel.target);
@@ -238,6 +238,9 @@ impl Input {
                     continue;
                 }
             };
+            if rotated_from.is_some() {
+                tail.set_finished();
+            }
             // After a rotation it is read from its first line, and a line that was not sent may be corrected.
             if edited_within.is_some_and(|len| (1..=begin.start.offset).contains(&len)) && tail.is_in_log() {
                 status.warn(format_args!(

@@ -283,6 +283,8 @@ pub(crate) struct Tail {
     was_empty: Option<Identity>,
     /// See [`Beginning::is_awaited`].
     is_awaited: bool,
+    /// It is an old rotation that is sent on its own, so that its last line gets no end.
+    is_finished: bool,
     /// The user was told that a line waits for its end.
     has_mentioned_rest: bool,
     /// A warning was given that a file of one value was overwritten.
@@ -332,6 +334,11 @@ impl Tail {
         self.options.files = Arc::clone(files);
     }
 
+    /// Has the last line sent even without its end: nobody writes to this file any more.
+    pub(crate) fn set_finished(&mut self) {
+        self.is_finished = true;
+    }
+
     /// The last bytes before where it begins.
     ///
     /// # Errors
@@ -378,6 +385,7 @@ impl Tail {
             unreadable: None,
             was_empty: None,
             is_awaited,
+            is_finished: false,
             has_mentioned_rest: false,
             has_mentioned_value: false,
             backup: Cell::new(None),
@@ -439,6 +447,7 @@ impl Tail {
             };
             let is_quiet = current.is_quiet(quiet_time(current))?;
             let end = match next {
+                Next::None if self.is_finished => End::Last,
                 Next::None if self.options.is_complete && (is_quiet || !self.options.follows) => End::Last,
                 Next::None => End::Waiting,
                 // The last record may go on there.
