@@ -27,7 +27,7 @@ without it, time does. The other fields of `recv --json` are ignored.
 
 Files from Windows and spreadsheets:
   With --csv, --json, --key-delimiter, --key-field or --event-time FIELD, a byte-order mark and the carriage return of a CRLF line end \
-are removed, empty lines are skipped, and UTF-16 is converted to UTF-8, but --follow and --resume fail at such a file, or leave it out of a followed directory. --event-time FORMAT \
+are removed, empty lines are skipped (but see --allow-bad-time), and UTF-16 is converted to UTF-8, but --follow and --resume fail at such a file, or leave it out of a followed directory. --event-time FORMAT \
 treats only UTF-16 so. Without any of these options, lines are always sent unchanged, UTF-16 with a warning.
 
 Settings (--durability, --keep-age and so on):
@@ -128,7 +128,7 @@ pub(crate) struct Send {
     /// Send only what earlier runs have not sent of FILE
     ///
     /// Each line of FILE is sent once, even if a run was killed or FILE was rotated. Use the same --null, --delimiter, --csv, --columns or --multiline each time.
-    /// Except in a rotated file that is sent with its log or added to it, a last line without a newline waits for the next run, unless --complete or --seal is given.
+    /// A last line without a newline waits for the next run, unless --complete or --seal is given. That of an old rotation is sent as it is, or a notice says that it was not.
     ///
     /// A new export under the same name (.csv, .tsv, or with --csv or --complete) is sent from its first line if it shares no rows with the last one. If FILE was edited instead, so that the first or
     /// the last 4 KiB of what was sent have changed or moved, it is left out and the command fails. Other edits are not sent; a warning
@@ -258,7 +258,7 @@ pub(crate) struct Send {
     /// first of these lines, and says how many there were.
     #[arg(long, help_heading = RECORDS, value_name = "FIELD|TIME|FORMAT", value_parser = event_time, hide_short_help = true)]
     pub(crate) event_time: Option<EventTime>,
-    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the last plausible time before it; without --key-field also an empty one
+    /// With --event-time FIELD: send a line whose time is garbled, with a warning and the last plausible time before it; without --key-field also an empty line
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
     /// MIME type of the payloads, such as application/json

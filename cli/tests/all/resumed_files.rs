@@ -443,6 +443,11 @@ fn the_cut_off_last_line_of_an_old_rotation_is_added_once() {
     assert_eq!(received(&dir), "4123");
     let said = shell(&dir, "$NC rm x --yes && $NC send x a.log* --resume").success().stderr;
     assert_eq!(received(&dir), "1234", "{said}");
+    // This one may still be written.
+    let said = shell(&dir, "printf 5 >a.log.90; touch -d tomorrow a.log.90; $NC send x a.log* --resume")
+        .success()
+        .stderr;
+    assert_eq!(received(&dir), "1234", "{said}");
 }
 
 #[test]

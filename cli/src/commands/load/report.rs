@@ -35,7 +35,7 @@ pub(super) struct Report<'a> {
     is_first: bool,
     /// No record without an event time was named yet, though versions go by that.
     expects_times: bool,
-    /// Records are read again, and no reject was named yet.
+    /// Records may be read again, and no reject was named yet.
     rereads: bool,
     backlog: Backlog,
     /// Columns that an export has had a field for, and the last exports that were named for lacking one.
@@ -270,7 +270,7 @@ impl<'a> Report<'a> {
                     self.rejected += 1;
                     if std::mem::take(&mut self.rereads) {
                         status.tell(format_args!(
-                            "earlier records are read again, so that rejects which were repaired are named again too: they leave {} when their repair is read",
+                            "if records are read a second time, rejects that were repaired are named again, and leave {} when their repair is read",
                             self.table.rejects()
                         ));
                     }

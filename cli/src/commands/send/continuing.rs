@@ -280,8 +280,10 @@ impl Continuing<'_> {
                 true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
                 false => String::new(),
             };
+            let file =
+                if other.path == own.path { String::new() } else { format!(" {}", own.path.display()) };
             self.options.status.tell(format_args!(
-                "{} was sent to another or a deleted channel before, and is new to {target}{advice}",
+                "{} was sent to another or a deleted channel before, and{file} is new to {target}{advice}",
                 other.path.display()
             ));
         }

@@ -239,7 +239,7 @@ impl Input {
                 }
             };
             if rotated_from.is_some() {
-                tail.set_finished();
+                tail.take_as_finished();
             }
             // After a rotation it is read from its first line, and a line that was not sent may be corrected.
             if edited_within.is_some_and(|len| (1..=begin.start.offset).contains(&len)) && tail.is_in_log() {

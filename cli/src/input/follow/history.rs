@@ -135,9 +135,9 @@ impl History {
     pub(super) fn pass_before(&self, content: &Content) {
         let mut files = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let modified = content.version().map_or(i64::MIN, |version| version.modified);
-        let older =
-            || files.iter().take_while(|seen| seen.head.0 > 0 && seen.version.modified < modified).count();
-        let count = files.iter().position(|seen| seen.is_head_of(content)).unwrap_or_else(older);
+        let is_older = |count: &usize| files[..*count].iter().all(|seen| seen.version.modified < modified);
+        let blank = || files.iter().position(|seen| seen.head.0 == 0).filter(is_older);
+        let count = files.iter().position(|seen| seen.is_head_of(content)).or_else(blank).unwrap_or(0);
         files.iter_mut().take(count).for_each(|seen| seen.is_read = true);
     }
 

@@ -334,9 +334,12 @@ impl Tail {
         self.options.files = Arc::clone(files);
     }
 
-    /// Has the last line sent even without its end: nobody writes to this file any more.
-    pub(crate) fn set_finished(&mut self) {
-        self.is_finished = true;
+    /// For an old rotation: has its last line sent even without an end, unless it may still grow, or would end the command as invalid.
+    pub(crate) fn take_as_finished(&mut self) {
+        let Options { needs_utf8, skips, pauses, .. } = self.options;
+        let is_old =
+            |file: Content| file.is_gzip || file.version().is_ok_and(|version| version.age() >= pauses.line);
+        self.is_finished = (skips || !needs_utf8) && Content::open(&self.path, true).is_ok_and(is_old);
     }
 
     /// The last bytes before where it begins.

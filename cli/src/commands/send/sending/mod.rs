@@ -418,7 +418,7 @@ impl Sending {
         // The first such line was named already.
         if own == 0 && none > 1 {
             self.status
-                .warn("no line has a time as --event-time describes it: all were sent without an event time. To repair that, send them to a new channel, or after `netchan rm` of this one");
+                .warn("no line has a time as --event-time describes it: all were sent without an event time. If the lines are garbled, nothing is to be done. If the option is wrong, send them with the right one to a new channel");
         } else if before + none > 1 {
             let lines = counted(before + none, self.split.word());
             self.status.tell(match (before, none) {
