@@ -451,6 +451,29 @@ fn the_cut_off_last_line_of_an_old_rotation_is_added_once() {
 }
 
 #[test]
+fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotations() {
+    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", crate::sigkill::free_port()));
+    let run = |script: &str| {
+        let node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
+        let done =
+            shell(&dir, &format!("send() {{ $NC send {address}/x a.log --resume --wait 30s; }}; {script}"))
+                .success();
+        node.signal("TERM");
+        node.wait().success();
+        done
+    };
+    let rotate = "for n in 3 2 1; do mv a.log.$n a.log.$((n+1)); done; mv a.log a.log.1; sleep 0.05";
+    run(&format!("echo 0 | $NC send {address}/x --wait 30s; echo old >a.log.1; touch -d @1000 a.log.1"));
+    shell(&dir, "cp -a node backup").success();
+    run(&format!(
+        "echo 1 >a.log; send; {rotate}; echo 2 >a.log; send; {rotate}; echo 3 >a.log; {rotate}; echo 4 >a.log"
+    ));
+    shell(&dir, "rm -r node; mv backup node").success();
+    let done = run(&format!("send; send; $NC recv {address}/x --from earliest --no-follow"));
+    assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
+}
+
+#[test]
 fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     let dir = TestDir::new();
     shell(&dir, "seq 10000 13999 >a.log").success();

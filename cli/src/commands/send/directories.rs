@@ -408,7 +408,9 @@ impl Opener<'_> {
         let earlier = continuing.earlier(sent.as_mut(), &known, &mut beginning, unreached.as_deref()).await?;
         let is_new =
             known.sequence == 0 && earlier.is_none() && sent.as_ref().is_none_or(|list| !list.has_lost());
-        let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
+        let known = continuing
+            .choose(known.or_local(unreached), earlier, (skipped, &mut beginning), sent.as_ref())
+            .await?;
         let (tail, mut begin) = continuing.open(log.path.clone(), beginning, known, sent).await?;
         match is_new {
             true => {

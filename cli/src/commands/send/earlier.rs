@@ -155,14 +155,19 @@ impl Continuing<'_> {
     /// Returns what the log begins with, and mentions the rotated files that a first run leaves out.
     ///
     /// # Errors
-    /// The channel cannot be asked.
+    /// The channel cannot be asked, or the directory cannot be read.
     pub(super) async fn choose(
         &self,
         known: Known,
         earlier: Option<Earlier>,
-        skipped: Option<(Log, Backlog)>,
+        (mut skipped, beginning): (Option<(Log, Backlog)>, &mut Beginning),
         own: Option<&SentLog>,
     ) -> Result<Known> {
+        let is_first_run =
+            known.note.is_empty() && earlier.is_none() && !self.from_start && beginning.rotated_len == 0;
+        if let Some(own) = own.filter(|own| is_first_run && own.has_lost()) {
+            skipped = self.begin_again(own, beginning)?.or(skipped);
+        }
         let continued = earlier.as_ref().filter(|earlier| earlier.is_continued);
         self.mention_skipped(skipped, continued.map_or(&known, |earlier| &earlier.known), own).await?;
         Ok(earlier.map_or(known, |earlier| earlier.known))

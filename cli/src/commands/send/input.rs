@@ -225,7 +225,9 @@ impl Input {
                 }
                 _ => {}
             }
-            let known = continuing.choose(known.or_local(unreached), earlier, skipped, sent.as_ref()).await?;
+            let known = continuing
+                .choose(known.or_local(unreached), earlier, (skipped, &mut beginning), sent.as_ref())
+                .await?;
             let (mut tail, begin) = match continuing.open(path.clone(), beginning, known, sent).await {
                 Ok(opened) => opened,
                 Err(error) => {

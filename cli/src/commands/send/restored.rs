@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::continuing::Continuing;
 use super::logs::command_place;
 use super::sender::ChannelSender;
-use crate::input::follow::{Options, SentLog};
+use crate::input::follow::{Backlog, Beginning, Log, Options, SentLog, modified};
 use crate::terminal::units::counted;
 
 /// Files that are gone, and that the channel is asked about. Each takes a connection.
@@ -23,6 +23,30 @@ impl Continuing<'_> {
             self.channel.target,
             list.path.display()
         ));
+    }
+
+    /// For a log of which the channel has lost everything: moves the `beginning` back to the first rotated file that was sent. Returns the
+    /// older ones, which stay left out.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub(super) fn begin_again(
+        &self,
+        own: &SentLog,
+        beginning: &mut Beginning,
+    ) -> Result<Option<(Log, Backlog)>> {
+        let Some(before) = SentLog::load(own.saved()) else { return Ok(None) };
+        let mut older = Log::alone(own.path.clone());
+        let mut files = older.clone().with_all_rotated(&self.options.files).rotated;
+        files.retain(|file| older.has_usual_name(file));
+        older.sort_by_age(&mut files);
+        let is_since = |file: &PathBuf| before.has_lines_of(file) || modified(file) > before.modified();
+        let Some(first) = files.iter().position(is_since) else { return Ok(None) };
+        beginning
+            .move_to(&Log { path: own.path.clone(), rotated: files.split_off(first) }, &self.options.files)?;
+        older.rotated = files;
+        let backlog = Backlog::look(&older);
+        Ok(Some((older, backlog)))
     }
 
     /// Warns of each file that is gone from the given directories, and of which the channel has lost lines. Unless the channel

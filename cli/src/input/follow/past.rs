@@ -205,6 +205,16 @@ impl Beginning {
         })
     }
 
+    /// Begins with the rotated files of `log` instead.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub(crate) fn move_to(&mut self, log: &Log, others: &[PathBuf]) -> io::Result<()> {
+        Beginning { past: self.past, time: self.time, rotated_len: self.rotated_len, .. } =
+            Beginning::look(log, others)?;
+        Ok(())
+    }
+
     /// The place where the first run begins: that of the first line, of a log that may be missing.
     ///
     /// # Errors
