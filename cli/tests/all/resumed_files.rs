@@ -468,9 +468,14 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
     run(&format!(
         "echo 1 >a.log; send; {rotate}; echo 2 >a.log; send; {rotate}; echo 3 >a.log; {rotate}; echo 4 >a.log"
     ));
-    shell(&dir, "rm -r node; mv backup node").success();
+    shell(&dir, "rm -r node; cp -a backup node").success();
     let done = run(&format!("send; send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
+    // With a new time on the oldest file, the order is in doubt.
+    shell(&dir, "rm -r node; mv backup node; touch a.log.4").success();
+    let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
+    assert_eq!(done.lines().concat(), "04", "{}", done.stderr);
+    assert!(done.stderr.contains("and 3 more files are older than this first run"), "{}", done.stderr);
 }
 
 #[test]

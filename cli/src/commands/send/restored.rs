@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::continuing::Continuing;
 use super::logs::command_place;
 use super::sender::ChannelSender;
-use crate::input::follow::{Backlog, Beginning, Log, Options, SentLog, modified};
+use crate::input::follow::{Backlog, Beginning, Log, Options, SentLog, is_copy_of, modified};
 use crate::terminal::units::counted;
 
 /// Files that are gone, and that the channel is asked about. Each takes a connection.
@@ -26,7 +26,7 @@ impl Continuing<'_> {
     }
 
     /// For a log of which the channel has lost everything: moves the `beginning` back to the first rotated file that was sent. Returns the
-    /// older ones, which stay left out.
+    /// older ones, which stay left out. `None` if it stays where it is, as when the order of the files is in doubt.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -38,10 +38,11 @@ impl Continuing<'_> {
         let Some(before) = SentLog::load(own.saved()) else { return Ok(None) };
         let mut older = Log::alone(own.path.clone());
         let mut files = older.clone().with_all_rotated(&self.options.files).rotated;
-        files.retain(|file| older.has_usual_name(file));
+        files.retain(|file| older.has_usual_name(file) && !is_copy_of(file, &own.path));
         older.sort_by_age(&mut files);
-        let is_since = |file: &PathBuf| before.has_lines_of(file) || modified(file) > before.modified();
-        let Some(first) = files.iter().position(is_since) else { return Ok(None) };
+        let later = || files.iter().position(|file| modified(file) > before.modified());
+        let first = files.iter().position(|file| before.has_lines_of(file)).or_else(later);
+        let Some(first) = first.filter(|_| older.is_surely_sorted(&files)) else { return Ok(None) };
         beginning
             .move_to(&Log { path: own.path.clone(), rotated: files.split_off(first) }, &self.options.files)?;
         older.rotated = files;

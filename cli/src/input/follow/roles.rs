@@ -94,6 +94,18 @@ impl Log {
         });
     }
 
+    /// Returns whether both the names and the times of such files say that the oldest is first.
+    pub(crate) fn is_surely_sorted(&self, files: &[PathBuf]) -> bool {
+        files.is_sorted_by(|one, next| {
+            let is_named_older = match (Name::of(one, &self.path), Name::of(next, &self.path)) {
+                (Some(Name::Number(one)), Some(Name::Number(next))) => one > next,
+                (Some(Name::Date(one)), Some(Name::Date(next))) => one < next,
+                _ => false,
+            };
+            is_named_older && modified(one) <= modified(next)
+        })
+    }
+
     /// Returns whether the rotated files may have lines that were not sent. Blocks.
     pub(crate) fn has_rest(&self, known: &Known) -> bool {
         let Ok(Note::Place { place, .. }) = known.note.parse() else { return !self.rotated.is_empty() };
