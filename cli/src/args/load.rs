@@ -30,7 +30,7 @@ A copy under another name is a new file. So is one that is renamed and edited at
 
 Rejected records:
   A record that `send --mark-invalid` has marked, is no JSON object, has no ID (NULL, N/A, None, NaN, \\N, -, undefined, errors such as #REF! and a rounded 4.00638E+12 are none) or breaks a constraint of the table (foreign keys are not checked) goes into TABLE_rejects, with the reason and a warning, \
-and loading goes on. Equal ones share a row there, which counts them. One with an ID, also before a damaged part, is removed when a later record changes that ID's row, or its file is sent again and has a valid line for it last; delete the others yourself once they are repaired, also one that has no ID there since it may be two records, and the entry for lines that `send` has lost, as with a rotated file that was deleted too early. Those come back if a run with other options reads the channel again. Empty records are left out.
+and loading goes on. Equal ones share a row there, which counts them. One with an ID, also before a damaged part, is removed when a later record changes that ID's row (with --by event-time, unless that record is the older one), or its file is sent again and has a valid line for it last; delete the others yourself once they are repaired, also one that has no ID there since it may be two records, and the entry for lines that `send` has lost, as with a rotated file that was deleted too early. Those come back if a run with other options reads the channel again. Empty records are left out.
 
 After a crash or a restore:
   Run the same command again. The position is saved in the database (in netchan_positions), in one transaction with the rows. A database \

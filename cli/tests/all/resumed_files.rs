@@ -479,6 +479,22 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
 }
 
 #[test]
+fn a_lost_rotation_is_added_although_the_list_of_sent_files_is_not_whole() {
+    let dir = TestDir::new();
+    let outage = "mkdir away; mv a.log away; echo 3 >a.log.1; sleep 0.05; echo 4 >a.log";
+    shell(
+        &dir,
+        &format!("seq 1 >a.log; $NC send x a.log --resume; sleep 0.05; {outage}; $NC send x a.log --resume"),
+    )
+    .code(3);
+    // As after a kill while several files were sent, or after hundreds of rotations.
+    shell(&dir, "sed -i '1s/ true/ false/' data/followed/*.sent; grep -qa ' false' data/followed/*.sent")
+        .success();
+    shell(&dir, "echo 2 >a.log.90; $NC send x a.log* --resume && $NC send x a.log* --resume").success();
+    assert_eq!(received(&dir), "1342");
+}
+
+#[test]
 fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     let dir = TestDir::new();
     shell(&dir, "seq 10000 13999 >a.log").success();

@@ -30,7 +30,12 @@ impl SentLog {
 
     /// Returns whether no run of the log has sent `file`, and none will, whatever its time.
     pub(crate) fn has_skipped(&self, file: &Path) -> bool {
-        self.has_nothing_of(file)
+        self.is_whole() && self.may_have_skipped(file)
+    }
+
+    /// The same, unless it is one of the files that the list has missed or forgotten.
+    fn may_have_skipped(&self, file: &Path) -> bool {
+        self.lists_nothing_of(file)
             && (self.is_after(file) || self.has_passed(file) && !is_copy_of(file, &self.path))
             && !self.was_added_before(file)
     }
@@ -46,7 +51,10 @@ impl SentLog {
         let numbers: BTreeSet<u64> = files.iter().filter_map(number).collect();
         let free = (1..).find(|first| numbers.range(*first..first + APART).next().is_none());
         let apart = files.into_iter().filter(|file| number(file) > free).map(|file| file.path);
-        apart.filter(|file| self.has_skipped(file)).collect()
+        // After a loss, such a file is there to be added, even if the list cannot rule out a repeat.
+        apart
+            .filter(|file| (self.is_whole() || !self.gaps.is_empty()) && self.may_have_skipped(file))
+            .collect()
     }
 
     /// Returns whether `--resume` has sent this very file on its own, as a rotation that the log had gone past.
@@ -98,6 +106,10 @@ impl SentLog {
 
     /// Returns whether `file` has surely not been sent as a part of the log so far.
     pub(crate) fn has_nothing_of(&self, file: &Path) -> bool {
+        self.is_whole() && self.lists_nothing_of(file)
+    }
+
+    fn lists_nothing_of(&self, file: &Path) -> bool {
         let Ok(content) = Content::open(file, true) else { return false };
         // It may be a copy of the first lines alone.
         let has_head_of = |sent: &SentFile| {
@@ -111,8 +123,7 @@ impl SentLog {
             );
             other != file && is_copy_of(file, other) && !(is_later && is_copy_of(other, file))
         };
-        self.is_whole()
-            && content.len().is_ok_and(|len| len > 0)
+        content.len().is_ok_and(|len| len > 0)
             && packed::advice(&content, file, false).is_none()
             && !self.files.is_empty()
             && !self.files.iter().any(|sent| has_head_of(sent) || sent.is_start_of(&content))
