@@ -503,6 +503,8 @@ fn rotated_files_are_refused_once_without_an_option_that_their_log_is_followed_w
     resume().success();
     stop(sender);
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["2", "1"]);
+    dir.run("send x --resume a.log --file-header file").success();
+    assert!(resume().code(1).stderr.contains("a.log was followed with --file-header"));
 }
 
 #[test]

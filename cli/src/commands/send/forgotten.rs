@@ -72,7 +72,7 @@ pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
 /// Saves the options of `--follow` for each log, or compares those of `--resume` with them. Blocks.
 ///
 /// # Errors
-/// `--resume` lacks one. The same command is not refused again.
+/// `--resume` lacks one. The same command is not refused again, unless a right one comes between.
 pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -> Result<()> {
     let (given, mut refusal) = (given(args), None);
     for begin in begins {
@@ -96,8 +96,11 @@ pub(super) fn check_logs(args: &args::Send, target: &Target, begins: &[Begin]) -
         let mut missing = missing(followed, &given);
         // It has its own refusal.
         missing.retain(|option| *option != "--csv");
-        if args.follow && followed != own {
+        if args.follow && text != own {
             Dropped { saved, options: own }.save();
+        } else if missing.is_empty() && refused.is_some() {
+            // The refusal was heeded, so that the same slip is refused again.
+            Dropped { saved, options: followed.to_owned() }.save();
         } else if !missing.is_empty() && refused != Some(&own) {
             refusal.get_or_insert((log, missing.join(" and ")));
             Dropped { saved, options: format!("{followed}\n{own}") }.save();

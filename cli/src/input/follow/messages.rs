@@ -153,7 +153,7 @@ pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
         _ => split_name(Hash::of_split(now)).unwrap_or("with these options"),
     };
     format!(
-        "the last run read {} {}, and those lines are not read again. Only lines that are added to it are sent {after}. If this run is wrong, \
+        "the last run read {} {}, and those lines are not read again. This run would send only lines that are added to it {after}. If this run is wrong, \
          give the earlier option again. If the last one was, run once with --from-start, which sends all lines again",
         path.display(),
         earlier_split(before, now)
