@@ -495,6 +495,16 @@ fn a_lost_rotation_is_added_although_the_list_of_sent_files_is_not_whole() {
 }
 
 #[test]
+fn follow_marks_a_rotation_whose_number_is_missing() {
+    let dir = TestDir::new();
+    shell(&dir, "echo 1 >a.log; $NC send x a.log --resume; sleep 0.05; mv a.log a.log.2; echo 3 >a.log")
+        .success();
+    let _sender = dir.spawn("send x a.log --follow --listen none");
+    let done = dir.run("recv x --from earliest --count 2").success();
+    assert!(done.stderr.contains("may be missing before offset 1"), "{}", done.stderr);
+}
+
+#[test]
 fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     let dir = TestDir::new();
     shell(&dir, "seq 10000 13999 >a.log").success();

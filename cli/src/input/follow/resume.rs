@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
@@ -23,6 +23,8 @@ use crate::input::split::Split;
 const MAX_COUNT: u64 = 100;
 /// If the newest rotated file has a higher number than this, numbers most likely rise.
 const MAX_FIRST: u64 = 3;
+/// How long a rotation may take between two renames.
+const RENAME_TIME: Duration = Duration::from_millis(250);
 
 impl Tail {
     /// Finds out which rotated files are older than what was sent last, and how many are not. `place` is what was saved of that.
@@ -260,8 +262,14 @@ impl Tail {
                 self.warn_of_unknown_name().with_context(what)?;
                 self.set_past(Some(&place)).with_context(what)?;
                 match self.missing_number() {
-                    // No sure loss: a rotation that is under way leaves a number out too.
-                    Some(warning) if self.options.follows => self.options.status.warn(warning),
+                    Some(warning) if self.options.follows => {
+                        // A rotation that is under way leaves a number out too, but not the same one for long.
+                        std::thread::sleep(RENAME_TIME);
+                        match self.missing_number() {
+                            Some(again) if again == warning => self.lost = Some(warning),
+                            _ => self.options.status.warn(warning),
+                        }
+                    }
                     missing => self.lost = missing,
                 }
                 Ok(Start { skip: next.saturating_sub(sequence + sent), offset })
