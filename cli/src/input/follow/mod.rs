@@ -150,6 +150,8 @@ pub(crate) struct Pauses {
     record: Duration,
     /// See [`late::LATE_TIME`].
     late: Duration,
+    /// See [`resume::RENAME_TIME`].
+    rename: Duration,
 }
 
 impl Pauses {
@@ -168,6 +170,7 @@ impl Default for Pauses {
             copy: COPY_TIME,
             record: RECORD_TIME,
             late: late::LATE_TIME,
+            rename: resume::RENAME_TIME,
         }
     }
 }

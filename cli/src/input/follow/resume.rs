@@ -24,7 +24,7 @@ const MAX_COUNT: u64 = 100;
 /// If the newest rotated file has a higher number than this, numbers most likely rise.
 const MAX_FIRST: u64 = 3;
 /// How long a rotation may take between two renames.
-const RENAME_TIME: Duration = Duration::from_millis(250);
+pub(super) const RENAME_TIME: Duration = Duration::from_millis(250);
 
 impl Tail {
     /// Finds out which rotated files are older than what was sent last, and how many are not. `place` is what was saved of that.
@@ -264,7 +264,7 @@ impl Tail {
                 match self.missing_number() {
                     Some(warning) if self.options.follows => {
                         // A rotation that is under way leaves a number out too, but not the same one for long.
-                        std::thread::sleep(RENAME_TIME);
+                        std::thread::sleep(self.options.pauses.rename);
                         match self.missing_number() {
                             Some(again) if again == warning => self.lost = Some(warning),
                             _ => self.options.status.warn(warning),

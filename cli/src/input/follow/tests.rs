@@ -53,6 +53,7 @@ fn options(follows: bool) -> Options {
             line: Duration::ZERO,
             copy: Duration::ZERO,
             record: Duration::ZERO,
+            rename: Duration::ZERO,
             ..Pauses::default()
         },
     }
@@ -144,11 +145,13 @@ struct Writer {
     written: Vec<String>,
     /// The time of the next change: those of the file system are too coarse for this.
     now: u64,
+    /// A rotation without a log has left a number out, which looks like a deleted file.
+    has_hole: bool,
 }
 
 impl Writer {
     fn new() -> Writer {
-        Writer { dir: tempfile::tempdir().unwrap(), written: Vec::new(), now: 1_000 }
+        Writer { dir: tempfile::tempdir().unwrap(), written: Vec::new(), now: 1_000, has_hole: false }
     }
 
     fn path(&self, number: usize) -> PathBuf {
@@ -174,13 +177,19 @@ impl Writer {
     }
 
     /// Gives each rotated file the next number.
-    fn shift(&self) {
+    fn shift(&mut self) {
+        self.has_hole |= !self.path(0).exists();
         for number in (1..40).rev() {
             for ending in ["", ".gz"] {
                 let name = |number| PathBuf::from(format!("{}{ending}", self.path(number).display()));
                 let _ = fs::rename(name(number), name(number + 1));
             }
         }
+    }
+
+    /// Whether these are all the losses that a sender may suspect.
+    fn explains(&self, lost: &[String]) -> bool {
+        lost.iter().all(|text| self.has_hole && text.starts_with("a number is missing"))
     }
 
     fn copy(&mut self) {
@@ -305,7 +314,7 @@ fn each_line_is_sent_once_in_order_whatever_happens_to_log_and_sender() {
                     };
                     let life = if next(2) == 0 { next(6) as usize } else { usize::MAX };
                     let is_killed = now.poll(&mut channel, life);
-                    assert!(now.lost.is_empty(), "seed {seed} {history:?}: {:?}", now.lost);
+                    assert!(writer.explains(&now.lost), "seed {seed} {history:?}: {:?}", now.lost);
                     run = (!is_killed).then_some(now);
                 }
             }
@@ -316,7 +325,7 @@ fn each_line_is_sent_once_in_order_whatever_happens_to_log_and_sender() {
             let mut run = Run::start(&log, options(true), &channel).unwrap();
             // The last record waits for more lines at first.
             assert!(!run.poll(&mut channel, usize::MAX) && !run.poll(&mut channel, usize::MAX));
-            assert!(run.lost.is_empty(), "seed {seed} {history:?}: {:?}", run.lost);
+            assert!(writer.explains(&run.lost), "seed {seed} {history:?}: {:?}", run.lost);
         }
         let numbers = |lines: &[String]| lines.iter().map(|line| line[5..10].to_owned()).collect::<Vec<_>>();
         assert_eq!(numbers(&lines(&channel.records)), numbers(&writer.written), "seed {seed} {history:?}");
