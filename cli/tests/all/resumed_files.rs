@@ -471,6 +471,11 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
     shell(&dir, "rm -r node; cp -a backup node").success();
     let done = run(&format!("send; send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
+    shell(&dir, "rm -r node; cp -a backup node; cp -a data data.kept").success();
+    let by_hand = format!("$NC send {address}/x a.log.3 a.log.2 a.log.1 --wait 30s");
+    let done = run(&format!("{by_hand}; send; $NC recv {address}/x --from earliest --no-follow"));
+    assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
+    shell(&dir, "rm -r data; mv data.kept data").success();
     // With a new time on the oldest file, the order is in doubt.
     shell(&dir, "rm -r node; mv backup node; touch a.log.4").success();
     let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
@@ -491,6 +496,9 @@ fn a_lost_rotation_is_added_although_the_list_of_sent_files_is_not_whole() {
     shell(&dir, "sed -i '1s/ true/ false/' data/followed/*.sent; grep -qa ' false' data/followed/*.sent")
         .success();
     shell(&dir, "echo 2 >a.log.90; $NC send x a.log* --resume && $NC send x a.log* --resume").success();
+    assert_eq!(received(&dir), "1342");
+    // One from before the loss may have been sent and forgotten.
+    shell(&dir, "echo 0 >a.log.91; touch -d @1000 a.log.91; $NC send x a.log* --resume");
     assert_eq!(received(&dir), "1342");
 }
 

@@ -26,7 +26,7 @@ impl Continuing<'_> {
     }
 
     /// For a log of which the channel has lost everything: moves the `beginning` back to the first rotated file that was sent. Returns the
-    /// older ones, which stay left out. `None` if it stays where it is, as when the order of the files is in doubt.
+    /// older ones, which stay left out. `None` if it stays where it is, as when the order of the files is in doubt, or one was sent on its own.
     ///
     /// # Errors
     /// The directory cannot be read.
@@ -43,6 +43,10 @@ impl Continuing<'_> {
         let later = || files.iter().position(|file| modified(file) > before.modified());
         let first = files.iter().position(|file| before.has_lines_of(file)).or_else(later);
         let Some(first) = first.filter(|_| older.is_surely_sorted(&files)) else { return Ok(None) };
+        let lists = own.others();
+        if files[first..].iter().any(|file| lists.iter().any(|list| list.has_all_of(file, &self.options))) {
+            return Ok(None);
+        }
         beginning
             .move_to(&Log { path: own.path.clone(), rotated: files.split_off(first) }, &self.options.files)?;
         older.rotated = files;

@@ -50,11 +50,15 @@ impl SentLog {
         let files = rotation::rotated(&self.path, &[]).unwrap_or_default();
         let numbers: BTreeSet<u64> = files.iter().filter_map(number).collect();
         let free = (1..).find(|first| numbers.range(*first..first + APART).next().is_none());
-        let apart = files.into_iter().filter(|file| number(file) > free).map(|file| file.path);
-        // After a loss, such a file is there to be added, even if the list cannot rule out a repeat.
-        apart
-            .filter(|file| (self.is_whole() || !self.gaps.is_empty()) && self.may_have_skipped(file))
-            .collect()
+        // After a loss, such a file is there to be added, even if the list cannot rule out a repeat. It has its own time, or a new one.
+        let may_be_lost = |time: i64| {
+            self.gaps.iter().any(|gap| gap.contains(&time))
+                || self.gaps.last().is_some_and(|gap| time >= gap.end)
+        };
+        let apart = files
+            .into_iter()
+            .filter(|file| number(file) > free && (self.is_whole() || may_be_lost(file.modified)));
+        apart.map(|file| file.path).filter(|file| self.may_have_skipped(file)).collect()
     }
 
     /// Returns whether `--resume` has sent this very file on its own, as a rotation that the log had gone past.
