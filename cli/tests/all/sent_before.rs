@@ -258,6 +258,8 @@ fn rotated_files_are_not_added_in_another_form_than_their_log() {
     );
     let said = shell(&dir, "$NC send x a.log* --resume").code(1).stderr;
     assert!(said.contains("give this command the same options") && received(&dir) == "2", "{said}");
+    run(&dir, "$NC rm x --yes; $NC send x a.log* --resume");
+    assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", " a", "2"]);
 }
 
 #[test]

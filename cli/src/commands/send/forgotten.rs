@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use netchan::Target;
 
 use super::continuing::Begin;
-use super::logs::{MAX_TAILS, command_place, command_place_for, saved_place};
+use super::logs::{MAX_TAILS, command_place, command_place_for, saved_place, split};
 use crate::args;
 use crate::input::follow::{SavedPlace, SentLog, has_table_name};
 use crate::terminal::status::Status;
@@ -67,6 +67,22 @@ pub(super) fn check_csv(args: &args::Send, target: &Target) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Refuses to add a rotated file, whose list is `own`, to a channel that has the lines of its `log` split in another way. Blocks.
+///
+/// # Errors
+/// It has. A channel that was deleted and made anew has none of them.
+pub(super) fn check_split(args: &args::Send, target: &Target, log: &Path, own: &SentLog) -> Result<()> {
+    let list = saved_place(log, args, target).and_then(SentLog::load);
+    match list.filter(|list| list.channel == own.channel && !list.has_split(&split(args))) {
+        Some(list) => bail!(
+            "{} was sent {}: give this command the same options, or run --follow with the new ones first. Nothing was sent",
+            log.display(),
+            list.other_split(&split(args))
+        ),
+        None => Ok(()),
+    }
 }
 
 /// Saves the options of `--follow` for each log, or compares those of `--resume` with them. Blocks.

@@ -215,6 +215,9 @@ impl Input {
             let has_lines = path.metadata().is_ok_and(|file| file.len() > 0);
             let is_unknown = is_new(&known) && earlier.is_none();
             let rotated_from = Backlog::log_of(&known_as).map(ToOwned::to_owned);
+            if let Some((log, own)) = rotated_from.as_ref().zip(sent.as_ref()) {
+                super::forgotten::check_split(args, channel.target, log, own)?;
+            }
             match &rotated_from {
                 Some(log) if is_unknown && has_lines => added.push((path.clone(), log.to_owned())),
                 Some(log) if !is_unknown => continued.push(log.to_owned()),

@@ -155,29 +155,18 @@ fn take_backlog(
     }
     let mut found: Vec<(PathBuf, PathBuf)> = Vec::new();
     for (log, mut files) in by_log {
-        if let Some(saved) = saved_place(&log, args, target) {
-            let lists = || {
-                lists_of(&saved, args, target)
-                    .into_iter()
-                    .filter(|_| args.source.is_none() && paths.contains(&log))
-            };
-            match SentLog::load(saved.clone()) {
-                Some(own) => ensure!(
-                    own.has_split(&split(args))
-                        || Backlog::load(log.clone(), saved.clone()).is_none_or(|backlog| files
-                            .iter()
-                            .all(|file| backlog.known_as(file, false).is_none())),
-                    "{} was sent {}: give this command the same options, or run --follow with the new ones first. Nothing was sent",
-                    log.display(),
-                    own.other_split(&split(args))
-                ),
-                None => Backlog::begin_after(
-                    lists(),
-                    &Log { path: log.clone(), rotated: files.clone() },
-                    &split(args),
-                    saved.clone(),
-                ),
-            }
+        if let Some(saved) =
+            saved_place(&log, args, target).filter(|saved| SentLog::load(saved.clone()).is_none())
+        {
+            let lists = lists_of(&saved, args, target)
+                .into_iter()
+                .filter(|_| args.source.is_none() && paths.contains(&log));
+            Backlog::begin_after(
+                lists,
+                &Log { path: log.clone(), rotated: files.clone() },
+                &split(args),
+                saved,
+            );
         }
         let Some(backlog) =
             saved_place(&log, args, target).and_then(|saved| Backlog::load(log.clone(), saved))
