@@ -308,7 +308,7 @@ fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
     rename(&dir, "a (1).csv", "b - Copy.csv");
     append(&dir, "done.csv", "4\n");
     let mut sender = follow(&dir, "logs");
-    sender.wait_for_line("it is a copy of");
+    sender.wait_for_line("it was made as a copy of");
     wait_for(&dir, "x", "1 2 3 4");
     sender.kill();
     rename(&dir, "done.csv", "old.csv");
@@ -357,11 +357,11 @@ fn a_copy_that_was_left_out_is_not_sent_when_it_is_rotated() {
     let mut sender = follow(&dir, "logs/*.log");
     wait_for(&dir, "x", "1");
     append(&dir, "a-copy.log", "1\n");
-    sender.wait_for_line("it is a copy of");
+    sender.wait_for_line("it was made as a copy of");
     sender.kill();
     fs::remove_file(dir.path("logs/a.log")).unwrap();
     let mut sender = follow(&dir, "logs/*.log");
-    sender.wait_for_line("it is a copy of");
+    sender.wait_for_line("it was made as a copy of");
     append(&dir, "new", "2\n");
     fs::hard_link(dir.path("logs/a-copy.log"), dir.path("logs/a-copy.log.1")).unwrap();
     rename(&dir, "new", "a-copy.log");

@@ -144,7 +144,7 @@ impl Table {
     pub(crate) fn roll_back(&self, end: Position) -> Result<()> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, ..) = self.prepare(&mut connection)?;
-        Versions::new(&transaction, &self.versions(), self.by).roll_back(end)?;
+        Versions::new(&transaction, &self.versions(), &self.key, self.by).roll_back(end)?;
         Ok(transaction.commit()?)
     }
 
@@ -188,7 +188,7 @@ impl Table {
             rewrites: self.rewrites,
             has_decimal_comma: self.has_decimal_comma,
             columns,
-            versions: Versions::new(&transaction, &self.versions(), self.by),
+            versions: Versions::new(&transaction, &self.versions(), &self.key, self.by),
             rejects: Rejects::new(&transaction, &self.rejects(), self.by),
         };
         let mut loaded = Loaded::default();

@@ -155,13 +155,15 @@ impl<'a> Row<'a> {
         shared.len() > 1 && shared.iter().all(agree)
     }
 
-    /// The names of the fields whose values differ.
-    pub(super) fn differences(&self, other: &Row<'_>) -> Vec<String> {
+    /// The names of the fields whose values differ. The ID, at `key`, may be written in another way.
+    pub(super) fn differences(&self, other: &Row<'_>, key: &FieldPath) -> Vec<String> {
+        let is_same_id = |name: &str| {
+            matches!(&key.0[..], [id] if is_same_name(id, name))
+                && self.id(key).is_ok_and(|id| Ok(id) == other.id(key))
+        };
         let differs = |name: &&str| {
-            !self
-                .field(name)
-                .unwrap_or(Field::Null)
-                .is_like(&other.field(name).unwrap_or(Field::Null), MAX_DEPTH)
+            let [one, two] = [self, other].map(|row| row.field(name).unwrap_or(Field::Null));
+            !one.is_like(&two, MAX_DEPTH) && !is_same_id(name)
         };
         let mut named = BTreeSet::new();
         let names = self.names().chain(other.names()).filter(differs);
@@ -333,7 +335,9 @@ mod tests {
     #[test]
     fn a_row_of_csv_differs_from_its_json_only_where_the_values_do() -> Result<(), String> {
         let differences = |one: &str, other: &str| -> Result<String, String> {
-            Ok(Row::parse(one.as_bytes())?.differences(&Row::parse(other.as_bytes())?).join(" "))
+            Ok(Row::parse(one.as_bytes())?
+                .differences(&Row::parse(other.as_bytes())?, &"id".parse()?)
+                .join(" "))
         };
         let json = r#"{"id":7,"sum":12.5,"count":100,"paid":true,"note":null,"tags":[1, 2]}"#;
         let csv =
@@ -352,6 +356,7 @@ mod tests {
             assert_eq!(differences(&format!(r#"{{"a":{one}}}"#), &format!(r#"{{"A":{other}}}"#))?, "a");
         }
         assert_eq!(differences(r#"{"a":1}"#, r#"{"b":1}"#)?, "a b");
+        assert_eq!(differences(r#"{"id":"A1","a":"x"}"#, r#"{"ID":" A1 ","a":"x "}"#)?, "a");
         Ok(())
     }
 }

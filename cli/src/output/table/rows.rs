@@ -164,7 +164,7 @@ impl Rows<'_> {
             Some((row, before)) => self.store(&id, row, before)?,
             // An earlier run may have taken its 2.500 for 2.5.
             None if self.has_decimal_comma
-                && before.as_ref().is_some_and(|now| row.differences(now).is_empty()) =>
+                && before.as_ref().is_some_and(|now| row.differences(now, self.key).is_empty()) =>
             {
                 columns.check(row).map(|()| false)
             }

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use super::row::{Row, is_same_name, trimmed};
 use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
+use crate::args::field_path::FieldPath;
 use crate::input::encoding::after_nuls;
 use crate::input::line_times::own_time;
 
@@ -106,6 +107,7 @@ pub(super) type Parsed<'a> = (&'a Version, &'a Row<'a>);
 pub(super) struct Versions<'a> {
     connection: &'a Connection,
     table: String,
+    key: &'a FieldPath,
     by: By,
 }
 
@@ -114,8 +116,8 @@ impl<'a> Versions<'a> {
                                               time INTEGER, event_time INTEGER, checksum INTEGER";
     pub(super) const INDEX: &'static str = "id, is_current, checksum";
 
-    pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Versions<'a> {
-        Versions { connection, table: quoted(name), by }
+    pub(super) fn new(connection: &'a Connection, name: &str, key: &'a FieldPath, by: By) -> Versions<'a> {
+        Versions { connection, table: quoted(name), key, by }
     }
 
     pub(super) fn current(&self, id: &str) -> Result<Option<Version>> {
@@ -142,7 +144,7 @@ impl<'a> Versions<'a> {
     /// Decides what a version means for the `current` one.
     pub(super) fn judge(&self, id: &str, new: Parsed<'_>, current: Option<Parsed<'_>>) -> Result<Change> {
         let ((version, row), Some((current, before))) = (new, current) else { return Ok(Change::New) };
-        let differences = row.differences(before);
+        let differences = row.differences(before, self.key);
         if differences.is_empty() {
             return Ok(Change::Repeat);
         }
@@ -218,7 +220,7 @@ impl<'a> Versions<'a> {
             connection.prepare_cached(&update)?.execute([id])?;
         } else if let Some((current, before)) = current
             && !may_repeat
-            && row.differences(before).is_empty()
+            && row.differences(before, self.key).is_empty()
         {
             // The values still hold, which a file that is only sent again does not say.
             let last = if version.was_sent_before(current) { current } else { version };
@@ -340,7 +342,8 @@ impl<'a> Versions<'a> {
     fn undone(&self, id: &str, (version, row): Parsed<'_>, current: &Row<'_>) -> Result<Option<Vec<String>>> {
         Ok(self.earlier(id)?.iter().find_map(|(body, file)| {
             let earlier = Row::parse(body.as_bytes()).ok()?;
-            let (changed, mut corrected) = (row.differences(&earlier), earlier.differences(current));
+            let (changed, mut corrected) =
+                (row.differences(&earlier, self.key), earlier.differences(current, self.key));
             // A correction may be written with fewer fields.
             corrected
                 .retain(|name| changed.is_empty() || current.field(name).and(earlier.field(name)).is_some());
@@ -382,7 +385,8 @@ impl<'a> Versions<'a> {
         for body in statement.query_map(params![id, row.checksum()], |found| found.get::<_, String>(0))? {
             let body = body?;
             if body == version.body
-                || Row::parse(body.as_bytes()).is_ok_and(|earlier| earlier.differences(row).is_empty())
+                || Row::parse(body.as_bytes())
+                    .is_ok_and(|earlier| earlier.differences(row, self.key).is_empty())
             {
                 return Ok(true);
             }

@@ -80,7 +80,9 @@ impl Directories {
             None => return true,
             Some(Obstacle::Growing) => None,
             Some(Obstacle::Damaged) => Some("it is incomplete or damaged".to_owned()),
-            Some(Obstacle::Copy(original)) => Some(format!("it is a copy of {}", original.display())),
+            Some(Obstacle::Copy(original)) => {
+                Some(format!("it was made as a copy of {}", original.display()))
+            }
             Some(Obstacle::Other(why)) => Some(why.clone()),
         };
         if let Some(why) = why.filter(|_| obstacle != reported) {
