@@ -358,7 +358,7 @@ impl Tail {
         };
         Some(format!(
             "a number is missing between the files {} and {}: if there was one, its lines are not sent. If you have that file, which \
-             logrotate may have renamed to *.backup, send it alone. Keep rotated files in the same directory until they are sent",
+             logrotate may have renamed to *.backup, give it alone to this command, with --resume. Keep rotated files in the same directory until they are sent",
             before.display(),
             after.display()
         ))
