@@ -28,11 +28,12 @@ pub(crate) async fn members(args: args::Members, status: Status) -> Result<Exit>
         false => member_table(members),
     };
     let mut known = list(&node, &args.cluster, None).await?;
-    let exit = print(&show(&known))?;
     if !args.watch {
-        return Ok(exit);
+        return print(&show(&known));
     }
+    // Whoever sees the first lines may stop the command at once.
     let mut stop = Stop::listen()?;
+    print(&show(&known))?;
     let mut reader_gone = pin!(reader_gone(Some(stdout()?))?);
     loop {
         tokio::select! {
