@@ -22,8 +22,8 @@ else into id; that must be the primary key or unique. Another INTEGER PRIMARY KE
 and rejects a record with a text that is not a number, such as n/a; see --decimal-comma. An INTEGER column takes true and false as 1 and 0. NaN and Infinity without quotes in JSON become null.
 
 IDs that come again:
-  IDs are compared as texts, without the spaces around them: 7, \"7\" and 7.0 are one ID. 007 is another, unless the column is for numbers.
-  A record with the same values is a repeat, and changes nothing, even if you have deleted the row. The order of its fields does not matter, and the number 5 is the same as \"5.0\".
+  IDs are compared as texts, without the spaces around them: 7, \"7\", 7.0 and \"7.0\" are one ID. 007 is another, unless the column is for numbers.
+  A record with the same values is a repeat, and changes nothing, even if you have deleted the row. The order of its fields and the case of their names do not matter. So that CSV matches JSON, the number 5 is the same as \"5.0\" and \"5,0\", true as \"TRUE\", and null as \"\" and as a missing field.
   A record with other values replaces the whole row, with a notice (after ten in a minute, they are only counted). Columns that neither it nor the version before has a field for keep their values. TABLE_versions keeps each version that has come.
   When `send --follow` sends a .csv or .jsonl file again whole, it says so in the header may-repeat. A row that has come from it before then undoes no correction that came from elsewhere: to change such a row back, append it. An edit of the file can be taken back by another edit. \
 A copy under another name is a new file. So is one that is renamed and edited at once, and an export with a new name that has all earlier rows again. Its rows replace the earlier ones, and so does a row that differs in any field, such as the date of its export. With --file-header file, a warning names those that undo a correction.

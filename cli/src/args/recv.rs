@@ -76,7 +76,7 @@ Filter (--filter):
 `payload > 30`.
   `value` is another name of `payload`: a JSON field of that name is json.value.
   A condition on a field that the record does not have is false. So is a comparison of a number with text such as 33,5 or 46 C. Only the latest record is checked for either. To catch such readings too, write `not json.celsius <= 30`.
-  JSON is searched for the field, not validated: a damaged line can match if it begins with {, though %j prints nothing for it. `not payload is json` finds such lines, but does not check that strings are UTF-8. NaN and Infinity are no numbers. Of a field that is there twice, a filter and %j take the first.
+  JSON is searched for the field, not validated: a damaged line can match if it begins with {, though %j prints nothing for it. `not payload is json` finds such lines. NaN, Infinity (also nan and inf) and strings that are not UTF-8 pass as JSON; the first two are no numbers. Of a field that is there twice, a filter and %j take the first.
 
 Commands (--exec):
   The record is on stdin, without a newline. The environment has NETCHAN_CHANNEL, NETCHAN_OFFSET, NETCHAN_EPOCH, NETCHAN_POSITION, \

@@ -70,7 +70,7 @@ Examples:
 
 /// Send lines, files or JSON records to a channel
 ///
-/// Each line of the FILEs, or of stdin as it arrives, becomes a record, even if an earlier run has sent it, unless you give --follow or --resume. The command ends when all records are acknowledged: by default,
+/// Each line of the FILEs, or of stdin as it arrives, becomes a record, even if an earlier run has sent it, unless you give --follow or --resume. (A file that --follow has sent to the channel is refused without them.) The command ends when all records are acknowledged: by default,
 /// when they are on disk. After SIGTERM or Ctrl-C, a pipe is read for another quarter of a second.
 ///
 /// Programs on this machine can always read the records. Programs on other machines need a node that listens on this one:

@@ -280,10 +280,9 @@ impl Continuing<'_> {
                 true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
                 false => String::new(),
             };
-            let file =
-                if other.path == own.path { String::new() } else { format!(" {}", own.path.display()) };
+            let files = if other.path == own.path { "is" } else { "its rotated files are" };
             self.options.status.tell(format_args!(
-                "{} was sent to another or a deleted channel before, and{file} is new to {target}{advice}",
+                "{} was sent to another or a deleted channel before, and {files} new to {target}{advice}",
                 other.path.display()
             ));
         }

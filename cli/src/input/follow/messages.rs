@@ -150,11 +150,11 @@ pub(super) fn earlier_split(before: Hash, now: &Split) -> &'static str {
 pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
     let after = match now {
         Split::Before(_) => "with this --multiline",
-        _ => split_name(Hash::of_split(now)).unwrap_or("with these options"),
+        _ => split_name(Hash::of_split(now)).unwrap_or("in another way"),
     };
     format!(
-        "the last run read {} {}, and those lines are not read again. This run would send only lines that are added to it {after}. If this run is wrong, \
-         give the earlier option again. If the last one was, run once with --from-start, which sends all lines again",
+        "the last run read {} {}, and those lines are not read again. With these options, lines that are added to it are sent {after}. If this run is wrong, \
+         stop it and give the earlier option again. If the last one was, `netchan rm` the channel and send all again, first with --resume",
         path.display(),
         earlier_split(before, now)
     )
