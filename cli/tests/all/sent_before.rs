@@ -250,6 +250,33 @@ fn a_complete_file_that_is_overwritten_keeps_its_last_row_and_a_spreadsheet_is_l
 }
 
 #[test]
+fn an_export_that_was_renamed_and_compressed_is_not_sent_again_after_a_kill() {
+    let (dir, _node, _) = with_node();
+    run(&dir, r"mkdir d; printf 'id\n1\n2\n' >d/a.csv");
+    let mut sender = follow(&dir, "d --complete --verbose");
+    wait_for(&dir, "id 1 2");
+    run(&dir, "mv d/a.csv d/mon.csv");
+    sender.wait_for_line("netchan: following /");
+    run(&dir, r"printf 'id\n3\n' >d/a.csv");
+    wait_for(&dir, "id 1 2 id 3");
+    sender.kill();
+    run(&dir, r"gzip d/mon.csv; printf 'id\n4\n' >d/z.csv");
+    let sender = follow(&dir, "d --complete");
+    wait_for(&dir, "id 1 2 id 3 id 4");
+    sender.signal("TERM");
+    sender.wait();
+    assert_eq!(received(&dir), "id 1 2 id 3 id 4");
+}
+
+#[test]
+fn an_export_that_was_put_away_by_gzip_between_runs_is_not_sent_again() {
+    let (dir, send) = (TestDir::new(), "$NC send x d --resume --complete");
+    run(&dir, &format!(r"mkdir d; printf 'id\n1\n' >d/z.csv; {send}; mv d/z.csv d/mon.csv; gzip d/mon.csv"));
+    run(&dir, &format!(r"printf 'id\n2\n' >d/z.csv; {send}; {send}"));
+    assert_eq!(received(&dir), "id 1 id 2");
+}
+
+#[test]
 fn rotated_files_are_not_added_in_another_form_than_their_log() {
     let dir = TestDir::new();
     run(

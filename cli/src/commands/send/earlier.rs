@@ -180,7 +180,8 @@ impl Continuing<'_> {
             false if list.path == log => "with another --source or address of the channel".to_owned(),
             _ => format!("as {}", list.path.display()),
         };
-        let part = lines.map(|lines| format!(" ({})", counted(lines, self.options.split.word())));
+        let header = if self.channel.args.csv { ", counting any header" } else { "" };
+        let part = lines.map(|lines| format!(" ({}{header})", counted(lines, self.options.split.word())));
         self.options.status.tell_often("sent before", format_args!(
             "{} was sent to {} before, {how}{}: sending only what follows. --from-start sends all of it again",
             log.display(),

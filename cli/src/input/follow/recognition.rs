@@ -186,7 +186,10 @@ impl SentLog {
     /// Returns whether `content` is the file that was sent, if it has its lines. `mv` to another volume keeps only the time.
     fn has_moved(&self, sent: &SentFile, content: &Content) -> bool {
         let has_its_time = content.version().is_ok_and(|version| sent.place.has_exact_time(version.modified));
-        sent.place.file.is_surely_of(content) || has_its_time && !self.path.exists()
+        // An export may be put away by gzip under any name, and the next one take its path.
+        let is_put_away =
+            || content.is_gzip && Content::open(&self.path, true).is_ok_and(|now| !sent.is_start_of(&now));
+        sent.place.file.is_surely_of(content) || has_its_time && (!self.path.exists() || is_put_away())
     }
 
     /// The place after all that was sent of a file. `None` if a plain `send` has read other bytes before it: no warning of an edit would come.

@@ -74,7 +74,13 @@ impl SentLog {
         path: &Path,
         known: &Known,
     ) -> SentLog {
-        let earlier = SentLog::load(saved.clone()).filter(|list| list.channel == channel);
+        let mut earlier = SentLog::load(saved.clone()).filter(|list| list.channel == channel);
+        // A renamed file may get no more lines, and nothing else would save its name before a kill.
+        if let Some(list) = earlier.as_mut().filter(|list| list.path != path && !known.note.is_empty()) {
+            list.path = path.to_owned();
+            list.save();
+            list.saved_at = None;
+        }
         let is_same = |list: &&SentLog| list.producer == Some(producer);
         let has_lost = earlier.as_ref().filter(is_same).is_some_and(|list| list.missing_in(known) > 0);
         let earlier = earlier.filter(|_| !known.note.is_empty());
