@@ -475,6 +475,10 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
     let by_hand = format!("$NC send {address}/x a.log.3 a.log.2 a.log.1 --wait 30s");
     let done = run(&format!("{by_hand}; send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
+    // Another restore takes those too.
+    shell(&dir, "rm -r node; cp -a backup node; cp data.kept/followed/*.sent data/followed").success();
+    let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
+    assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
     shell(&dir, "rm -r data; mv data.kept data").success();
     // With a new time on the oldest file, the order is in doubt.
     shell(&dir, "rm -r node; mv backup node; touch a.log.4").success();

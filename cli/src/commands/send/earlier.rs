@@ -143,7 +143,7 @@ impl Continuing<'_> {
     }
 
     /// Asks the channel about the producer of a list, which takes it from any sender that has it.
-    async fn correct(&self, list: &mut SentLog) -> Result<()> {
+    pub(super) async fn correct(&self, list: &mut SentLog) -> Result<()> {
         let Some(producer) = list.producer else { return Ok(()) };
         let known = self.ask(&self.channel.open_as(Some(producer)).await?).await?;
         if !known.is_forgotten() {
@@ -166,7 +166,7 @@ impl Continuing<'_> {
         let is_first_run =
             known.note.is_empty() && earlier.is_none() && !self.from_start && beginning.rotated_len == 0;
         if let Some(own) = own.filter(|own| is_first_run && own.has_lost()) {
-            skipped = self.begin_again(own, beginning)?.or(skipped);
+            skipped = self.begin_again(own, beginning).await?.or(skipped);
         }
         let continued = earlier.as_ref().filter(|earlier| earlier.is_continued);
         self.mention_skipped(skipped, continued.map_or(&known, |earlier| &earlier.known), own).await?;

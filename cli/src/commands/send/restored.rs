@@ -29,8 +29,8 @@ impl Continuing<'_> {
     /// older ones, which stay left out. `None` if it stays where it is, as when the order of the files is in doubt, or one was sent on its own.
     ///
     /// # Errors
-    /// The directory cannot be read.
-    pub(super) fn begin_again(
+    /// The channel cannot be asked, or the directory cannot be read.
+    pub(super) async fn begin_again(
         &self,
         own: &SentLog,
         beginning: &mut Beginning,
@@ -43,9 +43,13 @@ impl Continuing<'_> {
         let later = || files.iter().position(|file| modified(file) > before.modified());
         let first = files.iter().position(|file| before.has_lines_of(file)).or_else(later);
         let Some(first) = first.filter(|_| older.is_surely_sorted(&files)) else { return Ok(None) };
-        let lists = own.others();
-        if files[first..].iter().any(|file| lists.iter().any(|list| list.has_all_of(file, &self.options))) {
-            return Ok(None);
+        let has_one = |list: &SentLog| files[first..].iter().any(|file| list.has_all_of(file, &self.options));
+        for mut list in own.others().into_iter().filter(|list| has_one(list) && !list.is_followed()) {
+            // The restore may have taken those lines too.
+            self.correct(&mut list).await?;
+            if has_one(&list) {
+                return Ok(None);
+            }
         }
         beginning
             .move_to(&Log { path: own.path.clone(), rotated: files.split_off(first) }, &self.options.files)?;

@@ -51,10 +51,7 @@ impl SentLog {
         let numbers: BTreeSet<u64> = files.iter().filter_map(number).collect();
         let free = (1..).find(|first| numbers.range(*first..first + APART).next().is_none());
         // After a loss, such a file is there to be added, even if the list cannot rule out a repeat. It has its own time, or a new one.
-        let may_be_lost = |time: i64| {
-            self.gaps.iter().any(|gap| gap.contains(&time))
-                || self.gaps.last().is_some_and(|gap| time >= gap.end)
-        };
+        let may_be_lost = |time: i64| self.gaps.first().is_some_and(|gap| time >= gap.start);
         let apart = files
             .into_iter()
             .filter(|file| number(file) > free && (self.is_whole() || may_be_lost(file.modified)));

@@ -158,7 +158,9 @@ impl<'a> Row<'a> {
     /// The names of the fields whose values differ. The ID, at `key`, may be written in another way.
     pub(super) fn differences(&self, other: &Row<'_>, key: &FieldPath) -> Vec<String> {
         let is_same_id = |name: &str| {
-            matches!(&key.0[..], [id] if is_same_name(id, name))
+            let [id] = &key.0[..] else { return false };
+            is_same_name(id, name)
+                && [self, other].iter().all(|row| row.field(name) == row.field(id))
                 && self.id(key).is_ok_and(|id| Ok(id) == other.id(key))
         };
         let differs = |name: &&str| {
@@ -357,6 +359,7 @@ mod tests {
         }
         assert_eq!(differences(r#"{"a":1}"#, r#"{"b":1}"#)?, "a b");
         assert_eq!(differences(r#"{"id":"A1","a":"x"}"#, r#"{"ID":" A1 ","a":"x "}"#)?, "a");
+        assert_eq!(differences(r#"{"id":1,"ID":"old"}"#, r#"{"id":1,"ID":"new"}"#)?, "ID");
         Ok(())
     }
 }
