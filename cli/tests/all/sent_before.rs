@@ -277,6 +277,19 @@ fn an_export_that_was_put_away_by_gzip_between_runs_is_not_sent_again() {
 }
 
 #[test]
+fn a_file_without_a_valid_row_is_marked_once_in_each_new_channel() {
+    let (dir, _node, _) = with_node();
+    run(&dir, r"mkdir d; printf 'number,item\n1,tea\n' >d/a.csv");
+    let send = "$NC send x d --resume --csv --key-field id --complete --mark-invalid || true";
+    for _ in 0..2 {
+        run(&dir, &format!("{send}; {send}"));
+        let marks = dir.run("recv x --from earliest --no-follow --json").success();
+        assert!(matches!(&marks.lines()[..], [mark] if mark.contains("invalid-line")), "{:?}", marks.lines());
+        dir.run("rm x --yes").success();
+    }
+}
+
+#[test]
 fn rotated_files_are_not_added_in_another_form_than_their_log() {
     let dir = TestDir::new();
     run(

@@ -92,14 +92,16 @@ impl Continuing<'_> {
         let rejected = sent.as_ref().map(|sent| Rejected::of(sent, self.channel.args));
         let is_sent_elsewhere =
             |sent: &SentLog| sent.others().iter().any(|list| list.start_of(&path, &options.split).is_some());
+        // The channel that was told of it was deleted, or restored.
+        let is_untold = known.is_local && rejected.as_ref().is_some_and(Rejected::is_set);
         let is_retried = !from_start
             && known.sequence == 0
             && !known.is_forgotten()
             && beginning.rotated_len == 0
-            && rejected.as_ref().is_some_and(Rejected::may_be_valid_now)
+            && (is_untold || rejected.as_ref().is_some_and(Rejected::may_be_valid_now))
             && known.is_in(&path)
             && !sent.as_ref().is_some_and(is_sent_elsewhere);
-        if is_retried {
+        if is_retried && !is_untold {
             options.status.tell(format_args!(
                 "{} is read again: all of it was skipped as invalid, with other options",
                 path.display()

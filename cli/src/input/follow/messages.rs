@@ -153,8 +153,8 @@ pub(super) fn other_split(path: &Path, before: Hash, now: &Split) -> String {
         _ => split_name(Hash::of_split(now)).unwrap_or("in another way"),
     };
     format!(
-        "the last run read {} {}, and those lines are not read again. With these options, lines that are added to it are sent {after}. If this run is wrong, \
-         stop it and give the earlier option again. If the last one was, `netchan rm` the channel and send all again, first with --resume",
+        "the last run read {} {}, and those lines are not read again. This command asks to send its new lines {after}. If that is wrong, \
+         stop the command if it runs, and give the earlier option again. If the last run was wrong, `netchan rm` the channel and send all again, first with --resume",
         path.display(),
         earlier_split(before, now)
     )
