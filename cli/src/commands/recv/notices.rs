@@ -235,12 +235,9 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
     channels.retain(|info| info.first == info.next);
     for LogInfo { name, next, .. } in &channels {
         let why = if *next == Offset::ZERO {
-            "nothing was sent to it yet".to_owned()
+            "nothing was sent to it yet"
         } else {
-            format!(
-                "its records were deleted, by `netchan truncate` or by retention (which keeps the last one after `netchan set {name} \
-                 --least-records 1` on its machine)"
-            )
+            "its records were deleted: by `netchan truncate`, or by retention if the channel has no --least-records 1"
         };
         status.warn(format_args!("{name} has no current value: {why}"));
     }
