@@ -290,6 +290,18 @@ fn a_file_without_a_valid_row_is_marked_once_in_each_new_channel() {
 }
 
 #[test]
+fn a_late_line_of_a_rotation_without_a_valid_one_reaches_a_new_channel() {
+    let (dir, _node, address) = with_node();
+    let send = format!("$NC send {address}/x a.log --resume --key-field id --skip-invalid || true");
+    run(
+        &dir,
+        &format!("seq 2 >a.log; {send}; sleep 0.05; mv a.log a.log.1; echo z >a.log; {send}; $NC rm x --yes"),
+    );
+    run(&dir, &format!(r#"echo '{{"id":1}}' >>a.log.1; echo '{{"id":2}}' >>a.log; {send}; {send}"#));
+    assert_eq!(received(&dir), r#"{"id":2} {"id":1}"#);
+}
+
+#[test]
 fn rotated_files_are_not_added_in_another_form_than_their_log() {
     let dir = TestDir::new();
     run(

@@ -92,8 +92,10 @@ impl Continuing<'_> {
         let rejected = sent.as_ref().map(|sent| Rejected::of(sent, self.channel.args));
         let is_sent_elsewhere =
             |sent: &SentLog| sent.others().iter().any(|list| list.start_of(&path, &options.split).is_some());
-        // The channel that was told of it was deleted, or restored.
-        let is_untold = known.is_local && rejected.as_ref().is_some_and(Rejected::is_set);
+        // The channel that was told of it was deleted, or restored. Only the place finds late lines of a rotated file.
+        let is_untold = known.is_local
+            && rejected.as_ref().is_some_and(Rejected::is_set)
+            && Log::alone(path.clone()).with_all_rotated(&options.files).rotated.is_empty();
         let is_retried = !from_start
             && known.sequence == 0
             && !known.is_forgotten()
