@@ -36,6 +36,7 @@ mod members;
 mod metrics;
 mod multiline;
 mod no_data_directory;
+mod older_nodes;
 mod output_directory;
 mod output_file;
 mod partitions;

@@ -126,7 +126,13 @@ impl PendingRequest {
     }
 
     fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let told = connection_error(error, self.about());
+        let told = match error {
+            ConnectionError::Theirs { code: ErrorCode::UNKNOWN_CRITICAL, text } if self.stream.is_some() => {
+                Error::new(ErrorKind::Unsupported, format!("the node is too old for this request ({text})"))
+                    .about(self.about())
+            }
+            error => connection_error(error, self.about()),
+        };
         if is_final(error) || !self.retry(&told, now) {
             self.finish(Err(told));
         }

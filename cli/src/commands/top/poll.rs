@@ -1,15 +1,15 @@
 //! Requests the state of a node over the network, with a timeout.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use netchan::{Error, ErrorKind, Node};
+use netchan::{Error, ErrorKind, GroupInfo, Node};
 use tokio::time::timeout;
 
 use super::sample::Sample;
 use crate::args;
-use crate::commands::groups::groups;
 use crate::connect::existing::is_data_dir;
 
 /// The shortest timeout of a poll.
@@ -26,6 +26,8 @@ pub(crate) struct Poller {
     /// Only channels whose names begin with this are shown.
     prefix: String,
     began: Instant,
+    /// The node is older than groups, and logs a warning each time that it is asked for them.
+    is_old: AtomicBool,
 }
 
 /// A failed poll.
@@ -63,7 +65,15 @@ impl Poller {
             (args.home.away()?, args.place.clone(), String::new())
         };
         let (node, began) = (builder.start().await?, Instant::now());
-        Ok(Poller { node, place, dir, address: address.to_owned(), prefix: prefix.to_owned(), began })
+        Ok(Poller {
+            node,
+            place,
+            dir,
+            address: address.to_owned(),
+            prefix: prefix.to_owned(),
+            began,
+            is_old: false.into(),
+        })
     }
 
     /// The node and prefix, for display.
@@ -94,7 +104,7 @@ impl Poller {
                 self.node.status(&self.address),
                 self.node.channels(&channels),
                 self.node.readers(&self.address),
-                groups(&self.node, &self.address),
+                self.groups(),
                 self.node.cursors(&self.address)
             )
         };
@@ -108,8 +118,22 @@ impl Poller {
         Ok(Sample { taken: self.now(), node, channels, peers: readers.readers, groups, cursors })
     }
 
+    async fn groups(&self) -> Result<Vec<GroupInfo>, Error> {
+        if !self.is_old.load(Ordering::Relaxed) {
+            match self.node.groups(&self.address).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => {
+                    self.is_old.store(true, Ordering::Relaxed)
+                }
+                groups => return groups,
+            }
+        }
+        Ok(Vec::new())
+    }
+
     /// Replaces the error of a missing node on this machine by one that says how to start it.
     fn failed(&self, error: Error) -> Failed {
+        // It may come back upgraded.
+        self.is_old.store(false, Ordering::Relaxed);
         if !self.address.is_empty() || error.kind() != ErrorKind::Unreachable {
             return error.into();
         }
