@@ -19,6 +19,13 @@ fn received(dir: &TestDir) -> String {
     dir.run("recv x --from earliest --no-follow").success().lines().concat()
 }
 
+/// Follows `a.log` until the channel has a line of it, and kills the command.
+fn follow_briefly(dir: &TestDir) {
+    let sender = dir.spawn("send x a.log --follow --listen none");
+    dir.run("recv x --from earliest --count 1").success();
+    sender.kill();
+}
+
 #[test]
 fn resume_stays_before_a_rotated_file_until_it_is_unpacked() {
     for (name, ending, tool, magic, time) in [
@@ -421,9 +428,7 @@ fn empty_rotations_with_the_same_time_hold_up_no_other() {
         "echo 1 >a.log.3; : >a.log.1; gzip <a.log.1 >a.log.2.gz; touch -d @1000 a.log.*; echo 2 >a.log",
     )
     .success();
-    let sender = dir.spawn("send x a.log --follow --listen none");
-    dir.run("recv x --from earliest --count 1").success();
-    sender.kill();
+    follow_briefly(&dir);
     shell(&dir, "$NC send x a.log* --resume").success();
     assert_eq!(received(&dir), "21");
 }
@@ -436,9 +441,7 @@ fn the_cut_off_last_line_of_an_old_rotation_is_added_once() {
         "printf '1\\n2' | gzip >a.log.2.gz; printf 3 >a.log.1; touch -d @1000 a.log.*; echo 4 >a.log",
     )
     .success();
-    let sender = dir.spawn("send x a.log --follow --listen none");
-    dir.run("recv x --from earliest --count 1").success();
-    sender.kill();
+    follow_briefly(&dir);
     shell(&dir, "$NC send x a.log* --resume && $NC send x a.log* --resume").success();
     assert_eq!(received(&dir), "4123");
     let said = shell(&dir, "$NC rm x --yes && $NC send x a.log* --resume").success().stderr;

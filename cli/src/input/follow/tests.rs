@@ -187,7 +187,7 @@ impl Writer {
         }
     }
 
-    /// Whether these are all the losses that a sender may suspect.
+    /// Returns whether each warning in `lost` is about a number that this writer has left out.
     fn explains(&self, lost: &[String]) -> bool {
         lost.iter().all(|text| self.has_hole && text.starts_with("a number is missing"))
     }
