@@ -44,8 +44,8 @@
 //! | feature | |
 //! |---|---|
 //! | `tokio` (default) | the items of this page, with `async` methods on tokio |
-//! | `smol` | the module [`smol`](https://docs.rs/netchan-smol), the same on smol |
-//! | `blocking` | the module [`blocking`](https://docs.rs/netchan-std), the same on plain threads: each call blocks until it is done |
+//! | `smol` | the module `smol`, the same on smol |
+//! | `blocking` | the module `blocking`, the same on plain threads: each call blocks until it is done |
 //! | `postcard` (default), `json`, `messagepack`, `cbor` | codecs of typed values, and serde for [`Position`] |
 //! | `encryption` (default), `zstd`, `sink` | encrypted values; Zstandard; senders as sinks |
 //!
