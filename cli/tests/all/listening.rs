@@ -28,7 +28,7 @@ fn beside(dir: &TestDir, options: &str) -> ((Process, ChildStdin), Process, Stri
     ((holder, stdin), node, address)
 }
 
-/// The order of the README: the sender runs already.
+/// The sender runs already when `serve` starts.
 #[test]
 fn a_node_started_beside_a_sender_opens_its_port_at_once() {
     let dir = TestDir::new();

@@ -29,7 +29,22 @@ impl TestDir {
     /// The command `netchan ARGS`, which runs in this directory and ignores the user's settings.
     pub(crate) fn netchan(&self, args: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_netchan"));
-        command.args(args.split_whitespace()).current_dir(self.dir.path());
+        command.args(args.split_whitespace());
+        self.isolated(command)
+    }
+
+    /// The same for a bash script, which finds `netchan` and the programs in this directory's `bin`.
+    pub(crate) fn shell(&self, script: &str) -> Command {
+        let built = Path::new(env!("CARGO_BIN_EXE_netchan")).parent().unwrap();
+        let path =
+            format!("{}:{}:{}", self.path("bin").display(), built.display(), std::env::var("PATH").unwrap());
+        let mut command = Command::new("bash");
+        command.args(["-o", "pipefail", "-c", script]).env("PATH", path);
+        self.isolated(command)
+    }
+
+    fn isolated(&self, mut command: Command) -> Command {
+        command.current_dir(self.dir.path());
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("NETCHAN_") {
                 command.env_remove(name);
@@ -199,6 +214,11 @@ pub(crate) fn is_missing(tool: &str) -> bool {
         assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "{tool} is missing");
     }
     !is_there
+}
+
+/// Whether an example of the manual uses a tool that [`is_missing`].
+pub(crate) fn needs_missing_tool(example: &str) -> bool {
+    example.split([' ', '(']).any(|word| ["jq", "curl"].contains(&word) && is_missing(word))
 }
 
 /// Polls `ready` until it returns a value. `what` completes the message "timed out waiting for ...".

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -54,7 +54,6 @@ impl ExampleHost {
         copy(&template(channels).path("."), &dir.path("."));
         let bin = dir.path("bin");
         fs::create_dir(&bin).unwrap();
-        symlink(env!("CARGO_BIN_EXE_netchan"), bin.join("netchan")).unwrap();
         let ssh = format!(
             "#!/bin/sh\n# ssh HOST COMMAND: runs the command with the files of the other node\nshift\n\
              export NETCHAN_DATA_DIR={}\nunset NETCHAN_TOKEN\nexec sh -c \"$*\"\n",
@@ -124,27 +123,13 @@ impl ExampleHost {
             }
             self.own = Some(self.dir.spawn_command(worker));
         }
-        let mut command = self.dir.netchan("");
-        let env: Vec<_> = command
-            .get_envs()
-            .map(|(name, value)| (name.to_owned(), value.map(std::ffi::OsStr::to_owned)))
-            .collect();
-        command = Command::new("bash");
-        for (name, value) in env {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        let path = std::env::var("PATH").unwrap();
-        command.args(["-o", "pipefail", "-c", &line]).current_dir(self.dir.path("."));
-        command.env("PATH", format!("{}:{path}", self.dir.path("bin").display()));
+        let mut command = self.dir.shell(&line);
         command.env("HOME", self.dir.path("home")).env("TMPDIR", self.dir.path("tmp"));
         // Status messages show that it works.
         if endless(example).is_some() {
             command.env("NETCHAN_VERBOSE", "1");
         }
-        command.stdin(std::process::Stdio::null()).process_group(0);
+        command.process_group(0);
         self.dir.spawn_command(command)
     }
 

@@ -1,19 +1,29 @@
 //! The examples of README and of the pages under `docs/`: the console blocks of a page run one after the other in one shell,
 //! and each command prints what the page shows.
 
+mod links;
+mod recipes;
+
 use std::collections::HashMap;
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
-use crate::program::{TestDir, wait_until};
+use crate::program::{TestDir, needs_missing_tool, wait_until};
 use crate::sigkill::free_port;
 
 /// Stands before the output of each step.
 const MARK: &str = "@@ step";
 /// Addresses in the examples. Each is replaced by a free one.
 const ADDRESSES: [&str; 2] = ["127.0.0.1:4747", "127.0.0.1:9747"];
+
+pub(crate) fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn read_page(page: &str) -> String {
+    fs::read_to_string(repository().join(page)).unwrap()
+}
 
 /// A command and its output.
 #[derive(Debug)]
@@ -43,7 +53,7 @@ fn steps(page: &str) -> Vec<Step> {
 
 #[test]
 fn the_examples_of_the_readme_print_what_it_shows() {
-    run_examples("README.md", 5);
+    run_examples("README.md", 4);
 }
 
 #[test]
@@ -53,7 +63,10 @@ fn the_examples_of_the_tutorial_print_what_it_shows() {
 
 #[test]
 fn the_examples_of_the_command_reference_print_what_it_shows() {
-    run_examples("docs/commands.md", 20);
+    run_examples("docs/commands.md", 10);
+    run_examples("docs/sending.md", 10);
+    run_examples("docs/receiving.md", 10);
+    run_examples("docs/load.md", 2);
 }
 
 #[test]
@@ -74,7 +87,7 @@ fn the_examples_of_the_page_about_workers_print_what_it_shows() {
 /// systemd stops a service with SIGTERM, and takes only 0 and `SuccessExitStatus` for a success.
 #[test]
 fn the_commands_of_the_systemd_units_stop_with_success() {
-    let page = fs::read_to_string(format!("{}/../docs/operating.md", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let page = read_page("docs/operating.md");
     let dir = TestDir::new();
     dir.run("token --file token").success();
     dir.run_with_stdin("send orders", b"a\n").success();
@@ -103,31 +116,26 @@ fn the_commands_of_the_systemd_units_stop_with_success() {
 
 /// Runs the examples of a page, which has at least `least`, in an empty directory.
 fn run_examples(page: &str, least: usize) {
-    let text = fs::read_to_string(format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let steps = steps(&text);
+    let steps = steps(&read_page(page));
     assert!(steps.len() >= least, "{page} has only {} examples", steps.len());
+    if steps.iter().any(|step| needs_missing_tool(&step.command)) {
+        return;
+    }
 
     let dir = TestDir::new();
-    let bin = dir.path("bin");
-    fs::create_dir(&bin).unwrap();
-    symlink(env!("CARGO_BIN_EXE_netchan"), bin.join("netchan")).unwrap();
     let listeners = ADDRESSES.map(|address| (address, TcpListener::bind("127.0.0.1:0").unwrap()));
     let free: HashMap<&str, String> = listeners
         .iter()
         .map(|(address, listener)| (*address, listener.local_addr().unwrap().to_string()))
         .collect();
     drop(listeners);
-    let mut script = String::from("set -o pipefail\ntrap 'kill $(jobs -p) 2>/dev/null' EXIT\n");
+    let mut script = String::from("trap 'kill $(jobs -p) 2>/dev/null' EXIT\n");
     for step in &steps {
         let command =
             free.iter().fold(step.command.clone(), |command, (address, free)| command.replace(address, free));
         script += &format!("echo '{MARK}'\n{command}\ncode=$?; [ $code = 0 ] || echo \"ended with $code\"\n");
     }
-    let mut command = Command::new("bash");
-    command.args(["-c", &script]).current_dir(dir.path("."));
-    command.envs(dir.netchan("").get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.env("PATH", format!("{}:{}", bin.display(), std::env::var("PATH").unwrap()));
-    let done = dir.spawn_command(command).wait().success();
+    let done = dir.spawn_command(dir.shell(&script)).wait().success();
 
     let out = String::from_utf8(done.stdout.clone()).unwrap();
     let outputs: Vec<Vec<&str>> =
