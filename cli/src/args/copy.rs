@@ -56,7 +56,7 @@ pub(crate) struct Copy {
     /// Continue with new records until FROM is sealed
     #[arg(long)]
     pub(crate) follow: bool,
-    /// Seal TO if FROM is sealed and all of it is copied
+    /// Seal TO when all of FROM is copied; fail if FROM is not sealed
     #[arg(long)]
     pub(crate) seal: bool,
     /// Copy into a channel that already has other records: the copy follows them

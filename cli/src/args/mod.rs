@@ -86,7 +86,11 @@ Exit codes:
   4  recv, copy, load: done, but the node no longer has some records that you received earlier,
      for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed
-  130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0";
+  130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0
+  If several apply, the largest is returned.
+
+Manual:
+  Pages that the help names, such as docs/commands.md, are in netchan's source tree.";
 
 /// Durable channels between programs, without a broker
 ///

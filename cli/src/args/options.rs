@@ -28,16 +28,13 @@ pub(super) const CONNECTION: &str = "Connection";
 pub(crate) struct Home {
     /// Directory of this machine's channels
     ///
-    /// The default is netchan in the platform's data directory, on Linux ~/.local/share/netchan.
+    /// The default on Linux is ~/.local/share/netchan.
     #[arg(long, value_name = "DIR", env = "NETCHAN_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// File with the token, the secret that a node expects of those who connect
-    ///
-    /// A line break at the end of the file is ignored. `netchan token` makes one.
+    /// File with the token, the secret that a node expects; `netchan token` makes one
     #[arg(long, value_name = "FILE", env = "NETCHAN_TOKEN_FILE", conflicts_with = "token")]
     pub(crate) token_file: Option<PathBuf>,
-    /// The token itself. The shell's history keeps it, and the list of processes may show it: prefer --token-file or
-    /// NETCHAN_TOKEN
+    /// The token itself. Prefer --token-file or the variable: shell history and process lists may show it
     #[arg(
         long,
         value_name = "TOKEN",
@@ -46,7 +43,7 @@ pub(crate) struct Home {
         hide_short_help = true
     )]
     pub(crate) token: Option<String>,
-    /// Close a connection when the other machine has not responded for this long: 6s to 1h, by default 30s
+    /// Close a connection when its peer has not responded for this long: 6s to 1h, by default 30s
     #[arg(long, value_name = "TIME", env = "NETCHAN_PEER_TIMEOUT", value_parser = peer_timeout, hide_short_help = true)]
     pub(crate) peer_timeout: Option<Duration>,
     #[command(flatten)]
@@ -72,11 +69,10 @@ pub(crate) struct Listen {
     /// Metrics are served without a token, so an address beyond loopback requires --insecure.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_METRICS", value_parser = address)]
     pub(crate) metrics: Option<String>,
-    /// Accept another token, with these rights only, as in read=FILE or read='logs/**'=FILE
+    /// Accept the token in FILE too, with these rights only; can be repeated
     ///
-    /// FILE holds the token. RIGHTS: all, or read,publish,create,change,seal,delete,truncate,cursors,status (`top` needs read,status). With
-    /// a PATTERN they hold for the channels that match, and the holder sees no others. The option can be repeated, also for the same FILE; in
-    /// the variable `;` separates the values. The token of --token-file has all rights.
+    /// RIGHTS: all, or read,publish,create,change,seal,delete,truncate,cursors,status. A PATTERN limits them
+    /// to matching channels. See docs/operating.md.
     #[arg(long, value_name = "RIGHTS[=PATTERN]=FILE", env = "NETCHAN_GRANT", value_parser = grant, value_delimiter = ';')]
     pub(crate) grant: Vec<Grant>,
     /// The address is from a variable or the configuration file, and so may be meant for `netchan serve`.
@@ -122,18 +118,14 @@ fn address(text: &str) -> Result<String, String> {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Limits {
     /// Delete records older than this (7d, 12h; m is minutes), or `none`
-    ///
-    /// Records are deleted in segments, so some stay longer. A segment stays whole while --least-records or --least-size needs one of its records.
     #[arg(long, value_name = "AGE", env = "NETCHAN_KEEP_AGE", value_parser = age_limit)]
     pub(crate) keep_age: Option<Limit<Duration>>,
     /// Delete the oldest records beyond this size (500M, 20G), or `none`
     ///
-    /// Disk space is freed in segments, so the channel can take up to twice as much, plus a few MiB.
+    /// The channel can take twice as much, plus a few MiB. See docs/operating.md.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_KEEP_SIZE", value_parser = size_limit)]
     pub(crate) keep_size: Option<Limit<u64>>,
     /// Delete the oldest records beyond this number, or `none`
-    ///
-    /// Records are deleted in segments, so the channel can keep up to twice as many, or a few MiB, and more for some seconds after a burst.
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_KEEP_RECORDS", value_parser = count_limit)]
     pub(crate) keep_records: Option<Limit<u64>>,
     /// Delete the oldest records while the volume has less free space than this, or `none`
@@ -145,12 +137,10 @@ pub(crate) struct Limits {
     /// Always keep at least this many records, whatever the --keep options say, or `none`
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_LEAST_RECORDS", value_parser = count_limit)]
     pub(crate) least_records: Option<Limit<u64>>,
-    /// Keep records that cursors still need, whatever the --keep options say, until the channel is larger than this, or `none`
+    /// Keep records that cursors still need, until the channel is larger than this, or `none`
     #[arg(long, value_name = "SIZE", env = "NETCHAN_HOLD_CURSORS", value_parser = size_limit)]
     pub(crate) hold_cursors: Option<Limit<u64>>,
-    /// Maximum disk space that the channel may take, or `none`; --when-full says what happens then
-    ///
-    /// It comes before --keep-size and --hold-cursors.
+    /// Maximum disk space that the channel may take, or `none`; see --when-full
     #[arg(long, value_name = "SIZE", env = "NETCHAN_CEILING", value_parser = size_limit)]
     pub(crate) ceiling: Option<Limit<u64>>,
     /// Treatment of new records at the ceiling, or on a volume that is nearly full [default: fail, unless the node has another]
@@ -348,17 +338,12 @@ impl Cutting {
 /// Help of `--join`, for commands that only ask the cluster.
 pub(super) const FIND_THROUGH: &str =
     "Find channels by name alone in the cluster of the node at ADDR; can be repeated";
-pub(super) const JOIN_ADDRESS: &str =
-    "ADDR is HOST:PORT of any node that runs `netchan serve`. In NETCHAN_JOIN, commas separate several.";
+const JOIN_ADDRESS: &str = "ADDR is HOST:PORT of any member. See docs/operating.md.";
 
 /// The help of `--join` for a command that runs a node.
 pub(super) fn joins(join: Arg) -> Arg {
-    let help =
-        "Join the cluster of the node at ADDR, where others then find this node's channels; can be repeated";
-    join.help(help).long_help(format!(
-        "{help}\n\n{JOIN_ADDRESS}\n\nRecords stay on this machine: others can read them only while a node listens here. A member needs a \
-         UDP port, and takes a free one with --listen none."
-    ))
+    let help = "Join the cluster of the node at ADDR, so that others find these channels; can be repeated";
+    join.help(help).long_help(format!("{help}\n\n{JOIN_ADDRESS}"))
 }
 
 /// How to find channels on other machines by their names alone.

@@ -15,10 +15,10 @@ Examples:
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = TOKEN_HELP)]
 pub(crate) struct Token {
-    /// Write the token into FILE, which is created so that only you can read it; an existing one gets another line
+    /// Write the token into FILE, which is created so that only you can read it; an existing one gets another
+    /// line
     ///
-    /// To replace a token without a pause: add a new one to the file of each node, and send SIGHUP to `netchan serve`, which then accepts
-    /// both. Give the new one to all programs. Then delete the old line, and send SIGHUP again.
+    /// With two lines, a token can be replaced without a pause. See docs/operating.md.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
 }

@@ -13,7 +13,7 @@ use super::units::{duration, duration_or_zero, lease};
 
 const WORK_HELP: &str = "\
 Command:
-  It gets the job, which is a record of the channel, on its stdin. Its environment has the variables of `recv --exec` but \
+  It gets the job, which is a record of the channel, on its stdin. Its environment has the variables of `recv --exec` (docs/receiving.md) but \
 NETCHAN_EPOCH and NETCHAN_POSITION, and also NETCHAN_GROUP and NETCHAN_ATTEMPT, which is 1 the first time.
   Exit code 0 means that the job is done. What the command has printed is the result: it goes to the program that waits for it \
 (netchan call), or else to the channel NAME.results. Without output there is no result. The newline at the end of a text is not part of it.
@@ -64,9 +64,7 @@ pub(crate) struct Work {
     pub(crate) no_follow: bool,
     /// Group of workers that share the jobs; each group gets all of them, from the channel's first
     ///
-    /// A group is stored as a cursor of the same name, and begins at that cursor if it exists: do not use the name of a `recv --cursor`.
-    ///
-    /// All groups write to NAME.results, which is sealed once NAME is sealed and its groups are done. So start every group before that.
+    /// It is stored as a cursor: do not use the name of a `recv --cursor`. See docs/workers.md.
     #[arg(long, value_name = "GROUP", default_value = "workers", value_parser = cursor)]
     pub(crate) group: CursorName,
     /// How often a job is tried again after it has failed
@@ -122,7 +120,7 @@ Examples:
 /// Send jobs to the workers of a channel, and print their results
 ///
 /// Each line of the FILEs, or of stdin as it arrives, is a job for a worker (netchan work). The results are printed in the order of the
-/// lines, each as a line.
+/// lines, each with the delimiter of the jobs.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = CALL_HELP)]
 pub(crate) struct Call {

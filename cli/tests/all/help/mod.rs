@@ -10,7 +10,8 @@ use std::sync::Mutex;
 
 use environment::{Channels, ExampleHost};
 
-use crate::program::TestDir;
+use crate::documentation::repository;
+use crate::program::{TestDir, needs_missing_tool};
 
 /// Examples with these texts are not run, because they fail on a busy machine. `bench.rs` runs similar ones.
 const DEPEND_ON_SPEED: &[&str] = &["netchan bench soak", "--check"];
@@ -27,6 +28,7 @@ const REACHES_OTHERS: &str = "--lan";
 struct Help {
     /// `recv`, `bench soak`; empty for the program itself.
     command: String,
+    text: String,
     flags: Vec<Flag>,
     examples: Vec<String>,
 }
@@ -48,7 +50,7 @@ fn everything() -> Vec<Help> {
         for under in commands(&text) {
             open.push(format!("{command} {under}").trim().to_owned());
         }
-        all.push(Help { flags: flags(&text), examples: examples(&text), command });
+        all.push(Help { flags: flags(&text), examples: examples(&text), command, text });
     }
     assert!(all.len() > 12, "some commands are missing: {all:?}");
     all
@@ -159,7 +161,8 @@ fn every_example_runs() {
     let all = everything();
     let examples =
         all.iter().flat_map(|help| help.examples.clone()).filter(|example| !depends_on_speed(example));
-    let examples = examples.filter(|example| !example.contains(REACHES_OTHERS));
+    let examples =
+        examples.filter(|example| !example.contains(REACHES_OTHERS) && !needs_missing_tool(example));
     let examples: BTreeSet<String> = examples.collect();
     assert!(examples.len() > 30, "examples were not found: {examples:?}");
     let left = Mutex::new(examples.into_iter().collect::<Vec<_>>());
@@ -216,6 +219,27 @@ fn the_short_help_fits_on_a_screen() {
     for help in everything() {
         let lines = dir.run(&format!("{} -h", help.command)).success().lines();
         assert!(lines.len() <= 60, "netchan {} -h has {} lines", help.command, lines.len());
+    }
+}
+
+#[test]
+fn an_option_has_at_most_four_lines_besides_its_values() {
+    for help in everything() {
+        let lines: Vec<&str> = help.text.lines().filter(|line| !line.trim().is_empty()).collect();
+        for description in lines.split(|line| !line.starts_with("          ")) {
+            let prose = description.iter().take_while(|line| line.trim() != "Possible values:");
+            assert!(prose.count() <= 4, "{}: {description:#?}", help.command);
+        }
+    }
+}
+
+#[test]
+fn the_pages_that_the_help_names_exist() {
+    let text: String = everything().into_iter().map(|help| help.text).collect();
+    let page = regex::Regex::new(r"docs/\S+\.md").unwrap();
+    assert!(page.is_match(&text));
+    for name in page.find_iter(&text).map(|found| found.as_str()) {
+        assert!(repository().join(name).exists(), "{name}");
     }
 }
 
