@@ -2,9 +2,9 @@
 
 use clap::builder::Resettable;
 use clap::{Arg, Args};
+use netchan_formats::time::{self, When};
 
 use super::options::{Home, Keeping, Limits};
-use crate::args::{time, time::When};
 
 const CREATE_HELP: &str = "\
 Examples:

@@ -6,12 +6,11 @@ use std::borrow::Cow;
 
 use jiff::Zoned;
 use netchan::Filter;
+use netchan_formats::time::{self, When};
 use netchan_proto::Timestamp;
 use netchan_proto::filter::{FilterError, UnknownValue};
 use regex::{Captures, Regex};
 use unicode_width::UnicodeWidthStr;
-
-use super::time::{self, When};
 
 /// Parses a filter. The error shows the filter with a mark under the mistake.
 pub(crate) fn parse(text: &str) -> Result<Filter, String> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use netchan::Filter;
+use netchan_formats::FieldPath;
 
-use super::field_path::FieldPath;
 use super::filter;
 use super::options::{CONNECTION, Home};
 use super::recv::By;

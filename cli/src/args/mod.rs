@@ -1,37 +1,32 @@
 //! The command line: a file for each command, with its arguments and their help.
 //!
-//! `options` has the options that several commands share, `help` arranges the help texts, and `time`, `units` and `format` parse values.
+//! `options` has the options that several commands share, `help` arranges the help texts, and `filter` and `units` parse values.
 
 mod bench;
-mod calendar;
 mod channel_settings;
 mod channels;
 mod copy;
 mod cursor;
 mod demo;
 mod doctor;
-pub(crate) mod field_path;
 pub(crate) mod filter;
-pub(crate) mod format;
 mod grant;
 pub(crate) mod help;
 mod load;
 mod members;
 mod options;
 mod program;
+mod range;
 mod recv;
 mod repair;
 mod send;
 mod serve;
-pub(crate) mod time;
-pub(crate) mod time_format;
 mod tls;
 mod token;
 mod top;
 mod units;
 mod verify;
 mod work;
-mod zones;
 
 use std::path::PathBuf;
 
@@ -50,6 +45,7 @@ pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
 pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
+pub(crate) use self::range::check_range;
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
 pub(crate) use self::repair::Repair;
 pub(crate) use self::send::Send;
@@ -242,12 +238,12 @@ mod tests {
 
     use clap::CommandFactory;
     use clap::error::ErrorKind;
+    use netchan_formats::time::When;
 
     use super::options::delimiter;
     use super::recv::From;
     use super::units::{duration, size};
     use super::*;
-    use crate::args::time::When;
 
     fn parse(line: &str) -> Result<Command, clap::Error> {
         Cli::try_parse_from(line.split(' ')).map(|cli| cli.command)

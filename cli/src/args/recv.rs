@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use clap::{Arg, Args, ValueEnum};
 use netchan::{CursorName, Filter, Offset, Position};
+use netchan_formats::Template;
+use netchan_formats::time::{self, When};
 
 use super::filter;
-use super::format::Format;
 use super::options::{CONNECTION, Cluster, Delimiter, FIND_THROUGH, Home, ending, separator};
 use super::units::duration_or_zero;
-use crate::args::{time, time::When};
 
 /// Headings of the options that concern the output, the position of the next run, and several channels at a time.
 const OUTPUT: &str = "Output";
@@ -134,7 +134,7 @@ pub(crate) struct Recv {
     pub(crate) filter: Option<Filter>,
     /// Print records in this format, such as '%o %k: %s'; a newline follows each
     #[arg(short, long, help_heading = OUTPUT, value_name = "FORMAT", conflicts_with = "json", allow_hyphen_values = true)]
-    pub(crate) format: Option<Format>,
+    pub(crate) format: Option<Template>,
     /// Print each record as a JSON object, one a line
     ///
     /// A payload that is not UTF-8 is in payload_base64. `netchan send --json` reads these lines.

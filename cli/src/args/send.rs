@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgGroup, Args};
+use netchan_formats::FieldPath;
+use netchan_formats::time::EventTime;
 use regex::bytes::Regex;
 
-use super::field_path::FieldPath;
 use super::options::{
     CONNECTION, Cluster, Cutting, Delimiter, Home, INPUT, Keeping, Listen, SETTINGS, delimiter, joins,
 };
 use super::units::duration_or_zero;
-use crate::args::time::EventTime;
 
 /// Heading of the options for the content of records.
 const RECORDS: &str = "Records";
@@ -218,5 +218,5 @@ fn event_time(text: &str) -> Result<EventTime, String> {
     if text.contains("YYYY") || text.contains("HH:") {
         return Err("a format is written with %, as in '%Y-%m-%d %H:%M:%S'".into());
     }
-    text.parse()
+    text.parse::<EventTime>().map_err(|error| error.to_string())
 }

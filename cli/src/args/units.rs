@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::args::time;
+use netchan_formats::time;
 
 /// The shortest lease of a job. A worker says three times within it that it still works.
 const MIN_LEASE: Duration = Duration::from_millis(100);

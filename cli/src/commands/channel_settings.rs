@@ -2,8 +2,9 @@
 
 use anyhow::{Result, bail};
 use netchan::{Before, ErrorKind, LogInfo, Node, Offset, Settings, Target, WhenFull};
+use netchan_formats::time;
 
-use crate::args::{self, time};
+use crate::args;
 use crate::commands::kept_settings;
 use crate::commands::retention::{describe, retention};
 use crate::connect::partitions::{apply, infos};

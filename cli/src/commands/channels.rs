@@ -7,14 +7,14 @@ use netchan::{
     Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, Names, Node, Partitions, Pattern, Target,
     Timestamp, host_without_port, parse_names,
 };
+use netchan_formats::time;
 use serde_json::{Value, json};
 
-use crate::args::{self, time};
+use crate::args;
 use crate::commands::{groups, retention};
-use crate::connect::existing;
-use crate::connect::members;
 use crate::connect::partitions::{apply, has_partitions, infos, partitions};
 use crate::connect::selection::{Selection, select};
+use crate::connect::{existing, members};
 use crate::exit::Exit;
 use crate::terminal::prompt::{confirm, require_terminal};
 use crate::terminal::status::Status;

@@ -15,13 +15,13 @@ use netchan::{
     Error, ErrorKind, Event, Node, Note, Offset, Pattern, Position, Receiver, Record, Sender, Settings,
     Start, Target,
 };
+use netchan_formats::time::{self, When};
 use netchan_proto::{ChannelName, Epoch, LogId, Partitions, ProducerId};
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::args;
-use crate::args::time::{self, When};
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::partitions::{has_partitions, partitions};

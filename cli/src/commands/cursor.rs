@@ -7,9 +7,10 @@ use netchan::{
     ChannelName, CursorInfo, ErrorKind, LogInfo, Names, Node, Pattern, Start, Target, parse_names,
     parse_pattern,
 };
+use netchan_formats::time;
 use serde_json::{Value, json};
 
-use crate::args::{self, CursorWhat as What, time};
+use crate::args::{self, CursorWhat as What};
 use crate::commands::groups::groups;
 use crate::connect::existing;
 use crate::connect::partitions::has_partitions;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use netchan::Offset;
+use netchan_formats::is_control;
 use netchan_proto::ChannelName;
 use netchan_store::disk::RealDisk;
 
-use crate::terminal::escape::is_control;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
 

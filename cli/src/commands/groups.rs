@@ -1,9 +1,9 @@
 //! Groups of workers in the output of `netchan info` and `top`.
 
 use netchan::{Error, ErrorKind, GroupInfo, Node, Timestamp};
+use netchan_formats::time;
 use serde_json::{Value, json};
 
-use crate::args::time;
 use crate::terminal::units::counted;
 
 /// The groups of `place`: a channel, or a node. Nodes that are older than groups have none.

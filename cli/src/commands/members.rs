@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{MemberInfo, MemberState, Node};
+use netchan_formats::time;
 use tokio::time::sleep;
 
-use crate::args::{self, Cluster, Home, time};
+use crate::args::{self, Cluster, Home};
 use crate::connect::existing;
 use crate::connect::members::{address, gone, holders, json, list, state};
 use crate::exit::Exit;

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
+use netchan_formats::time;
 use netchan_proto::ChannelName;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::args::{Cluster, time};
+use crate::args::Cluster;
 use crate::connect::existing;
 use crate::terminal::status::Status;
 

@@ -9,15 +9,16 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use netchan_formats::encoding::{Kind, Utf8Reader};
+use netchan_formats::{Found, Split, Splitter};
 use regex::Regex;
 
 use crate::input::Step;
 use crate::input::content::{Content, FileId};
-use crate::input::encoding::{Kind, Utf8Reader};
 use crate::input::follow::{Measured, RECORD_TIME, is_copy_of};
-use crate::input::split::{Found, Split, Splitter};
 use crate::terminal::blocking::{Blocking, Impatient};
 use crate::terminal::closed_stream::was_closed;
+use crate::terminal::formats;
 use crate::terminal::status::Status;
 
 /// Bytes of a slow input in which the end of a record is expected.
@@ -312,9 +313,9 @@ fn read_one(
             Ok(Found::Records(chunk)) => {
                 if at == 0
                     && !has_warned.get()
-                    && let Some(warning) = reading.split.unmatched(chunk.bytes(), name)
+                    && let Some(warning) = reading.split.unmatched(chunk.bytes())
                 {
-                    reading.status.warn(warning);
+                    reading.status.warn(formats::warning(name, warning));
                 }
                 count += chunk.count();
                 out(Step::Chunk(chunk))?;
@@ -371,9 +372,9 @@ impl Read for Checked<'_> {
         if self.start.len() < CHECKED && !self.has_warned.get() {
             self.start.extend(&into[..read.min(CHECKED)]);
             let is_all = read < into.len().min(CHECKED) && !self.reading.split.is_multiline();
-            if let Some(warning) = self.reading.split.unmatched(&self.start, self.name).filter(|_| is_all) {
+            if let Some(warning) = self.reading.split.unmatched(&self.start).filter(|_| is_all) {
                 self.has_warned.set(true);
-                self.reading.status.warn(warning);
+                self.reading.status.warn(formats::warning(self.name, warning));
             } else if read > 0
                 && self.reading.split.is_text()
                 && !self.start.contains(&b'\n')

@@ -1,45 +1,19 @@
-//! Turns an input (stdin or files) into records.
+//! Reads stdin and files, whose bytes `netchan_formats` turns into records.
 //!
-//! [`split`] finds where records begin and end, [`records`] gives them key and headers, [`json`] reads and writes whole records
-//! as JSON, [`csv`] makes objects of rows, [`line_times`] finds times in lines, and [`spelling`] fields that were meant. [`files`] reads inputs once, [`follow`] over several runs. [`content`] and [`encoding`] make of what
-//! people have what the others expect.
+//! [`files`] reads inputs once, and [`follow`] over several runs. [`content`] unpacks them.
 
 pub(crate) mod content;
-pub(crate) mod csv;
-pub(crate) mod encoding;
 pub(crate) mod files;
 pub(crate) mod follow;
-pub(crate) mod json;
-pub(crate) mod line_times;
-pub(crate) mod records;
-pub(crate) mod spelling;
-pub(crate) mod split;
 
-#[cfg(test)]
-pub(crate) mod fixture;
+use std::io;
 
 use bytes::Bytes;
+use netchan_formats::csv::Table;
+use netchan_formats::{Chunk, InputError};
+use tokio::sync::mpsc;
 
-use self::csv::Table;
 use self::follow::{Place, ReadFile, Rows};
-use self::split::{Chunk, InputError};
-
-/// The header of a record that ended its input without a delimiter. Its value is empty.
-pub(crate) const UNTERMINATED: &str = "unterminated";
-
-/// The header of a record that a file of CSV or JSON Lines had when it took the place of an earlier version. Its value is the file's path.
-pub(crate) const MAY_REPEAT: &str = "may-repeat";
-
-/// The header of a JSON record whose event time is that of an earlier one. Its value is empty.
-pub(crate) const TIME_INHERITED: &str = "time-inherited";
-
-/// The header of a line that is no record as the options describe them, or of the path of a file that has none. Its value says why.
-pub(crate) const INVALID: &str = "invalid-line";
-
-/// The header of the first record after lines that may be lost. Its value is the path of their file.
-pub(crate) const AFTER_LOSS: &str = "after-loss";
-/// Another header of that record: about when the last line before the lost ones was written.
-pub(crate) const LOST_SINCE: &str = "lost-since";
 
 /// What the thread that reads the input has the sender do, in this order.
 #[derive(Debug)]
@@ -88,4 +62,15 @@ pub(crate) enum PlaceWhen {
     Due,
     /// Nothing follows for the moment.
     Idle,
+}
+
+/// Runs `read` on a thread of its own, at most `ahead` items ahead of the receiver. A thread that blocks in a read when the
+/// program ends is not waited for.
+pub(crate) fn on_a_thread<T: Send + 'static>(
+    ahead: usize,
+    read: impl FnOnce(mpsc::Sender<T>) + Send + 'static,
+) -> io::Result<mpsc::Receiver<T>> {
+    let (sender, receiver) = mpsc::channel(ahead);
+    std::thread::Builder::new().name("input".into()).spawn(move || read(sender))?;
+    Ok(receiver)
 }

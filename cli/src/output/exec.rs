@@ -14,18 +14,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use netchan_formats::{Encoder, json, time};
 use netchan_proto::{ChannelName, Position, Record, Timestamp};
 use rustix::event::Timespec;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::args::{OnFailure, time};
+use crate::args::OnFailure;
 use crate::exit::Exit;
-use crate::input::json;
 use crate::limits::with_own_descriptors;
 use crate::output::batch::{Batch, Entry};
 use crate::output::closed::{OutputClosed, has_no_reader};
-use crate::output::encoder::Encoder;
 use crate::stop::{STOP_TIMEOUT, Stop};
 use crate::terminal::status::Status;
 
@@ -257,10 +256,10 @@ pub(crate) fn retry_delay(failures: u32) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use netchan_formats::fixture::received;
     use netchan_proto::{Epoch, LogId, NewRecord, Offset};
 
     use super::*;
-    use crate::input::fixture::received;
 
     #[test]
     fn the_environment_has_all_but_the_payload() {

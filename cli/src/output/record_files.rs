@@ -9,9 +9,9 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
-use crate::output::encoder::Encoder;
 use crate::output::file::{Syncs, sync_directory, sync_file_system};
 use crate::output::stream::MAX_WRITE;
 
@@ -165,13 +165,12 @@ fn has_content(path: &Path, bytes: &[u8]) -> std::io::Result<Option<bool>> {
 
 #[cfg(test)]
 mod tests {
+    use netchan_formats::fixture::received;
+    use netchan_formats::{Escape, Style};
     use netchan_proto::{NewRecord, Offset};
 
     use super::*;
-    use crate::input::fixture::received;
-    use crate::output::encoder::Style;
     use crate::output::position::BEFORE_FIRST;
-    use crate::terminal::escape::Escape;
 
     fn open(dir: &Path) -> RecordFiles {
         RecordFiles::open(dir, Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off)).unwrap()

@@ -7,10 +7,10 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use anyhow::{Context, Result};
+use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
 use crate::output::closed::OutputClosed;
-use crate::output::encoder::Encoder;
 use crate::output::file::OutputFile;
 
 /// Bytes of output in one write.
@@ -122,14 +122,13 @@ mod tests {
     use std::fs::File;
     use std::io::{Read, Seek};
 
+    use netchan_formats::fixture::received;
+    use netchan_formats::headers::UNTERMINATED;
+    use netchan_formats::{Escape, Style};
     use netchan_proto::NewRecord;
 
     use super::*;
-    use crate::input::UNTERMINATED;
-    use crate::input::fixture::received;
-    use crate::output::encoder::Style;
     use crate::output::position::BEFORE_FIRST;
-    use crate::terminal::escape::Escape;
 
     fn stream(delimiter: &[u8], unterminated: bool) -> (OutputStream, File) {
         let encoder = Encoder::new(Style::Payload, delimiter.to_vec(), Escape::Off);

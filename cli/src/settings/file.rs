@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use etcetera::BaseStrategy;
 use netchan::Target;
+use netchan_formats::encoding;
 use serde::Deserialize;
 
 use crate::args::grant_parts;
-use crate::input::encoding;
 
 /// An example of a file, with comments.
 pub(crate) const EXAMPLE: &str = include_str!("config.example.toml");

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
+use netchan_formats::is_control;
 use tracing::Level;
 
 use crate::args::Color;
 use crate::terminal::blocking::Blocking;
-use crate::terminal::escape::is_control;
 use crate::terminal::progress;
 use crate::terminal::rate_limit::{Action, MAX_LINES, RateLimit, Suppressed};
 

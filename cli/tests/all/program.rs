@@ -216,7 +216,7 @@ pub(crate) fn is_missing(tool: &str) -> bool {
     !is_there
 }
 
-/// Whether an example of the manual uses a tool that [`is_missing`].
+/// Returns whether an example of the manual uses a tool that [`is_missing`].
 pub(crate) fn needs_missing_tool(example: &str) -> bool {
     example.split([' ', '(']).any(|word| ["jq", "curl"].contains(&word) && is_missing(word))
 }

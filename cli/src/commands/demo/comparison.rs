@@ -6,12 +6,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use netchan::Timestamp;
+use netchan_formats::time::{self, When};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::input::Input;
 use super::processes::Workspace;
-use crate::args::{time, time::When};
 use crate::hex::hex;
 
 /// Size and checksum of some lines.

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use netchan::Timestamp;
-
-use crate::args::time;
+use netchan_formats::time;
 
 /// The file has more lines than this.
 const MIN_LINES: u64 = 100_000;

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use netchan::Timestamp;
+use netchan_formats::time;
 
 use self::comparison::Comparison;
 use self::processes::{Process, Workspace};
 use self::screen::{Bars, Screen};
 use crate::args;
-use crate::args::time;
 use crate::exit::Exit;
 use crate::stop::Stop;
 

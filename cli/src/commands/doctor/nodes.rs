@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use netchan::{ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
+use netchan_formats::time;
 use tokio::time::timeout;
 
 use super::Finding;
-use crate::args::time;
 use crate::args::{self, Home};
 use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;

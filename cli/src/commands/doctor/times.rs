@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use netchan_formats::time;
 use netchan_store::channels_ahead;
 use netchan_store::disk::RealDisk;
 
 use super::Finding;
-use crate::args::time;
 use crate::terminal::units::{age, counted};
 
 /// Reports the channel whose times are furthest ahead, and how many others there are. Nothing if there is no data directory.

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use netchan::{ChannelName, Received};
+use netchan_formats::headers::INVALID;
+use netchan_formats::time::in_message;
+use netchan_formats::{Loss, own_time};
 
 use super::backlog::Backlog;
 use crate::args::By;
-use crate::args::time::in_message;
-use crate::input::INVALID;
-use crate::input::line_times::own_time;
-use crate::output::loss::Loss;
 use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
+use crate::terminal::formats;
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -159,7 +159,7 @@ impl<'a> Report<'a> {
                 at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
             };
             if let Some(loss) = Loss::before(record) {
-                loss.print(channel.as_str(), status);
+                formats::print_loss(&loss, channel.as_str(), status);
                 status.tell_often(
                     "noted loss",
                     format_args!("{} has an entry for that loss", self.table.rejects()),

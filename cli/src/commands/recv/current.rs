@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use netchan::{Filter, Record, Timestamp};
+use netchan_formats::{YEAR_1970, json, own_time, time};
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term};
 
 use super::source::is_future;
-use crate::args::{self, time};
-use crate::input::json;
-use crate::input::line_times::{YEAR_1970, own_time};
+use crate::args;
 
 /// A value that is sent so long after its event is not taken for a fresh one.
 const LATE: Duration = Duration::from_secs(600);

@@ -4,11 +4,11 @@
 //! filter, at the channel's node.
 
 use netchan::{Error, Filter, Node, Received, Start, Timestamp};
+use netchan_formats::headers::TIME_INHERITED;
+use netchan_formats::time::{self, When};
 
 use super::source::is_future;
-use crate::args::time::{self, When};
 use crate::args::{self, By, From};
-use crate::input::TIME_INHERITED;
 use crate::terminal::status::Status;
 
 /// The same command without `--by event-time`, unless that is for `--current`.
@@ -17,7 +17,7 @@ use crate::terminal::status::Status;
 /// Says which arguments contradict each other.
 pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv, String> {
     if let Some(time) = args.until.filter(|until| args.start.since == Some(*until))
-        && time::check_range(time, time, time::now()).is_ok()
+        && args::check_range(time, time, time::now()).is_ok()
     {
         status.warn(
             "--since and --until are the same time, and --until ends before its time: no record can match",
@@ -39,7 +39,7 @@ pub(super) fn resolve(mut args: args::Recv, status: Status) -> Result<args::Recv
     }
     let now = time::now();
     if let (Some(since), Some(until)) = (args.start.since, args.until) {
-        time::check_range(since, until, now)?;
+        args::check_range(since, until, now)?;
     }
     let since = args.start.since.take().map(|since| since.at(now));
     let until = args.until.map(|until| until.at(now));

@@ -5,11 +5,12 @@ use std::future::pending;
 use std::time::Duration;
 
 use netchan::{ChannelPositions, Node, Pattern};
+use netchan_formats::time;
 use netchan_store::Standby;
 use tokio::time::{Instant, sleep_until};
 
 use super::notices::has_exact_start;
-use crate::args::{self, time};
+use crate::args;
 
 /// How often to look for a waiting `serve`.
 const INTERVAL: Duration = Duration::from_secs(1);

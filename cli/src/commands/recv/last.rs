@@ -16,12 +16,12 @@ use netchan::{
     ChannelName, ChannelPositions, Epoch, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position, Record,
     Start, Timestamp,
 };
+use netchan_formats::time::{self, When};
 use tokio::time::Instant;
 
 use super::current::{self, ByEvent};
 use super::source::Source;
 use crate::args;
-use crate::args::time::{self, When};
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::terminal::status::Status;
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netchan::{ErrorKind, Filter, Node, Pattern, Received, Record, Start, Target};
+use netchan_formats::headers::UNTERMINATED;
 use netchan_proto::filter::terms::{Field, Term};
 use serde::de::IgnoredAny;
 use tokio::sync::oneshot;
@@ -15,7 +16,6 @@ use super::event_time;
 use super::misspelt::Names;
 use super::notices::ANSWER_TIME;
 use crate::args;
-use crate::input::UNTERMINATED;
 use crate::terminal::status::Status;
 
 /// Between looks at a channel without records.

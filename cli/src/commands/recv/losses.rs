@@ -1,10 +1,11 @@
 //! Has the node also send the records that follow a sender's loss, whatever the filter: a search is not to seem complete.
 
 use netchan::{Filter, Record, Timestamp};
+use netchan_formats::Loss;
+use netchan_formats::headers::AFTER_LOSS;
 
 use crate::args;
-use crate::input::AFTER_LOSS;
-use crate::output::loss::Loss;
+use crate::terminal::formats;
 use crate::terminal::status::Status;
 
 /// The same command with a filter that lets these records pass too, unless that would be too large.
@@ -40,7 +41,7 @@ impl Wanted {
     pub(super) fn see(&self, record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
         let Some(loss) = Loss::before(record) else { return true };
         if loss.may_be_in(self.from, self.until, self.is_by_event_time) {
-            loss.print(&channel(), status);
+            formats::print_loss(&loss, &channel(), status);
         }
         self.filter.as_ref().is_none_or(|filter| filter.matches(&record.into()) != Ok(false))
     }

@@ -1,14 +1,14 @@
 //! Finds JSON fields and headers in `--filter` that are misspelt, and numbers in quotes. They cause no error: such a filter never matches.
 
 use netchan::{Filter, Record, Timestamp};
+use netchan_formats::Template;
+use netchan_formats::spelling::similar;
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::View;
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use serde_json::Value;
 
 use crate::args;
-use crate::args::format::{self, Part};
-use crate::input::spelling::similar;
 
 /// Fields of a record that a message lists.
 const MAX_NAMES: usize = 12;
@@ -27,10 +27,7 @@ pub(super) struct Names {
 
 impl Names {
     pub(super) fn new(args: &args::Recv) -> Names {
-        let printed = args.format.iter().flat_map(|format| &format.0).filter_map(|part| match part {
-            Part::Field(format::Field::Json(path), _) => Some(path.clone()),
-            _ => None,
-        });
+        let printed = args.format.iter().flat_map(Template::json_fields).map(<[String]>::to_vec);
         Names {
             terms: args.filter.as_ref().map(Filter::terms).unwrap_or_default(),
             printed: printed.collect(),

@@ -29,6 +29,7 @@ use netchan::{
     ChannelPositions, Error, ErrorKind, Filter, Node, Pattern, Start, Target, Timestamp, parse_names,
     parse_pattern,
 };
+use netchan_formats::time;
 use netchan_proto::filter::terms::Operand;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -38,7 +39,7 @@ use self::last::Bound;
 use self::receiving::{Ended, Receiving};
 use self::source::Source;
 use self::writer::Writer;
-use crate::args::{self, From, time};
+use crate::args::{self, From};
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::connect::{existing, members};
 use crate::exit::Exit;

@@ -7,14 +7,15 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use netchan::{ChannelPositions, Filter, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan_formats::headers::AFTER_LOSS;
+use netchan_formats::time;
 use netchan_proto::batch::known_headers::EVENT_TIME;
 use netchan_proto::filter::terms::{Field, Operand, Term, Test};
 use regex::Regex;
 use rustix::fs::{Access, access};
 use tokio::time::timeout;
 
-use crate::args::{self, From, time};
-use crate::input::AFTER_LOSS;
+use crate::args::{self, From};
 use crate::output::position::BEFORE_FIRST;
 use crate::terminal::status::Status;
 

@@ -8,9 +8,10 @@ use netchan::{
     ChannelName, ChannelPositions, Error, Event, Node, Offset, Partitions, Pattern, PatternReceiver,
     Position, Received, Receiver, Record, Start, Target, Timestamp, Tokio, parse_pattern,
 };
+use netchan_formats::time;
 use tokio::time::{Instant, timeout};
 
-use crate::args::{self, time};
+use crate::args;
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::connect::via;
 use crate::output::position::{BEFORE_FIRST, Scope};
@@ -46,7 +47,7 @@ fn check_times(args: &args::Recv) -> Result<()> {
     let now = time::now();
     let Some(since) = args.start.since else { return Ok(()) };
     if let Some(until) = args.until {
-        time::check_range(since, until, now).map_err(anyhow::Error::msg)?;
+        args::check_range(since, until, now).map_err(anyhow::Error::msg)?;
     }
     let since = since.at(now);
     if is_future(since, now) {

@@ -10,21 +10,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use netchan::{ChannelName, ChannelPositions, Filter, Position, Record, Start, Timestamp};
+use netchan_formats::{Encoder, Escape, Style, Template};
 use tokio::time::Instant;
 
 use super::source::Source;
 use crate::args;
 use crate::args::OnFailure;
-use crate::args::format::Format;
 use crate::output::channel_files::ChannelFiles;
-use crate::output::encoder::{Encoder, Style};
 use crate::output::exec::Exec;
 use crate::output::file::{OutputFile, has_earlier_content, is_cut_off};
 use crate::output::length::saved_length;
 use crate::output::position::{PositionFile, Saved, Scope};
 use crate::output::record_files::RecordFiles;
 use crate::output::stream::OutputStream;
-use crate::terminal::escape::Escape;
+use crate::terminal::formats;
 use crate::terminal::status::{self, Status};
 
 /// How often a position is saved that belongs to output files: they are synced each time.
@@ -72,10 +71,9 @@ impl Writer {
             args.position.is_none() || absolute(&args.position) != absolute(&args.output),
             "--position and --output name the same file, and the position would replace the records: use two files"
         );
-        let mut file = args
-            .position
-            .as_deref()
-            .map(|path| PositionFile::new(path, scope.clone()).here(args.is_here.then(args::time::now)));
+        let mut file = args.position.as_deref().map(|path| {
+            PositionFile::new(path, scope.clone()).here(args.is_here.then(netchan_formats::time::now))
+        });
         let _lock = file.as_ref().map(PositionFile::lock).transpose()?;
         let mut saved = file.as_ref().map(PositionFile::load).transpose()?.flatten();
         if let (Some(path), None, Some(saved)) = (&args.position, &args.output, &saved)
@@ -372,9 +370,9 @@ fn save(file: &Option<PositionFile>, last: &mut Option<Saved>, saved: Saved, syn
 /// Which parts of a record are written.
 fn style(args: &args::Recv) -> Style {
     match &args.format {
-        Some(format) => Style::Format(format.clone()),
+        Some(format) => Style::Template(format.clone()),
         None if args.json => Style::Json,
-        None if args.time => Style::Format(Format::timed()),
+        None if args.time => Style::Template(Template::timed()),
         None => Style::Payload,
     }
 }
@@ -393,7 +391,14 @@ fn open(
     // Files of earlier runs have no channel.
     let encoder = |escape| {
         let encoder = Encoder::new(style(args), args.ending.bytes(), escape);
-        encoder.with_fields(!args.files, args.epoch).ending_all(selects)
+        encoder.with_fields(!args.files, args.epoch).ending_all(selects).on_warning(
+            move |channel, record, warning| {
+                status.warn(formats::warning(
+                    format_args!("{channel}: the record at offset {}", record.offset),
+                    warning,
+                ));
+            },
+        )
     };
     if let Some(command) = &args.exec {
         let on_failure = args.on_failure.unwrap_or_default();

@@ -28,7 +28,7 @@ use crate::input::follow::{
     Change, Directories, Directory, Log, Missing, Rules, SCAN_INTERVAL, SavedPlace, Tail, Versions, Watcher,
     has_table_name, modified,
 };
-use crate::input::split::on_a_thread;
+use crate::input::on_a_thread;
 use crate::terminal::status::Status;
 
 /// Nanoseconds within which files may have been copied together, in any order.

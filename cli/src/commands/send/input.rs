@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use netchan::Target;
+use netchan_formats::{LineFormat, RecordBuilder, RecordDefaults};
 use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
@@ -15,11 +16,9 @@ use super::message::{Message, Out, Steps};
 use super::resumed::{forget_file, resumed};
 use super::sender::{Channel, ChannelSender};
 use crate::args;
-use crate::input::Step;
 use crate::input::files::{self, Reading, Source};
 use crate::input::follow::{self, Backlog, Known, Log, POLL_INTERVAL, Pauses, Reached, Tail};
-use crate::input::records::{LineFormat, RecordBuilder, RecordDefaults};
-use crate::input::split::on_a_thread;
+use crate::input::{Step, on_a_thread};
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
 use crate::terminal::units::files_are;
@@ -385,12 +384,11 @@ pub(super) fn record_builder(args: &args::Send) -> RecordBuilder {
         (None, None) if args.json => LineFormat::Json,
         (None, None) => LineFormat::Payload,
     };
-    let defaults = RecordDefaults {
-        key: args.key.clone(),
-        headers: args.headers.clone(),
-        event_time: args.event_time.clone(),
-        allows_bad_time: args.allow_bad_time,
-        content_type: args.content_type.clone().map(String::from),
-    };
+    let mut defaults = RecordDefaults::default();
+    defaults.key = args.key.clone();
+    defaults.headers = args.headers.clone();
+    defaults.event_time = args.event_time.clone();
+    defaults.allows_bad_time = args.allow_bad_time;
+    defaults.content_type = args.content_type.clone().map(String::from);
     RecordBuilder::new(format, split(args).is_lines(), defaults)
 }

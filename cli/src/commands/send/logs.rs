@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use netchan::Target;
+use netchan_formats::Split;
+use netchan_formats::csv::Table;
 use regex::bytes::Regex;
 
 use super::sender::producer;
 use crate::args;
-use crate::input::csv::{KeyColumn, Table};
 use crate::input::files;
 use crate::input::follow::{self, Backlog, Beginning, Log, Place, SavedPlace, SentLog};
-use crate::input::split::Split;
 use crate::terminal::status::Status;
 
 /// Files that are sent over several runs at a time. Each has a connection and is looked at ten times a second.
@@ -302,7 +302,7 @@ pub(super) fn split(args: &args::Send) -> Split {
 /// # Errors
 /// `--columns` is no header.
 pub(super) fn table(args: &args::Send) -> Result<Option<Table>> {
-    let key = args.key_field.as_ref().filter(|_| args.key.is_none()).map(|path| path.0.join(".").into());
-    let table = args.csv.then(|| Table::new(args.columns.as_deref(), KeyColumn(key)));
+    let key = args.key_field.as_ref().filter(|_| args.key.is_none()).map(|path| path.0.join("."));
+    let table = args.csv.then(|| Table::new(args.columns.as_deref(), key.as_deref()));
     table.transpose().map_err(|why| anyhow!("--columns: {why}"))
 }

@@ -1,11 +1,11 @@
 //! Gives the first record after lines that may be lost the header [`AFTER_LOSS`], also if only a later run has one to send.
 
 use netchan::Timestamp;
+use netchan_formats::RecordBuilder;
+use netchan_formats::headers::{AFTER_LOSS, LOST_SINCE};
 
 use super::continuing::Begin;
 use crate::input::follow::{Place, SavedPlace, SentLog};
-use crate::input::records::RecordBuilder;
-use crate::input::{AFTER_LOSS, LOST_SINCE};
 
 /// The loss of one source that its next record has to report, if there is one.
 pub(super) struct Loss {

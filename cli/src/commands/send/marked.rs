@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use netchan::{Error, NewRecord};
+use netchan_formats::headers::INVALID;
 use netchan_proto::limits::{MAX_KEY, MAX_PAYLOAD};
 
 use super::failures::with_advice;
 use super::full;
 use super::sender::ChannelSender;
-use crate::input::INVALID;
 
 /// Characters of a reason. It may quote the line.
 const MAX_REASON: usize = 1000;

@@ -1,9 +1,11 @@
 //! Gives the records of a CSV or JSON Lines file that is sent again the header [`MAY_REPEAT`], also if that takes several runs.
 
+use netchan_formats::RecordBuilder;
+use netchan_formats::headers::MAY_REPEAT;
+
 use super::continuing::Begin;
+use crate::input::Origin;
 use crate::input::follow::{SavedPlace, SentLog, has_json_name};
-use crate::input::records::RecordBuilder;
-use crate::input::{MAY_REPEAT, Origin};
 
 /// Which records of one source get the header.
 pub(super) struct Repeats {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use netchan::{Counter, GroupInfo, ReaderKind, Timestamp};
+use netchan_formats::time;
 use serde_json::{Map, Value, json};
 use unicode_width::UnicodeWidthStr;
 
@@ -12,7 +13,6 @@ use super::model::{Channel, Lag, Model, NodeRow, PeerRow};
 use super::poll::{Failed, Poller};
 use super::text;
 use crate::args;
-use crate::args::time;
 use crate::commands::groups;
 use crate::exit::Exit;
 use crate::terminal::blocking::Blocking;

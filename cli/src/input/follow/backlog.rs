@@ -5,13 +5,13 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use netchan_formats::Split;
 use sha2::{Digest, Sha256};
 
 use super::place::WINDOW;
 use super::{Log, SavedPlace, SentLog, is_copy_of};
 use crate::hex::hex;
 use crate::input::content::Content;
-use crate::input::split::Split;
 
 const EXTENSION: &str = "backlog";
 

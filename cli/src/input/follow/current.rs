@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use netchan_formats::csv::Table;
+use netchan_formats::encoding::Kind;
+use netchan_formats::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
 use netchan_proto::crc::RunningCrc;
 
 use super::chunk_start::ChunkStart;
@@ -15,10 +18,8 @@ use super::place::{Beside, Hash, Place, Relation, WINDOW, head_until, window_bef
 use super::rows::Rows;
 use super::{Options, Out, packed};
 use crate::input::content::{Content, Version};
-use crate::input::csv::Table;
-use crate::input::encoding::Kind;
-use crate::input::split::{Chunk, Found, InputError, MAX_MEASURED, Split, Splitter};
 use crate::input::{Origin, PlaceWhen, Step};
+use crate::terminal::formats;
 
 /// Bytes after which a place is saved again. A run after a kill reads at most as many that were sent.
 const PLACE_BYTES: u64 = 4 << 20;
@@ -350,12 +351,12 @@ impl Current {
             // Later lines may be the rest of a stack trace, unless the first ones do not match either.
             if let (Ok(Found::Records(chunk)), false) = (&found, self.is_unmatched)
                 && (self.offset == 0 || options.split.is_multiline())
-                && let Some(warning) = options.split.unmatched(chunk.bytes(), self.path.display())
+                && let Some(warning) = options.split.unmatched(chunk.bytes())
                 && (self.offset == 0
-                    || options.split.unmatched(&self.content.bytes(0, 16 * WINDOW)?, "").is_some())
+                    || options.split.unmatched(&self.content.bytes(0, 16 * WINDOW)?).is_some())
             {
                 self.is_unmatched = true;
-                options.status.warn(warning);
+                options.status.warn(formats::warning(self.path.display(), warning));
             }
             let chunk = match found {
                 // It is read again, if it is finished.
@@ -513,11 +514,10 @@ impl Current {
         }
         if self.offset == 0
             && !self.is_unmatched
-            && let Some(warning) =
-                options.split.unmatched(&self.content.bytes(0, WINDOW)?, self.path.display())
+            && let Some(warning) = options.split.unmatched(&self.content.bytes(0, WINDOW)?)
         {
             self.is_unmatched = true;
-            options.status.warn(warning);
+            options.status.warn(formats::warning(self.path.display(), warning));
         }
         self.rest = Some(version.len);
         self.see(version);

@@ -4,16 +4,15 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use netchan_formats::csv::Table;
+use netchan_formats::encoding::trim;
+use netchan_formats::{Chunk, json};
 
 use super::current::{Current, rows_before};
 use super::measured::running_checksum;
 use super::place::{WINDOW, window_before};
 use super::{Options, POLL_INTERVAL, packed, rows};
 use crate::input::content::Version;
-use crate::input::csv::Table;
-use crate::input::encoding::trim;
-use crate::input::json;
-use crate::input::split::Chunk;
 
 /// A compressed log that has changed is reported when it has not been whole for this long.
 const PACKING_TIME: Duration = Duration::from_secs(1);

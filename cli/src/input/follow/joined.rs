@@ -5,12 +5,12 @@ use std::io::Read;
 use std::time::Instant;
 
 use anyhow::Result;
+use netchan_formats::{Chunk, Found, Splitter};
 
 use super::current::{Current, due};
 use super::place::Relation;
 use super::{Options, Out};
 use crate::input::Step;
-use crate::input::split::{Chunk, Found, Splitter};
 
 /// What the old file's last record has in the new one.
 #[derive(Debug)]

@@ -3,12 +3,12 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use netchan_formats::Split;
 use netchan_proto::crc::RunningCrc;
 
 use super::identity::Identity;
 use super::place::{Hash, Place, WINDOW};
 use crate::input::content::Content;
-use crate::input::split::Split;
 
 /// Bytes that are read at a time for a checksum.
 const BLOCK: usize = 256 << 10;

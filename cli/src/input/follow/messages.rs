@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use netchan::Timestamp;
+use netchan_formats::Split;
+use netchan_formats::csv::RowEnds;
+use netchan_formats::time::in_message;
 
 use super::current::Current;
 use super::place::{Hash, SECOND};
 use super::{Options, rows};
-use crate::args::time::in_message;
-use crate::input::csv::RowEnds;
-use crate::input::split::Split;
 use crate::terminal::units::counted;
 
 pub(super) const SHARED_SOURCE: &str =

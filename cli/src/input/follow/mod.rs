@@ -57,6 +57,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use netchan_formats::Split;
+use netchan_formats::csv::Table;
 
 pub(crate) use self::backlog::Backlog;
 pub(crate) use self::chunk_start::ChunkStart;
@@ -86,8 +88,6 @@ pub(crate) use self::saved::SavedPlace;
 pub(crate) use self::sent::SentLog;
 pub(crate) use self::versions::Versions;
 use crate::input::content::{Content, FileId};
-use crate::input::csv::Table;
-use crate::input::split::Split;
 use crate::input::{Origin, PlaceWhen, Step};
 use crate::terminal::status::Status;
 

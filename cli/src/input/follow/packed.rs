@@ -3,8 +3,9 @@
 use std::io;
 use std::path::Path;
 
+use netchan_formats::encoding::Kind;
+
 use crate::input::content::Content;
-use crate::input::encoding::Kind;
 
 /// If the file is compressed in this way, says so and what to do. A run that `follows` goes on; any other ends before the file.
 pub(super) fn advice(content: &Content, path: &Path, follows: bool) -> Option<String> {

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use netchan_formats::Split;
+
 use super::history::History;
 use super::identity::Identity;
 use super::logs::Log;
@@ -13,7 +15,6 @@ use super::rotation::{self, Neighbour};
 use super::series::{Age, Series};
 use super::versions::Versions;
 use crate::input::content::{Content, FileId, Version};
-use crate::input::split::Split;
 
 /// What is remembered of a file: enough to know it again after it was renamed, touched or compressed.
 #[derive(Clone, Debug, PartialEq, Eq)]

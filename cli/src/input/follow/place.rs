@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use anyhow::{Context, Result};
+use netchan_formats::Split;
 use netchan_proto::{ChannelName, ProducerId};
 use sha2::{Digest, Sha256};
 
@@ -17,7 +18,6 @@ use super::rotation::{self, Neighbour};
 use super::series::{Age, Series};
 use crate::hex::hex;
 use crate::input::content::Content;
-use crate::input::split::Split;
 
 /// Bytes at the beginning of a file, and before a place in it, that must be the same.
 pub(super) const WINDOW: usize = 4 << 10;
@@ -331,7 +331,7 @@ impl Hash {
                 Sha256::new().chain_update(b"before").chain_update(first.as_str()).finalize().into(),
             ),
             Split::Rows(_) => Hash::of(b"rows"),
-            Split::Whole => Hash::of(b"whole"),
+            _ => Hash::of(b"whole"),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use netchan::Timestamp;
+use netchan_formats::{Found, Split, Splitter};
 
 use super::current::header;
 use super::identity::Identity;
@@ -15,7 +16,6 @@ use super::place::{Hash, Place, window_before};
 use super::sent::{SentFile, SentLog};
 use super::{Log, Options, rotation};
 use crate::input::content::Content;
-use crate::input::split::{Found, Split, Splitter};
 
 /// How much of a file was sent before.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! Goes to the place that an earlier run saved, in whichever file that is.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use anyhow::{Context, Result, ensure};
+use netchan_formats::Split;
 
 use super::current::Current;
 use super::messages::{
@@ -17,7 +17,6 @@ use super::rotation::{Name, Neighbour};
 use super::series::{Age, Series, is_zero};
 use super::{Known, Start, Tail, packed, rotation, rows};
 use crate::input::content::{Content, FileId, Version};
-use crate::input::split::Split;
 
 /// Rotations are counted below this. A higher number in a name may be a time or a process id.
 const MAX_COUNT: u64 = 100;

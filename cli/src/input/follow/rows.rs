@@ -6,12 +6,13 @@ use std::num::ParseIntError;
 use std::path::Path;
 use std::str::FromStr;
 
+use netchan_formats::Split;
+use netchan_formats::csv::Table;
+
 use super::measured::checksum;
 use super::place::Hash;
 use super::{Options, rotation};
 use crate::input::content::Content;
-use crate::input::csv::Table;
-use crate::input::split::Split;
 
 /// Rows that are remembered of the beginning of a file, and of its end.
 const COUNT: usize = 4;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use netchan_formats::csv::Table;
 use netchan_proto::ProducerId;
 use sha2::{Digest, Sha256};
 
@@ -12,7 +13,6 @@ use super::place::{Note, Place, WINDOW};
 use super::{Known, Options, rotation, rows};
 use crate::hex::hex;
 use crate::input::content::Content;
-use crate::input::csv::Table;
 use crate::terminal::units::counted;
 
 /// The folder in the data directory.
@@ -276,8 +276,9 @@ impl SavedPlace {
 
 #[cfg(test)]
 mod tests {
+    use netchan_formats::Split;
+
     use super::*;
-    use crate::input::split::Split;
 
     #[test]
     fn a_place_is_read_back_and_each_channel_has_its_own() {

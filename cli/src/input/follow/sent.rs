@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use netchan::LogId;
+use netchan_formats::Split;
+use netchan_formats::csv::RowEnds;
 use netchan_proto::ProducerId;
 
 use super::measured::ReadFile;
@@ -17,8 +19,6 @@ use super::place::{Hash, Note, Place, Relation, has_row_within};
 use super::rows::Rows;
 use super::{Known, Options, SavedPlace, messages, rotation};
 use crate::input::content::Content;
-use crate::input::csv::RowEnds;
-use crate::input::split::Split;
 
 /// The extension of the lists, and that for a file which was sent without `--resume` and `--follow`.
 const EXTENSION: &str = "sent";

@@ -10,10 +10,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
 use self::confined_dir::ConfinedDir;
-use crate::output::encoder::Encoder;
 use crate::output::file::{
     Syncs, append, has_earlier_content, is_cut_off, is_deleted, lock_output, sync_file_system,
 };
@@ -275,14 +275,13 @@ impl ChannelFiles {
 mod tests {
     use std::fs;
 
+    use netchan_formats::fixture::received;
+    use netchan_formats::headers::UNTERMINATED;
+    use netchan_formats::{Escape, Style};
     use netchan_proto::NewRecord;
 
     use super::*;
-    use crate::input::UNTERMINATED;
-    use crate::input::fixture::received;
-    use crate::output::encoder::Style;
     use crate::output::position::BEFORE_FIRST;
-    use crate::terminal::escape::Escape;
 
     fn open(dir: &Path, saved: &BTreeMap<ChannelName, FileEnd>) -> Result<ChannelFiles> {
         let encoder = Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off);

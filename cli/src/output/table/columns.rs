@@ -1,12 +1,12 @@
 //! The columns of the table, and the values that a row has for them.
 
 use anyhow::{Context, Result, ensure};
+use netchan_formats::FieldPath;
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension, params_from_iter};
 
 use super::row::{Field, Row, is_same_name, with_point};
 use super::{Table, quoted};
-use crate::args::field_path::FieldPath;
 
 /// The column that gets the whole record.
 const BODY: &str = "body";

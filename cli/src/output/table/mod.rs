@@ -22,6 +22,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use netchan::{ChannelPositions, Offset, Position, Received};
+use netchan_formats::FieldPath;
+use netchan_formats::headers::MAY_REPEAT;
 use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
 
 use self::columns::Columns;
@@ -34,8 +36,6 @@ use self::schema::Schema;
 pub(crate) use self::versions::Change;
 use self::versions::Versions;
 use crate::args::By;
-use crate::args::field_path::FieldPath;
-use crate::input::MAY_REPEAT;
 
 /// How long one attempt waits for a lock on the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,14 +2,13 @@
 
 use anyhow::Result;
 use netchan::{Offset, Received};
+use netchan_formats::encoding::after_nuls;
+use netchan_formats::{Loss, own_time};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
 use super::{file_of, integer, quoted};
 use crate::args::By;
-use crate::input::encoding::after_nuls;
-use crate::input::line_times::own_time;
-use crate::output::loss::Loss;
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {

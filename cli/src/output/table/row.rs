@@ -4,13 +4,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use netchan_formats::encoding::after_nuls;
+use netchan_formats::{FieldPath, json};
 use regex::{Captures, Regex};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
-
-use crate::args::field_path::FieldPath;
-use crate::input::encoding::after_nuls;
-use crate::input::json;
 
 /// Arrays and objects that are nested deeper are compared as texts.
 const MAX_DEPTH: usize = 8;
@@ -280,7 +278,7 @@ mod tests {
     use super::*;
 
     fn id(line: &str, path: &str) -> Result<String, String> {
-        Row::parse(line.as_bytes())?.id(&path.parse()?)
+        Row::parse(line.as_bytes())?.id(&path.parse().unwrap())
     }
 
     #[test]
@@ -338,7 +336,7 @@ mod tests {
     fn a_row_of_csv_differs_from_its_json_only_where_the_values_do() -> Result<(), String> {
         let differences = |one: &str, other: &str| -> Result<String, String> {
             Ok(Row::parse(one.as_bytes())?
-                .differences(&Row::parse(other.as_bytes())?, &"id".parse()?)
+                .differences(&Row::parse(other.as_bytes())?, &"id".parse().unwrap())
                 .join(" "))
         };
         let json = r#"{"id":7,"sum":12.5,"count":100,"paid":true,"note":null,"tags":[1, 2]}"#;

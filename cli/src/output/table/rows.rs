@@ -4,6 +4,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use netchan::{Offset, Position, Received};
+use netchan_formats::headers::INVALID;
+use netchan_formats::{FieldPath, Loss};
 use rusqlite::{Connection, ErrorCode};
 
 use super::columns::Columns;
@@ -12,10 +14,7 @@ use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
 use super::versions::{Change, Version, Versions};
 use super::{Loaded, file_of, header, may_repeat};
-use crate::args::field_path::FieldPath;
-use crate::input::INVALID;
 use crate::input::follow::has_table_name;
-use crate::output::loss::Loss;
 
 /// What has become of a record.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,15 +2,14 @@
 
 use anyhow::Result;
 use netchan::{Position, Received};
+use netchan_formats::encoding::after_nuls;
+use netchan_formats::{FieldPath, own_time};
 use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
 use super::row::{Row, is_same_name, trimmed};
 use super::{file_of, integer, may_repeat, quoted};
 use crate::args::By;
-use crate::args::field_path::FieldPath;
-use crate::input::encoding::after_nuls;
-use crate::input::line_times::own_time;
 
 /// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;

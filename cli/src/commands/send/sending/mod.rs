@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
+use netchan_formats::csv::{Doubt, Table};
+use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
 use tokio::sync::oneshot;
 
 use self::refusals::AboveHeader;
@@ -29,12 +31,9 @@ use super::sender::{Channel, ChannelSender};
 use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
-use crate::input::csv::{Doubt, Table};
 use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
-use crate::input::line_times::{Counts, LineTimes};
-use crate::input::records::RecordBuilder;
-use crate::input::split::{Chunk, Piece, Split};
 use crate::input::{PlaceWhen, Step};
+use crate::terminal::formats;
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
@@ -509,10 +508,13 @@ impl Sending {
                     let Source { name, lines, .. } = source;
                     self.status.warn_often(
                         "event time",
-                        format_args!("{name}, {}: {warning}", self.split.name_of(*lines, piece.payload)),
+                        formats::warning(
+                            format_args!("{name}, {}", self.split.name_of(*lines, piece.payload)),
+                            warning,
+                        ),
                     );
                 }
-                if let Some(Doubt { row, name }) = source.table.as_mut().and_then(Table::take_doubt) {
+                if let Some(Doubt { row, name, .. }) = source.table.as_mut().and_then(Table::take_doubt) {
                     self.status.warn(format_args!(
                         "{}: the first row is taken as the header and not sent, though {name} looks like a value. Add a header to the \
                          file, or remove a title above it. With --key-field, the header is the first row that has that column",
@@ -522,11 +524,12 @@ impl Sending {
                     let why = format!("{}: taken as the header, though it looks like values", source.name);
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, &row))?;
                 }
-                if let Some(text) = source.table.as_mut().and_then(Table::take_warning) {
+                if let Some(warning) = source.table.as_mut().and_then(Table::take_warning) {
                     let Source { name, lines, .. } = source;
-                    self.status.warn_often("row", format_args!("{name}, row {lines}: {text}"));
+                    self.status
+                        .warn_often("row", formats::warning(format_args!("{name}, row {lines}"), warning));
                 }
-                match sent {
+                match sent.map_err(formats::invalid) {
                     Ok(Some(sent)) => sent,
                     Ok(None) => {
                         self.pass_titles(at).await?;
@@ -666,12 +669,12 @@ impl Source {
         piece: Piece<'_>,
         fields: &mut NamedFields,
         marked: Option<&mut Marked>,
-    ) -> Result<Option<Result<Sent, Error>>, String> {
+    ) -> Result<Option<Result<Sent, Error>>, netchan_formats::Error> {
         let object = match self.table.as_mut().map(|table| table.read(piece.payload)).transpose()? {
             Some(None) => return Ok(None),
             object => object.flatten(),
         };
-        let piece = object.as_ref().map_or(piece, |object| Piece { payload: object, unterminated: false });
+        let piece = object.as_ref().map_or(piece, |object| Piece::new(object));
         let builder = Repeats::choose(self.repeats.as_ref(), self.lines, &self.builder);
         let after_loss = self.loss.builder(builder);
         let Some(record) = after_loss.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())?

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use netchan_formats::Split;
+use netchan_formats::csv::Table;
+use netchan_formats::encoding::trim;
 
 use super::{Sending, Source};
 use crate::commands::send::failures::with_advice;
 use crate::commands::send::repeats::Repeats;
-use crate::input::csv::Table;
-use crate::input::encoding::trim;
 use crate::input::follow::has_table_name;
-use crate::input::split::Split;
 
 /// With `--mark-invalid`, the rows of a chunk that come before a header. Only what follows tells whether they are titles.
 #[derive(Default)]

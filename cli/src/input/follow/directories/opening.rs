@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use netchan_formats::encoding::Kind;
+
 use super::{Change, Directories, Followed, LeftOut, Listed, directory_of};
 use crate::input::content::{Content, Version};
-use crate::input::encoding::Kind;
 use crate::input::files;
 use crate::input::follow::identity::Identity;
 use crate::input::follow::registry::{self, Entry};
-use crate::input::follow::rotation;
-use crate::input::follow::{Log, SavedPlace, packed, roles};
+use crate::input::follow::{Log, SavedPlace, packed, roles, rotation};
 
 /// A log that is not followed yet, as it was in the last scan.
 #[derive(Debug)]

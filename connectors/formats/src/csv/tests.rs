@@ -1,7 +1,7 @@
 use std::io::Read;
 
 use super::*;
-use crate::input::split::{Found, Split, Splitter};
+use crate::split::{Found, Split, Splitter};
 
 /// Gives one byte at a time.
 struct Slow<'a>(&'a [u8]);
@@ -17,7 +17,9 @@ fn read(input: impl Read) -> String {
     for chunk in Splitter::new(input, Split::Rows(RowEnds::default()), 1000) {
         let Found::Records(chunk) = chunk.unwrap() else { panic!("too long") };
         let rows = chunk.pieces().filter_map(|piece| table.read(piece.payload).transpose());
-        found.extend(rows.map(|row| row.map_or_else(|why| why, |json| String::from_utf8(json).unwrap())));
+        found.extend(
+            rows.map(|row| row.map_or_else(|why| why.to_string(), |json| String::from_utf8(json).unwrap())),
+        );
     }
     found.join("|")
 }
@@ -42,7 +44,7 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
         ("a|b|c,d\n|,\n,\n", r#"{"a|b|c":"|","d":""}"#),
         ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
-        ("{\"a\":1}\n", "it is JSON: send JSON Lines without --csv"),
+        ("{\"a\":1}\n", "it is JSON"),
         ("a,b\n1,2\nb, a\n3,4\n", r#"{"a":"1","b":"2"}|{"b":"3","a":"4"}"#),
         ("Orders;;\na;b;c\n1;;\n", r#"it is a title above the header|{"a":"1","b":"","c":""}"#),
         ("a,b,c\nb,a\n1,2\n", r#"{"b":"1","a":"2"}"#),

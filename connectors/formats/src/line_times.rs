@@ -7,10 +7,13 @@ use std::borrow::Cow;
 use jiff::tz::TimeZone;
 use netchan_proto::{AsRecord, NewRecord, Record, Timestamp};
 
-use crate::args::time::{self, Clock, TimeUnit};
-use crate::args::time_format::{Known, TimeFormat};
-use crate::input::split::{FirstLine, Split};
-use crate::input::{TIME_INHERITED, json};
+use crate::error::Error;
+use crate::headers::TIME_INHERITED;
+use crate::json;
+use crate::split::{FirstLine, Split};
+use crate::time::format::{Known, TimeFormat};
+use crate::time::{self, Clock, TimeUnit};
+use crate::warning::Warning;
 
 /// Nanoseconds by which the clock of a writer may be ahead.
 const AHEAD: i64 = 300_000_000_000;
@@ -21,19 +24,20 @@ const DAY: i64 = 86_400_000_000_000;
 /// As many lines without a time, one after the other, are no stack trace: the log may have another format.
 const MANY: u64 = 1_000;
 /// The times of a clock that was not set, and of seconds that are read as a smaller unit, in nanoseconds.
-pub(crate) const YEAR_1970: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
+#[doc(hidden)]
+pub const YEAR_1970: std::ops::Range<i64> = 0..365 * 86_400 * 1_000_000_000;
 /// The length of a time in a header.
 const HEADER_TIME: usize = "2026-01-02T03:04:05.123456789Z".len();
 
 /// The times of one file's lines.
 #[derive(Debug)]
-pub(crate) struct LineTimes {
+pub struct LineTimes {
     place: Place,
     /// A field with another value than a time counts as missing.
     allows_bad: bool,
     /// The fields are columns of CSV.
     has_columns: bool,
-    /// With `--multiline`: the pattern, and whether it has matched yet.
+    /// For records of several lines: the pattern, and whether it has matched yet.
     first_line: Option<(FirstLine, bool)>,
     /// The time of the line before.
     last: Option<Timestamp>,
@@ -53,7 +57,7 @@ pub(crate) struct LineTimes {
     has_lacked_zone: bool,
     /// No earlier time is in the future, or one was reported.
     latest: Timestamp,
-    warning: Option<String>,
+    warning: Option<Warning>,
 }
 
 /// Where the time stands in a line.
@@ -74,13 +78,14 @@ enum Place {
 
 /// How many lines had which time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
+#[doc(hidden)]
+pub struct Counts {
     /// Their own.
-    pub(crate) own: u64,
+    pub own: u64,
     /// That of the line before.
-    pub(crate) before: u64,
+    pub before: u64,
     /// None.
-    pub(crate) none: u64,
+    pub none: u64,
 }
 
 impl LineTimes {
@@ -105,7 +110,7 @@ impl LineTimes {
     }
 
     /// Sets how records begin: the late rest of a stack trace has the time of its entry, whatever it quotes.
-    pub(crate) fn split_by(self, split: &Split) -> LineTimes {
+    pub fn split_by(self, split: &Split) -> LineTimes {
         match (split, &self.place) {
             (Split::Before(first), Place::InText { .. }) => {
                 LineTimes { first_line: Some((first.clone(), false)), ..self }
@@ -145,7 +150,8 @@ impl LineTimes {
     }
 
     /// Begins with the lines after `before`, which were sent earlier; nothing if it is another file.
-    pub(crate) fn begin(&mut self, before: &[u8]) {
+    #[doc(hidden)]
+    pub fn begin(&mut self, before: &[u8]) {
         if let Place::InText { unindented, .. } = &mut self.place {
             *unindented = None;
         }
@@ -158,19 +164,21 @@ impl LineTimes {
     }
 
     /// Passes over a line that is not sent, and begins with `head`. Its stack trace is to have its time.
-    pub(crate) fn pass(&mut self, head: &[u8]) {
+    #[doc(hidden)]
+    pub fn pass(&mut self, head: &[u8]) {
         if matches!(self.place, Place::InText { .. }) && !self.is_rest(head) {
             self.last = self.find(head).ok().flatten().or(self.last);
         }
     }
 
-    pub(crate) fn counts(&self) -> Counts {
+    #[doc(hidden)]
+    pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// What is to be said about the last line, if anything.
+    /// Takes the warning about the last line.
     #[inline]
-    pub(crate) fn take_warning(&mut self) -> Option<String> {
+    pub fn take_warning(&mut self) -> Option<Warning> {
         self.warning.take()
     }
 
@@ -178,13 +186,13 @@ impl LineTimes {
     ///
     /// # Errors
     /// The field has another value than a time.
-    pub(crate) fn next(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
+    pub(crate) fn next(&mut self, line: &[u8]) -> Result<Option<Timestamp>, Error> {
         if self.is_rest(line) && self.last.is_some() {
             return Ok(self.last);
         }
         let (found, garbled) = match self.find(line) {
             Err(why) if self.allows_bad => (None, Some(why)),
-            Err(why) => return Err(format!("{why} (--allow-bad-time sends such lines)")),
+            Err(why) => return Err(why),
             Ok(found) => (found, None),
         };
         if let Some(time) = found {
@@ -193,30 +201,19 @@ impl LineTimes {
                 && YEAR_1970.contains(&time.0)
                 && !std::mem::replace(&mut self.has_doubted, true)
             {
-                self.warning = Some(format!(
-                    "the event time is {}: if that is wrong, the clock was not set, or the field has another unit. It is seconds \
-                     unless {{ms}}, {{us}} or {{ns}} follows '{}'. A date needs its dashes",
-                    time::rfc3339(time),
-                    path.join(".")
-                ));
+                self.warning = Some(Warning::TimeIn1970 { time, field: path.join(".") });
             }
             if time > self.latest {
                 self.latest = time::now().plus_nanos(AHEAD);
                 if time > self.latest {
                     self.latest = Timestamp(i64::MAX);
-                    self.warning = Some(format!(
-                        "the event time {} is in the future: if that is wrong, check the clock and the time zone of its writer",
-                        time::rfc3339(time)
-                    ));
+                    self.warning = Some(Warning::TimeInFuture(time));
                 }
             }
             if let Place::InText { known, .. } = &self.place {
                 if known.has_zone() && self.has_lacked_zone && !std::mem::replace(&mut self.has_doubted, true)
                 {
-                    self.warning = Some(format!(
-                        "the word after the time is read as its zone, though earlier lines had none: the event time is {}. Later such lines are not named. A space at the end of the format prevents this",
-                        time::rfc3339(time)
-                    ));
+                    self.warning = Some(Warning::UnexpectedZone(time));
                 }
                 self.has_lacked_zone |= !known.has_zone();
             }
@@ -224,22 +221,13 @@ impl LineTimes {
                 && let Some(zone) = known.unclear_zone()
                 && !std::mem::replace(&mut self.has_doubted, true)
             {
-                self.warning = Some(format!(
-                    "the offset of the zone {zone} is not known, so such times count as local: to name the zone, run the command with \
-                     a variable such as TZ=America/Chicago"
-                ));
+                self.warning = Some(Warning::UnknownZone(zone.to_owned()));
             }
             if matches!(self.place, Place::InText { .. })
                 && self.last.is_some_and(|last| time < last.plus_nanos(-DAY) && is_plausible(last))
             {
-                self.warning.get_or_insert_with(|| {
-                    let advice = if self.first_line.is_some() {
-                        ""
-                    } else {
-                        ". If the line only quotes that, --multiline keeps it with its entry"
-                    };
-                    format!("the event time goes back to {}{advice}", time::rfc3339(time))
-                });
+                self.warning
+                    .get_or_insert(Warning::TimeGoesBack { time, may_be_quoted: self.first_line.is_none() });
             }
             if self.is_handed_on(time) {
                 self.last = Some(time);
@@ -248,21 +236,19 @@ impl LineTimes {
             return Ok(Some(time));
         }
         self.run += 1;
-        let (is_first, effect) = if self.last.is_some() {
+        let is_first = if self.last.is_some() {
             self.counts.before += 1;
-            let effect = match self.place {
-                Place::Field { .. } => {
-                    "all lines without a valid time get the last plausible one, and the header time-inherited"
-                }
-                Place::InText { .. } => "such lines get the time of the line before",
-            };
-            (self.counts.before == 1, effect)
+            self.counts.before == 1
         } else {
             self.counts.none += 1;
-            (self.run == 1, "until a line has a valid time, lines are sent without an event time")
+            self.run == 1
+        };
+        let without_time = |why| match self.last {
+            Some(_) => Warning::TimeInherited { why, is_marked: self.is_inherited() },
+            None => Warning::NoTime { why },
         };
         if let Some(why) = garbled {
-            self.warning = Some(format!("{why}; {effect}"));
+            self.warning = Some(without_time(why));
         } else if is_first || self.last.is_some() && self.run == MANY {
             let missing = match &self.place {
                 Place::InText { format, .. } => format!("no time in the format '{}'", format.text()),
@@ -280,10 +266,8 @@ impl LineTimes {
                 }
             };
             self.warning = Some(match is_first {
-                true => format!("{missing}: {effect}"),
-                false => {
-                    format!("the last {MANY} lines have {missing}: they get the time of the line before")
-                }
+                true => without_time(missing.into()),
+                false => Warning::ManyWithoutTime { lines: MANY, why: missing.into() },
             });
         }
         Ok(self.last)
@@ -294,7 +278,7 @@ impl LineTimes {
     /// # Errors
     /// The field has another value than a time.
     #[inline]
-    pub(crate) fn next_headers<'a>(&'a mut self, line: &[u8], others: &'a [u8]) -> Result<&'a [u8], String> {
+    pub(crate) fn next_headers<'a>(&'a mut self, line: &[u8], others: &'a [u8]) -> Result<&'a [u8], Error> {
         let Some(time) = self.next(line)? else { return Ok(others) };
         let marked = self
             .is_inherited()
@@ -332,7 +316,7 @@ impl LineTimes {
         self.in_headers = Some(time);
     }
 
-    fn find(&mut self, line: &[u8]) -> Result<Option<Timestamp>, String> {
+    fn find(&mut self, line: &[u8]) -> Result<Option<Timestamp>, Error> {
         let (format, zone, known, unindented) = match &mut self.place {
             Place::InText { format, zone, known, unindented } => (format, zone, known, unindented),
             Place::Field { path, unit } => {
@@ -368,7 +352,7 @@ impl LineTimes {
                     && line[..at].contains(&b'\n')
                     && !std::mem::replace(&mut self.has_doubted, true)
                 {
-                    self.warning = Some("its first line has no time in this format, so that of a later line is taken, which may only be quoted".into());
+                    self.warning = Some(Warning::TimeOfLaterLine);
                 }
                 return Ok(time);
             }
@@ -379,7 +363,8 @@ impl LineTimes {
 }
 
 /// The event time of a received record, unless it is only that of an earlier line, or further ahead than a wrong time zone explains.
-pub(crate) fn own_time(record: &Record) -> Option<Timestamp> {
+#[doc(hidden)]
+pub fn own_time(record: &Record) -> Option<Timestamp> {
     let latest = record.timestamp.plus_nanos(DAY);
     record.event_time().filter(|time| *time <= latest && record.headers().get(TIME_INHERITED).is_none())
 }
@@ -392,7 +377,7 @@ fn is_plausible(time: Timestamp) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::time::EventTime;
+    use crate::time::EventTime;
 
     fn times(format: &str) -> LineTimes {
         let format = Box::new(TimeFormat::new(format).unwrap());
@@ -434,7 +419,8 @@ mod tests {
         let time = times.next(b"{\"ts\":1767225600,\"unit\":\"\xb0C\"}").unwrap();
         assert_eq!((time, times.take_warning()), (Some(Timestamp(1_767_225_600_000_000_000)), None));
         times.next(br#"{"ts":1767225601,"celsius":022}"#).unwrap();
-        assert!(times.take_warning().unwrap().contains("invalid number"));
+        let Some(Warning::TimeInherited { why, .. }) = times.take_warning() else { panic!() };
+        assert!(why.to_string().contains("invalid number"));
     }
 
     #[test]

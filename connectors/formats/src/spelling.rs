@@ -6,7 +6,7 @@ use serde_json::Value;
 const MIN_NAME: usize = 3;
 
 /// The path in `json` that was probably meant, if it does not have `path`.
-pub(crate) fn similar(json: &Value, path: &[String]) -> Option<String> {
+pub fn similar(json: &Value, path: &[String]) -> Option<String> {
     let (name, rest) = path.split_first()?;
     let fields = json.as_object()?;
     if let Some(inner) = fields.get(name) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{SEPARATORS, clean, fields, is_empty};
+use crate::error::{Error, ErrorKind};
 
 /// Characters after the letters of an ID: `Q1` and `PM10` are names.
 const MIN_ID: usize = 3;
@@ -36,24 +37,25 @@ const COUNTS: [&str; 8] = ["row", "rows", "records", "lines", "orders", "items",
 
 /// The column of the key, if there is one. The header is then the first row that has it, and need not be guessed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeyColumn(pub(crate) Option<Arc<str>>);
+pub(super) struct KeyColumn(pub(super) Option<Arc<str>>);
 
 impl KeyColumn {
     /// Returns whether `row` is the header, if no row before it is.
-    pub(crate) fn is_header(&self, row: &[u8]) -> bool {
+    pub(super) fn is_header(&self, row: &[u8]) -> bool {
         let row = clean(row);
         !is_empty(row, &SEPARATORS) && self.check_header(row).is_ok()
     }
 
     /// Says why a row that is not empty is no header.
-    pub(super) fn check_header(&self, row: &[u8]) -> Result<(), String> {
+    pub(super) fn check_header(&self, row: &[u8]) -> Result<(), Error> {
         match &self.0 {
             None if is_title(row) => Err("it is a title above the header".into()),
             None => Ok(()),
             Some(key) => match Columns::parse(row)? {
                 columns if self.is_of_header(&columns) => Ok(()),
-                columns if self.is_in(&columns) => Err(format!(
-                    "it has only {key} and a number, as a title has. If it is the header, give it as --columns"
+                columns if self.is_in(&columns) => Err(Error::new(
+                    ErrorKind::Title,
+                    format!("it has only {key} and a number, as a title has"),
                 )),
                 Columns { names, .. }
                     if (2..=MAX_LISTED).contains(&names.len())
@@ -61,13 +63,17 @@ impl KeyColumn {
                         && !names[1..].iter().all(|name| name.starts_with('_'))
                         && !names[0].contains(char::is_numeric) =>
                 {
-                    Err(format!(
-                        "a header with the column {key} (--key-field) must come first, and this row has {}. Unless it is a title, correct the option or the header",
-                        names.join(", ")
+                    Err(Error::new(
+                        ErrorKind::NoKeyColumn,
+                        format!(
+                            "a header with the column {key} must come first, and this row has {}",
+                            names.join(", ")
+                        ),
                     ))
                 }
-                _ => Err(format!(
-                    "it comes before any header with the column {key} (--key-field). Unless it is a title, check that option and the header of the file; without a header, give --columns"
+                _ => Err(Error::new(
+                    ErrorKind::NoHeader,
+                    format!("it comes before any header with the column {key}"),
                 )),
             },
         }
@@ -90,21 +96,21 @@ impl KeyColumn {
     }
 
     /// Reads a header.
-    pub(super) fn columns(&self, header: &[u8]) -> Result<Columns, String> {
+    pub(super) fn columns(&self, header: &[u8]) -> Result<Columns, Error> {
         let columns = Columns::parse(header)?;
         let is_it = |name: &String| self.0.as_ref().is_some_and(|key| name.eq_ignore_ascii_case(key));
         Ok(Columns { key: columns.names.iter().position(is_it), ..columns })
     }
 
     /// Returns whether a row shows the header to be a title such as `Export,ID,4711`: a value follows the key there, and the row has none, but
-    /// the key, spelt as there or on the command line.
+    /// the key, spelt as there or as it was given.
     pub(super) fn is_after_title(&self, title: &Columns, fields: &[String]) -> bool {
         let Some([key, next, ..]) = title.key.and_then(|at| title.names.get(at..)) else { return false };
         let names = [self.0.as_deref(), Some(key)];
         is_value(next) && fields.iter().any(|field| names.contains(&Some(field.trim()))) && are_names(fields)
     }
 
-    /// The name of a column in JSON. That of the key is spelt as on the command line.
+    /// The name of a column in JSON. That of the key is spelt as it was given.
     pub(super) fn field_name<'a>(&'a self, name: &'a str, names: &[String]) -> &'a str {
         let is_it = |key: &&str| {
             key.eq_ignore_ascii_case(name)
@@ -189,16 +195,16 @@ pub(super) fn is_value(name: &str) -> bool {
 }
 
 impl Columns {
-    pub(super) fn parse(header: &[u8]) -> Result<Columns, String> {
+    pub(super) fn parse(header: &[u8]) -> Result<Columns, Error> {
         if header.starts_with(b"{\"") {
-            return Err("it is JSON: send JSON Lines without --csv".into());
+            return Err(Error::new(ErrorKind::NotCsv, "it is JSON"));
         }
         if header.contains(&b'\r') && !header.contains(&b'\n') {
             return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
         }
         let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator, false)));
         // With one column, a comma in a row is a mistake.
-        let count = |(separator, names): &(u8, Result<Vec<String>, String>)| {
+        let count = |(separator, names): &(u8, Result<Vec<String>, Error>)| {
             let count = names.as_ref().map_or(0, Vec::len);
             // A comma in a name has a space after it, and another separator comes first then.
             let is_prose = *separator == b','
@@ -228,7 +234,7 @@ impl Columns {
         Ok(Columns { separator, names, is_padded, key: None })
     }
 
-    pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, String> {
+    pub(super) fn split(&self, row: &[u8]) -> Result<Vec<String>, Error> {
         fields(row, self.separator, self.is_padded)
     }
 
@@ -244,7 +250,7 @@ impl Columns {
         self.names.len() > 1 && row.contains(&b'\n') && fitting() > 1 && 3 * fitting() > 2 * lines().count()
     }
 
-    /// Returns whether `fields` are the names. Those that are `given` on the command line may have another case.
+    /// Returns whether `fields` are the names. Those that are `given` may have another case.
     pub(super) fn are(&self, fields: &[String], are_given: bool) -> bool {
         let is_name = |((field, name), number): ((&String, &String), usize)| {
             let field = field.trim();
@@ -362,7 +368,7 @@ impl Columns {
     }
 
     /// Returns whether a row is the header of other columns. It has only their names, but fewer, or in another order or case. Or it has nothing like a value, and the name of the
-    /// key in its place with another number of fields, all names, or the first one in its place and half of them. Names that are `given` on the command line may only come in another order.
+    /// key in its place with another number of fields, all names, or the first one in its place and half of them. Names that are `given` may only come in another order.
     pub(super) fn end_at(&self, fields: &[String], are_given: bool) -> bool {
         let is = |field: &String, name: &String| field.trim().eq_ignore_ascii_case(name);
         let has = |name: &String| fields.iter().any(|field| is(field, name));

@@ -1,6 +1,10 @@
-//! Parses and prints times: `10m`, `1h30m`, RFC 3339, and the forms of [`calendar`].
+//! Parses and prints times: `10m`, `1h30m`, RFC 3339, and the forms of `calendar`.
 //!
-//! A relative time stays relative, because the clock of the channel's node resolves `--since 10m`, not the clock of this machine.
+//! A relative time stays relative, because the clock of the channel's node resolves `10m`, not the clock of this machine.
+
+mod calendar;
+pub(crate) mod format;
+mod zones;
 
 use std::io::Write;
 use std::time::Duration;
@@ -9,12 +13,13 @@ use jiff::tz::TimeZone;
 use jiff::{Span, SpanRelativeTo, Zoned};
 use netchan_proto::Timestamp;
 
-use super::calendar;
-use super::time_format::TimeFormat;
+use self::format::TimeFormat;
+use crate::error::{Error, ErrorKind};
+use crate::field_path::FieldPath;
 
 /// A time, absolute or relative to now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum When {
+pub enum When {
     /// This long before now.
     Ago(Duration),
     At(Timestamp),
@@ -22,7 +27,7 @@ pub(crate) enum When {
 
 impl When {
     /// The absolute time.
-    pub(crate) fn at(self, now: Timestamp) -> Timestamp {
+    pub fn at(self, now: Timestamp) -> Timestamp {
         match self {
             When::At(time) => time,
             When::Ago(ago) => {
@@ -33,27 +38,35 @@ impl When {
     }
 }
 
-/// Source of the event time of records.
+/// The source of the event time of records. It is parsed from one of these texts:
+///
+/// - a time: `now`, `10m` before now, `2026-11-21T08:15:00Z`;
+/// - a [`FieldPath`], with `{s}`, `{ms}`, `{us}` or `{ns}` after it for the unit of numbers;
+/// - a format of `strptime`, such as `%Y-%m-%d %H:%M:%S`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum EventTime {
+#[non_exhaustive]
+pub enum EventTime {
     /// The same time for all records. A relative time is resolved when each record is sent.
+    #[doc(hidden)]
     When(When),
     /// A field of the payload, which is a JSON object: its path, and the unit of a number in it.
+    #[doc(hidden)]
     Field(Vec<String>, TimeUnit),
     /// The first time in this format that stands in the payload.
+    #[doc(hidden)]
     InText(Box<TimeFormat>),
 }
 
 /// Unit of a number that counts from 1970: how many there are in a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TimeUnit(i64);
+pub struct TimeUnit(i64);
 
 impl TimeUnit {
     /// Parses the value of `field`: RFC 3339, or a number with or without a fraction.
     ///
     /// # Errors
     /// The value is neither, or the number is too large for the unit.
-    pub(crate) fn read(self, field: &str, value: &[u8]) -> Result<Timestamp, String> {
+    pub(crate) fn read(self, field: &str, value: &[u8]) -> Result<Timestamp, Error> {
         let value = String::from_utf8_lossy(value);
         if let Some(time) = self.number(&value) {
             return Ok(Timestamp(time));
@@ -64,17 +77,21 @@ impl TimeUnit {
             // `10:30` and `today` would get the day of sending.
             Ok(When::At(time)) if has_year && !value.bytes().all(|byte| byte.is_ascii_digit()) => Ok(time),
             _ => Err(match self.better_unit(&value) {
-                Some((unit, suffix)) => {
-                    format!("{field}: {value} looks like {unit}: use `--event-time '{field}{{{suffix}}}'`")
-                }
-                None => format!(
-                    "{field}: {value:?} is not a time: expected RFC 3339 (2026-11-21T08:15:00Z) or a number since 1970"
+                Some((unit, suffix)) => Error::new(
+                    ErrorKind::BadTime { meant: Some(format!("{field}{{{suffix}}}")) },
+                    format!("{field}: {value} looks like {unit}"),
+                ),
+                None => Error::new(
+                    ErrorKind::BadTime { meant: None },
+                    format!(
+                        "{field}: {value:?} is not a time: expected RFC 3339 (2026-11-21T08:15:00Z) or a number since 1970"
+                    ),
                 ),
             }),
         }
     }
 
-    /// The smaller unit in which a number is a time of this century: its name, and its suffix on the command line.
+    /// The smaller unit in which a number is a time of this century: its name, and its suffix.
     fn better_unit(self, text: &str) -> Option<(&'static str, &'static str)> {
         const CENTURY: std::ops::Range<i64> = 946_684_800_000_000_000..4_102_444_800_000_000_000;
         let units = [
@@ -104,12 +121,11 @@ impl TimeUnit {
 }
 
 impl std::str::FromStr for EventTime {
-    type Err = String;
+    type Err = Error;
 
-    /// Parses a format with `%`, a time as [`parse`] does, or `FIELD` or `FIELD.FIELD`, with `{s}`, `{ms}`, `{us}` or `{ns}` after it.
-    fn from_str(text: &str) -> Result<EventTime, String> {
+    fn from_str(text: &str) -> Result<EventTime, Error> {
         if text.contains('%') {
-            return TimeFormat::new(text).map(|format| EventTime::InText(Box::new(format)));
+            return Ok(EventTime::InText(Box::new(TimeFormat::new(text)?)));
         }
         let time = parse(text);
         if let Ok(when) = time {
@@ -117,7 +133,7 @@ impl std::str::FromStr for EventTime {
         }
         if let (true, Err(error)) = (text.is_empty() || text.starts_with(|c: char| c.is_ascii_digit()), time)
         {
-            return Err(error);
+            return Err(error.into());
         }
         let (path, unit) = match text.split_once('{') {
             None => (text, 1),
@@ -126,15 +142,17 @@ impl std::str::FromStr for EventTime {
             Some((path, "us}")) => (path, 1_000_000),
             Some((path, "ns}")) => (path, 1_000_000_000),
             Some((_, other)) => {
-                return Err(format!("unknown unit {{{other}: expected {{s}}, {{ms}}, {{us}} or {{ns}}"));
+                return Err(
+                    format!("unknown unit {{{other}: expected {{s}}, {{ms}}, {{us}} or {{ns}}").into()
+                );
             }
         };
-        Ok(EventTime::Field(path.parse::<super::field_path::FieldPath>()?.0, TimeUnit(unit)))
+        Ok(EventTime::Field(path.parse::<FieldPath>()?.0, TimeUnit(unit)))
     }
 }
 
 /// The time on this machine's clock.
-pub(crate) fn now() -> Timestamp {
+pub fn now() -> Timestamp {
     Timestamp(nanos(jiff::Timestamp::now()).unwrap_or(i64::MAX))
 }
 
@@ -148,7 +166,7 @@ fn nanos(time: jiff::Timestamp) -> Option<i64> {
 ///
 /// # Errors
 /// The text is not a time; the message shows valid ones.
-pub(crate) fn parse(text: &str) -> Result<When, String> {
+pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &Zoned::now())
 }
 
@@ -156,7 +174,7 @@ pub(crate) fn parse(text: &str) -> Result<When, String> {
 ///
 /// # Errors
 /// It looks like a duration, but is not a valid one.
-pub(super) fn parse_duration(text: &str) -> Result<Option<Duration>, String> {
+pub fn parse_duration(text: &str) -> Result<Option<Duration>, String> {
     if text == "now" {
         return Ok(Some(Duration::ZERO));
     }
@@ -212,42 +230,15 @@ fn parse_at(text: &str, now: &Zoned) -> Result<When, String> {
 }
 
 /// A time that the user gave, in the local zone.
-pub(crate) fn in_message(time: Timestamp) -> String {
+pub fn in_message(time: Timestamp) -> String {
     strftime(time, "%F %T%.f %Z").unwrap_or_default()
-}
-
-/// Checks that `--since` is not later than `--until`.
-///
-/// # Errors
-/// Names both in local time, and suggests yesterday for a range over midnight.
-pub(crate) fn check_range(since: When, until: When, now: Timestamp) -> Result<(), String> {
-    if since == until
-        && matches!(since, When::At(_))
-        && strftime(since.at(now), "%T").as_deref() == Some("00:00:00")
-    {
-        return Err("--since and --until are the same time, since a date means the start of that day: give the next day to --until".into());
-    }
-    if since.at(now) <= until.at(now) {
-        return Ok(());
-    }
-    let local = |when: When, form| strftime(when.at(now), form).unwrap_or_default();
-    let shown = |when| if let When::At(time) = when { in_message(time) } else { local(when, "%F %T %Z") };
-    let is_today = |when| local(when, "%F") == local(When::At(now), "%F");
-    let text =
-        format!("--since {} is later than --until {}: no record can match", shown(since), shown(until));
-    if matches!(since, When::At(_)) && is_today(since) && is_today(until) {
-        let time = local(since, "%T");
-        let time = time.strip_suffix(":00").unwrap_or(&time);
-        return Err(format!("{text}; for a range over midnight, use --since 'yesterday {time}'"));
-    }
-    Err(text)
 }
 
 /// The longest text that is tried as a time.
 const MAX_TIME: usize = 80;
 
 /// Parses the longest time with which `text` begins. Returns how many bytes it takes, too.
-pub(super) fn at_start(text: &str, now: &Zoned) -> Option<(usize, When)> {
+pub fn at_start(text: &str, now: &Zoned) -> Option<(usize, When)> {
     let is_end = |c: char| matches!(c, '(' | ')' | ',' | '\'' | '"' | '<' | '>' | '=' | '!' | '\n');
     let end = text.find(is_end).unwrap_or(text.len());
     let between = |c: char| c.is_whitespace() || matches!(c, '+' | '-');
@@ -261,17 +252,17 @@ pub(super) fn at_start(text: &str, now: &Zoned) -> Option<(usize, When)> {
 }
 
 /// The time as a timestamp. `None` if its year is before 1677 or after 2262.
-pub(crate) fn from_jiff(time: jiff::Timestamp) -> Option<Timestamp> {
+pub fn from_jiff(time: jiff::Timestamp) -> Option<Timestamp> {
     nanos(time).map(Timestamp)
 }
 
 /// The time of `now` as a timestamp.
-pub(super) fn timestamp(now: &Zoned) -> Timestamp {
+pub fn timestamp(now: &Zoned) -> Timestamp {
     Timestamp(nanos(now.timestamp()).unwrap_or(i64::MAX))
 }
 
 /// The time as RFC 3339 in UTC, always with nine digits after the second.
-pub(crate) fn rfc3339(time: Timestamp) -> String {
+pub fn rfc3339(time: Timestamp) -> String {
     match jiff::Timestamp::from_nanosecond(i128::from(time.0)) {
         Ok(time) => time.strftime("%Y-%m-%dT%H:%M:%S.%9fZ").to_string(),
         Err(_) => time.0.to_string(),
@@ -305,7 +296,7 @@ impl Clock {
 }
 
 /// The local time in a `strftime` format. `None` if the format is invalid.
-pub(crate) fn strftime(time: Timestamp, form: &str) -> Option<String> {
+pub fn strftime(time: Timestamp, form: &str) -> Option<String> {
     let time = jiff::Timestamp::from_nanosecond(i128::from(time.0)).ok()?;
     jiff::fmt::strtime::format(form, &time.to_zoned(TimeZone::system())).ok()
 }

@@ -1,4 +1,4 @@
-//! Finds times in text by a format of `strptime`: for `send --event-time '%Y-%m-%d %H:%M:%S'`.
+//! Finds times in text by a format of `strptime`, such as `%Y-%m-%d %H:%M:%S`.
 //!
 //! jiff parses a time at a given place. Logs have millions of lines with numbers in them, so that a simple [shape](Part) of the format
 //! selects the places that are worth it.
@@ -19,7 +19,7 @@ const YEARS: i16 = 8;
 
 /// A format with at least a time of day or a date.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TimeFormat {
+pub struct TimeFormat {
     text: String,
     /// The format up to the whole second, if a fraction and a zone end it.
     format: String,
@@ -110,7 +110,7 @@ impl TimeFormat {
     }
 
     /// The format as the user typed it.
-    pub(crate) fn text(&self) -> &str {
+    pub fn text(&self) -> &str {
         &self.text
     }
 

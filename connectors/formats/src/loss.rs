@@ -1,12 +1,11 @@
-//! The warning for a record that says that its sender may have missed lines before it.
+//! The headers by which a record says that its sender may have missed lines before it.
 
 use std::borrow::Cow;
 
-use netchan::{Record, Timestamp};
+use netchan_proto::{Record, Timestamp};
 
-use crate::args::time::{self, in_message};
-use crate::input::{AFTER_LOSS, LOST_SINCE};
-use crate::terminal::status::Status;
+use crate::headers::{AFTER_LOSS, LOST_SINCE};
+use crate::time::{self, in_message};
 
 const SECOND: i64 = 1_000_000_000;
 /// Nanoseconds by which lost lines may be older or newer than their mark says.
@@ -15,7 +14,9 @@ const MARGIN: i64 = 3_600 * SECOND;
 const LAG: i64 = 300 * SECOND;
 
 /// A loss, as the headers of the record after it describe it.
-pub(crate) struct Loss<'a> {
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Loss<'a> {
     record: &'a Record,
     file: &'a [u8],
     /// About when the last line before them was written.
@@ -25,7 +26,7 @@ pub(crate) struct Loss<'a> {
 impl<'a> Loss<'a> {
     /// `None` for any other record.
     #[inline]
-    pub(crate) fn before(record: &'a Record) -> Option<Loss<'a>> {
+    pub fn before(record: &'a Record) -> Option<Loss<'a>> {
         let file = record.headers().get(AFTER_LOSS)?;
         let since =
             record.headers().get(LOST_SINCE).and_then(|time| std::str::from_utf8(time).ok()?.parse().ok());
@@ -36,12 +37,7 @@ impl<'a> Loss<'a> {
     }
 
     /// Returns whether lost lines may have been written in this range of time, which `is_of_events` or of sending.
-    pub(crate) fn may_be_in(
-        &self,
-        from: Option<Timestamp>,
-        until: Option<Timestamp>,
-        is_of_events: bool,
-    ) -> bool {
+    pub fn may_be_in(&self, from: Option<Timestamp>, until: Option<Timestamp>, is_of_events: bool) -> bool {
         // A time from before the gap may be inherited, or that of a late line.
         let is_after_gap =
             |time: &Timestamp| self.since.is_some_and(|since| since.plus_nanos(MARGIN) < *time);
@@ -52,12 +48,12 @@ impl<'a> Loss<'a> {
             && self.since.zip(until).is_none_or(|(since, until)| since.plus_nanos(-MARGIN) <= until)
     }
 
-    pub(crate) fn file(&self) -> Cow<'_, str> {
+    pub fn file(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.file)
     }
 
     /// Says which lines may be missing.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let Loss { record, since, .. } = self;
         let in_seconds = |time: Timestamp| in_message(Timestamp(time.0 / SECOND * SECOND));
         let until = record
@@ -72,16 +68,5 @@ impl<'a> Loss<'a> {
             record.offset,
             in_seconds(until.plus_nanos(SECOND))
         )
-    }
-
-    pub(crate) fn print(&self, channel: &str, status: Status) {
-        status.warn_often(
-            "loss",
-            format_args!(
-                "{channel}: its sender has warned that {}. A file was deleted or changed, or a line was too long; this warning stays if \
-                 they are added later",
-                self.text()
-            ),
-        );
     }
 }

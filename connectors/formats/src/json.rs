@@ -1,6 +1,6 @@
-//! Records as JSON, one object per line: written by `recv --json`, and read back by `send --json` without loss.
+//! Records as JSON, one object per line, which is read back without loss.
 //!
-//! Written fields: `channel`, `epoch` and `position` (where [`Added`] has them), `offset`, `time`, `event_time` and `content_type` (if the headers have them;
+//! Written fields: `channel`, `epoch` and `position` (where `Added` has them), `offset`, `time`, `event_time` and `content_type` (if the headers have them;
 //! they are among the headers too), `key`, `headers`, `payload`. Bytes that are not UTF-8 are in base64, in `key_base64`,
 //! `value_base64` and `payload_base64`. Read are the same fields, and shorter forms for people: headers as an object, and any JSON
 //! value as payload. The log assigns offsets, epochs, positions and times itself. So those of the input are dropped, and its time becomes the
@@ -19,7 +19,8 @@ use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use crate::args::time::{self, Clock, When};
+use crate::error::Error;
+use crate::time::{self, Clock, When};
 
 /// Fields that a record does not have itself.
 #[derive(Clone, Copy, Debug, Default)]
@@ -66,7 +67,7 @@ pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, reco
 }
 
 /// Appends the headers as a list, which keeps their order, and names that occur twice.
-pub(crate) fn write_headers(out: &mut Vec<u8>, record: &Record) {
+pub fn write_headers(out: &mut Vec<u8>, record: &Record) {
     out.push(b'[');
     for (at, (name, value)) in record.headers().enumerate() {
         out.extend_from_slice(if at == 0 { b"{" } else { b",{" });
@@ -186,7 +187,7 @@ struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 /// Says what is wrong with it, on one line.
 #[cfg(test)]
 pub(crate) fn read(line: &[u8]) -> Result<NewRecord, String> {
-    read_with(line, |_| Ok(None))
+    read_with(line, |_| Ok(None)).map_err(|error| error.to_string())
 }
 
 /// Reads a line that is to be sent. Its event time is the first of: the header, the field `event_time`, what the function
@@ -196,8 +197,8 @@ pub(crate) fn read(line: &[u8]) -> Result<NewRecord, String> {
 /// Says what is wrong with it, on one line.
 pub(crate) fn read_with(
     line: &[u8],
-    event_time: impl FnOnce(&[u8]) -> Result<Option<Timestamp>, String>,
-) -> Result<NewRecord, String> {
+    event_time: impl FnOnce(&[u8]) -> Result<Option<Timestamp>, Error>,
+) -> Result<NewRecord, Error> {
     let line: Line<'_> = serde_json::from_slice(line).map_err(|error| message(&error))?;
     let payload = match (line.payload, line.payload_base64) {
         (Some(_), Some(_)) => return Err("it has both `payload` and `payload_base64`".into()),
@@ -219,7 +220,11 @@ pub(crate) fn read_with(
         record = match (header.value, header.value_base64) {
             (Some(value), None) => record.header(&header.name, &*value),
             (None, Some(text)) => record.header(&header.name, decoded("value_base64", &text)?),
-            _ => return Err(format!("the header {:?} needs either `value` or `value_base64`", header.name)),
+            _ => {
+                return Err(
+                    format!("the header {:?} needs either `value` or `value_base64`", header.name).into()
+                );
+            }
         };
     }
     if !has_event_time {
@@ -253,12 +258,12 @@ pub(crate) fn event_time(record: &Record) -> Timestamp {
 ///
 /// # Errors
 /// `line` is not a JSON object.
-pub(crate) fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+pub fn at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
     choose_at_path(line, path, |_, later| later)
 }
 
 /// The same, but the first field of a name counts, as in a filter.
-pub(crate) fn first_at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
+pub fn first_at_path(line: &[u8], path: &[String]) -> Result<Option<Vec<u8>>, String> {
     choose_at_path(line, path, |earlier, _| earlier)
 }
 
@@ -282,7 +287,7 @@ fn choose_at_path(line: &[u8], path: &[String], choice: Choice) -> Result<Option
 }
 
 /// The line with `null` in place of `NaN` and `Infinity`, which are no JSON, but which Python writes, and C as `nan` and `inf`.
-pub(crate) fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
+pub fn without_nan(line: &[u8]) -> Cow<'_, [u8]> {
     static WORDS: LazyLock<Option<Regex>> =
         LazyLock::new(|| Regex::new(r#"(?-u)("(?:[^"\\]|\\.)*")|-?(?i:nan|inf(?:inity)?)"#).ok());
     let string_or_null =
@@ -368,7 +373,7 @@ mod tests {
     use netchan_proto::{Epoch, LogId};
 
     use super::*;
-    use crate::input::fixture::received;
+    use crate::fixture::received;
 
     fn line(record: &Record) -> Vec<u8> {
         let mut out = Vec::new();

@@ -1,15 +1,13 @@
-//! CSV as RFC 4180 has it, with commas, semicolons, tabs or bars: where rows end, and a row as a JSON object with the names of the [`header`].
+//! CSV as RFC 4180 has it, with commas, semicolons, tabs or bars: where rows end, and a row as a JSON object with the names of the header.
 //!
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
 mod header;
 
-use std::borrow::Cow;
-
-pub(crate) use self::header::KeyColumn;
-use self::header::{Columns, has_digits_as, is_remark, is_value};
-use super::encoding::{after_nuls, not_utf8, trim};
-use crate::terminal::units::counted;
+use self::header::{Columns, KeyColumn, has_digits_as, is_remark, is_value};
+use crate::encoding::{after_nuls, not_utf8, trim};
+use crate::error::{Error, ErrorKind};
+use crate::warning::Warning;
 
 /// Characters of a row that a warning shows.
 const MAX_SHOWN: usize = 80;
@@ -54,7 +52,7 @@ impl Quoting {
 
 /// Finds the ends of the rows of one file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RowEnds {
+pub struct RowEnds {
     /// `None` before the header.
     separator: Option<u8>,
     is_padded: bool,
@@ -63,7 +61,8 @@ pub(crate) struct RowEnds {
 
 impl RowEnds {
     /// For the rows after `header`, if that was passed, and no other was before.
-    pub(crate) fn after(mut self, header: Option<&[u8]>) -> RowEnds {
+    #[doc(hidden)]
+    pub fn after(mut self, header: Option<&[u8]>) -> RowEnds {
         if let (None, Some(header)) = (self.separator, header) {
             let columns = Columns::parse(clean(header));
             self.separator = Some(columns.as_ref().map_or(b',', |columns| columns.separator));
@@ -73,7 +72,8 @@ impl RowEnds {
     }
 
     /// Returns whether `row` is the header, if no row before it is.
-    pub(crate) fn is_header(&self, row: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn is_header(&self, row: &[u8]) -> bool {
         self.key.is_header(row)
     }
 
@@ -88,7 +88,8 @@ impl RowEnds {
     }
 
     /// Returns whether an unfinished row ends within quotes.
-    pub(crate) fn is_in_quotes(&self, row: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn is_in_quotes(&self, row: &[u8]) -> bool {
         row.iter().fold(Quoting::Start, |quoting, byte| self.next(quoting, *byte)) == Quoting::Quoted
     }
 
@@ -121,9 +122,9 @@ impl RowEnds {
 
 /// Turns the rows of one file into JSON objects.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Table {
+pub struct Table {
     /// `None` before the header.
-    columns: Option<Result<Columns, String>>,
+    columns: Option<Result<Columns, Error>>,
     /// They are those of all files, which need no header.
     is_given: bool,
     key: KeyColumn,
@@ -135,36 +136,39 @@ pub(crate) struct Table {
     /// Rows with a digit in their keys, since the last full one without.
     numbered: usize,
     /// A warning about the last row.
-    warning: Option<Cow<'static, str>>,
+    warning: Option<Warning>,
 }
 
 /// A row that was taken as the header, and may be none.
 #[derive(Clone, Debug)]
-pub(crate) struct Doubt {
-    pub(crate) row: Vec<u8>,
+#[non_exhaustive]
+pub struct Doubt {
+    /// Its bytes.
+    pub row: Vec<u8>,
     /// The name in it that looks like a value.
-    pub(crate) name: String,
+    pub name: String,
 }
 
 impl Table {
-    /// `names` are those of files without a header, and written as one.
+    /// `names` are those of files without a header, and written as one. With the name of a `key` column, the header is the first row that has it.
     ///
     /// # Errors
-    /// Says what is wrong with them.
-    pub(crate) fn new(names: Option<&str>, key: KeyColumn) -> Result<Table, String> {
+    /// The names are invalid, or lack the key.
+    pub fn new(names: Option<&str>, key: Option<&str>) -> Result<Table, Error> {
+        let key = KeyColumn(key.map(Into::into));
         let Some(names) = names else { return Ok(Table { key, ..Table::default() }) };
         if is_empty(names.as_bytes(), &SEPARATORS) {
             return Err("it has no names".into());
         }
         let columns = Columns::parse(names.as_bytes())?;
         if !key.is_in(&columns) {
-            return Err("it lacks the name that --key-field has".into());
+            return Err(Error::new(ErrorKind::NoKeyColumn, "it lacks the name of the key"));
         }
         Ok(Table { columns: Some(Ok(columns)), is_given: true, key, ..Table::default() })
     }
 
     /// Where the rows of a file end that is read from its first one.
-    pub(crate) fn row_ends(&self) -> RowEnds {
+    pub fn row_ends(&self) -> RowEnds {
         let columns = self.columns.iter().flatten().next();
         RowEnds {
             separator: columns.map(|columns| columns.separator),
@@ -174,7 +178,7 @@ impl Table {
     }
 
     /// Takes a row as the header of those after it. Without the key it is none, and they are invalid.
-    fn begin_at(&mut self, row: &[u8]) -> Result<(), String> {
+    fn begin_at(&mut self, row: &[u8]) -> Result<(), Error> {
         self.columns = None;
         self.key.check_header(row)?;
         self.columns = Some(self.key.columns(row));
@@ -194,7 +198,8 @@ impl Table {
     }
 
     /// Passes over a row that an earlier run has read. It may be a header.
-    pub(crate) fn pass(&mut self, row: &[u8]) {
+    #[doc(hidden)]
+    pub fn pass(&mut self, row: &[u8]) {
         let row = clean(row);
         if self.is_empty(row) {
             return;
@@ -216,7 +221,7 @@ impl Table {
     ///
     /// # Errors
     /// Says what is wrong with the row, or with the header.
-    pub(crate) fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn read(&mut self, row: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let row = clean(row);
         if self.is_empty(row) {
             self.after_id = self.after_id.map(|_| true);
@@ -234,7 +239,8 @@ impl Table {
             }
             return Ok(None);
         };
-        let columns = columns.as_ref().map_err(|why| format!("the file has no valid header ({why})"))?;
+        let columns =
+            columns.as_ref().map_err(|why| why.with_text(format!("the file has no valid header ({why})")))?;
         let fields = columns.split(row)?;
         // Exports that were put together. In a single column it may be a value.
         if (columns.names.len() > 1 || self.is_given) && columns.are(&fields, self.is_given) {
@@ -242,7 +248,7 @@ impl Table {
         }
         if self.is_next_header(columns, &fields) {
             self.begin_at(row)?;
-            self.warning = Some("it is taken as another header, whose names the rows after it get".into());
+            self.warning = Some(Warning::NewHeader);
             return Ok(None);
         }
         let names = &columns.names;
@@ -252,9 +258,10 @@ impl Table {
         }
         if fields.len() != names.len() {
             return Err(format!(
-                "{} has {}, but this row has {}{}",
-                if self.is_given { "--columns" } else { "the header" },
-                counted(names.len() as u64, "field"),
+                "{} has {} field{}, but this row has {}{}",
+                if self.is_given { "the given header" } else { "the header" },
+                names.len(),
+                if names.len() == 1 { "" } else { "s" },
                 fields.len(),
                 if names.len() == 1 && !self.is_given {
                     " (if the first row is a title, remove it)"
@@ -263,13 +270,11 @@ impl Table {
                 } else {
                     ""
                 }
-            ));
+            )
+            .into());
         }
         if columns.has_totals(&fields) {
-            return Err(
-                "it looks like a line of totals or a footer (if such rows are data, leave out --key-field)"
-                    .into(),
-            );
+            return Err(Error::new(ErrorKind::Totals, "it looks like a line of totals or a footer"));
         }
         let has_digit = |field: &String| field.contains(|c: char| c.is_ascii_digit());
         let is_after_gap = self.after_id == Some(true);
@@ -280,24 +285,14 @@ impl Table {
             self.numbered = 0;
         }
         if columns.may_be_header(&fields) {
-            self.warning = Some(
-                "it is sent as values, but has the name of the key. If it is a header, the rows after it get wrong names: remove the title above it, or split the file there".into(),
-            );
+            self.warning = Some(Warning::MayBeHeader);
         } else if columns.may_be_footer(&fields, self.numbered > 1) {
             let start: String = String::from_utf8_lossy(row).trim().chars().take(MAX_SHOWN).collect();
-            self.warning = Some(
-                format!("it is sent as a row, though it may be a footer or a line of totals: {start:?}")
-                    .into(),
-            );
+            self.warning = Some(Warning::MayBeFooter { start });
         } else if is_after_gap && !fields.iter().any(has_digit) {
-            self.warning = Some(
-                "it follows an empty row and looks like the header of another table, but it and the rows after it are sent with the names above".into(),
-            );
+            self.warning = Some(Warning::MayBeNextTable);
         } else if columns.fit_lines_of(row) {
-            self.warning = Some(
-                "it is sent as one row with newlines in a quoted field, but its lines look like rows. If the quotes are stray ones, \
-                 correct the file".into(),
-            );
+            self.warning = Some(Warning::MayBeStrayQuotes);
         }
         let pair = |(name, field): (&String, String)| {
             let name = self.key.field_name(name, names);
@@ -308,7 +303,8 @@ impl Table {
     }
 
     /// Returns whether a row has as many fields as the header, and that several.
-    pub(crate) fn fits(&self, row: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn fits(&self, row: &[u8]) -> bool {
         self.columns.iter().flatten().any(|columns| {
             columns.names.len() > 1
                 && columns.split(clean(row)).is_ok_and(|fields| fields.len() == columns.names.len())
@@ -316,12 +312,14 @@ impl Table {
     }
 
     /// Returns whether the columns of the next row are known.
-    pub(crate) fn has_columns(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_columns(&self) -> bool {
         matches!(self.columns, Some(Ok(_)))
     }
 
     /// Returns whether a row above the header has too few values to be one of the table.
-    pub(crate) fn is_title(&self, row: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn is_title(&self, row: &[u8]) -> bool {
         self.columns.iter().flatten().any(|columns| {
             columns.split(clean(row)).is_ok_and(|fields| {
                 let filled = fields.iter().filter(|field| !field.trim().is_empty()).count();
@@ -334,7 +332,8 @@ impl Table {
     }
 
     /// Returns whether an invalid row has totals, or is a footer.
-    pub(crate) fn is_footer(&self, row: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn is_footer(&self, row: &[u8]) -> bool {
         self.columns.iter().flatten().any(|columns| {
             columns.split(clean(row)).is_ok_and(|fields| {
                 columns.has_totals(&fields) || is_remark(&fields) && !columns.has_numbered_key(&fields)
@@ -343,12 +342,14 @@ impl Table {
     }
 
     /// The key of an invalid row, if that is whole and in its place.
-    pub(crate) fn key_of(&self, row: &[u8]) -> Option<String> {
+    #[doc(hidden)]
+    pub fn key_of(&self, row: &[u8]) -> Option<String> {
         self.columns.iter().flatten().find_map(|columns| columns.key_of(&String::from_utf8_lossy(clean(row))))
     }
 
     /// Returns whether a line is neither a row of values by itself, nor unknown for want of a header: many exports may have it.
-    pub(crate) fn is_filler(&self, line: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn is_filler(&self, line: &[u8]) -> bool {
         self.columns.iter().flatten().any(|columns| {
             !columns.split(clean(line)).is_ok_and(|fields| {
                 fields.len() == columns.names.len()
@@ -359,17 +360,18 @@ impl Table {
     }
 
     /// The warning about the last row.
-    pub(crate) fn take_warning(&mut self) -> Option<Cow<'static, str>> {
+    pub fn take_warning(&mut self) -> Option<Warning> {
         self.warning.take()
     }
 
     /// Returns whether the first row of a file is its header.
-    pub(crate) fn has_header_row(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_header_row(&self) -> bool {
         !self.is_given
     }
 
     /// The doubt about the header that the last row has raised.
-    pub(crate) fn take_doubt(&mut self) -> Option<Doubt> {
+    pub fn take_doubt(&mut self) -> Option<Doubt> {
         self.doubt.take()
     }
 }
@@ -388,7 +390,7 @@ fn is_empty(row: &[u8], separators: &[u8]) -> bool {
 }
 
 /// If the row `is_padded`, spaces around a field or its quotes are left out.
-fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, String> {
+fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, Error> {
     let row = std::str::from_utf8(row).map_err(|error| not_utf8(&row[error.valid_up_to()..]))?;
     let (mut fields, mut field, mut quoting) = (Vec::new(), String::new(), Quoting::Start);
     let finish = |field: String, last: Quoting| match is_padded && last == Quoting::Plain {
@@ -404,10 +406,10 @@ fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, Str
         let next = quoting.after(byte, byte == separator);
         match (quoting, next) {
             (Quoting::Closed | Quoting::Padding, Quoting::Plain) => {
-                return Err(format!("field {} goes on after its closing quote", fields.len() + 1));
+                return Err(format!("field {} goes on after its closing quote", fields.len() + 1).into());
             }
             (_, Quoting::Start) if byte == b'\n' => {
-                return Err(format!("field {} has a stray quote", fields.len() + 1));
+                return Err(format!("field {} has a stray quote", fields.len() + 1).into());
             }
             (_, Quoting::Start) => fields.push(finish(std::mem::take(&mut field), quoting)),
             (Quoting::Start, Quoting::Quoted) | (_, Quoting::Closed) => {}
@@ -416,7 +418,7 @@ fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, Str
         quoting = next;
     }
     if quoting == Quoting::Quoted {
-        return Err(format!("field {} has no closing quote", fields.len() + 1));
+        return Err(format!("field {} has no closing quote", fields.len() + 1).into());
     }
     fields.push(finish(field, quoting));
     Ok(fields)

@@ -1,32 +1,34 @@
-//! Turns a received record into bytes: its payload, a JSON object, or what a `--format` template makes of it.
+//! Turns a received record into bytes: its payload, a JSON object, or what a template makes of it.
 
 use netchan_proto::{ChannelName, Position, Record};
 
-use super::template;
-use crate::args::format::Format;
-use crate::args::time::Clock;
-use crate::input::UNTERMINATED;
-use crate::input::json::{self, Added};
-use crate::terminal::escape::Escape;
+use crate::escape::Escape;
+use crate::headers::UNTERMINATED;
+use crate::json::{self, Added};
+use crate::template::{self, Template, Warnings};
+use crate::time::Clock;
+use crate::warning::Warning;
 
 /// Which parts of a record are written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Style {
+#[non_exhaustive]
+pub enum Style {
     /// The payload alone.
     Payload,
     /// One JSON object on a line.
     Json,
     /// By a template.
-    Format(Format),
+    Template(Template),
 }
 
 /// Writes records in one style, and a delimiter after each.
 #[derive(Debug)]
-pub(crate) struct Encoder {
+pub struct Encoder {
     style: Style,
     delimiter: Vec<u8>,
     escape: Escape,
     clock: Clock,
+    warnings: Warnings,
     scratch: Vec<u8>,
     /// Fields that JSON objects have besides those of the record.
     has_channel: bool,
@@ -37,13 +39,14 @@ pub(crate) struct Encoder {
 
 impl Encoder {
     /// Writes `delimiter` after each record. A JSON object always has its own line instead.
-    pub(crate) fn new(style: Style, delimiter: Vec<u8>, escape: Escape) -> Encoder {
+    pub fn new(style: Style, delimiter: Vec<u8>, escape: Escape) -> Encoder {
         let (clock, scratch) = (Clock::default(), Vec::new());
         Encoder {
             style,
             delimiter,
             escape,
             clock,
+            warnings: Warnings::default(),
             scratch,
             has_channel: true,
             has_position: false,
@@ -51,23 +54,33 @@ impl Encoder {
         }
     }
 
-    /// Whether JSON objects have the fields `channel` (they do by default), and `epoch` and `position`.
-    pub(crate) fn with_fields(self, has_channel: bool, has_position: bool) -> Encoder {
+    /// Calls `listener` if a template cannot write a JSON field: once for each channel and kind of warning.
+    pub fn on_warning(
+        mut self,
+        listener: impl FnMut(&ChannelName, &Record, Warning) + Send + 'static,
+    ) -> Encoder {
+        self.warnings.listener = Some(Box::new(listener));
+        self
+    }
+
+    /// Sets whether JSON objects have the fields `channel` (they do by default), and `epoch` and `position`.
+    pub fn with_fields(self, has_channel: bool, has_position: bool) -> Encoder {
         Encoder { has_channel, has_position, ..self }
     }
 
     /// Sets whether a record that had no delimiter in the input gets one at once, rather than when another record follows.
-    pub(crate) fn ending_all(self, ends_all: bool) -> Encoder {
+    pub fn ending_all(self, ends_all: bool) -> Encoder {
         Encoder { ends_all, ..self }
     }
 
     /// Whether the bytes of a record are exactly those of its payload.
-    pub(crate) fn writes_payload_unchanged(&self) -> bool {
+    #[doc(hidden)]
+    pub fn writes_payload_unchanged(&self) -> bool {
         self.style == Style::Payload && self.escape == Escape::Off
     }
 
     /// Appends a record to `out`, without a delimiter. A JSON object has its newline. `after` is the position after the record.
-    pub(crate) fn push(
+    pub fn push(
         &mut self,
         out: &mut Vec<u8>,
         channel: &ChannelName,
@@ -88,8 +101,8 @@ impl Encoder {
                 json::write(&mut self.scratch, &mut self.clock, added(), record);
                 escape.push_json(out, &self.scratch);
             }
-            (Style::Format(format), escape) => {
-                template::push(format, out, channel, record, escape, &mut self.clock);
+            (Style::Template(format), escape) => {
+                template::push(format, out, channel, record, escape, &mut self.clock, &mut self.warnings);
             }
         }
     }
@@ -98,7 +111,7 @@ impl Encoder {
     ///
     /// `unterminated` tells whether the previous record was written without a delimiter, and is set for the next call. The
     /// missing delimiter is written first, now that another record follows.
-    pub(crate) fn push_terminated(
+    pub fn push_terminated(
         &mut self,
         out: &mut Vec<u8>,
         channel: &ChannelName,
@@ -120,7 +133,8 @@ impl Encoder {
     }
 
     /// What each record ends with in the output.
-    pub(crate) fn ending(&self) -> &[u8] {
+    #[doc(hidden)]
+    pub fn ending(&self) -> &[u8] {
         if self.style == Style::Json { b"\n" } else { &self.delimiter }
     }
 }

@@ -1,90 +1,89 @@
-//! Writes a record by the template of `recv --format`.
+//! Writes a record by a template.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::fmt;
+use std::collections::HashSet;
 use std::io::Write;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::mem::{Discriminant, discriminant};
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::{ChannelName, Record, Timestamp};
 
-use crate::args::format::{Encoding, Field, Format, Part, TimeFormat, TimeOf};
-use crate::args::time::{self, Clock};
-use crate::input::json;
-use crate::input::spelling::similar;
-use crate::terminal::escape::Escape;
-use crate::terminal::status;
+use super::{Encoding, Field, Part, Template, TimeFormat, TimeOf};
+use crate::escape::Escape;
+use crate::json;
+use crate::spelling::similar;
+use crate::time::{self, Clock};
+use crate::warning::Warning;
 
 /// Missing fields for which another spelling is looked for. That takes long, and a field may be optional.
 const MAX_MISSING: u64 = 1024;
 
-/// Why `%j` does not print what may be expected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Trouble {
-    NoObject,
-    NoUtf8,
-    Misspelt,
+type Listener = Box<dyn FnMut(&ChannelName, &Record, Warning) + Send>;
+
+/// Reports the first record of each channel for each kind of warning.
+#[derive(Default, derive_more::Debug)]
+pub(crate) struct Warnings {
+    #[debug(skip)]
+    pub(crate) listener: Option<Listener>,
+    reported: HashSet<(ChannelName, Discriminant<Warning>)>,
+    /// Fields that were missing so far.
+    missing: u64,
+}
+
+impl Warnings {
+    fn report(&mut self, channel: &ChannelName, record: &Record, warning: Warning) {
+        if let Some(listener) = &mut self.listener
+            && self.reported.len() < MAX_MATCHES
+            && self.reported.insert((channel.clone(), discriminant(&warning)))
+        {
+            listener(channel, record, warning);
+        }
+    }
 }
 
 /// The field of a JSON payload. One text in another encoding is no reason to leave out the other fields.
-fn json_field(channel: &ChannelName, record: &Record, path: &[String]) -> Option<Vec<u8>> {
-    static MISSING: AtomicU64 = AtomicU64::new(0);
+fn json_field(
+    channel: &ChannelName,
+    record: &Record,
+    path: &[String],
+    warnings: &mut Warnings,
+) -> Option<Vec<u8>> {
     let text = String::from_utf8_lossy(&record.payload);
-    let warn = |trouble, what: fmt::Arguments<'_>| warn_once(channel, record, trouble, what);
     match json::first_at_path(text.as_bytes(), path) {
         Ok(Some(found)) => {
             if matches!(text, Cow::Owned(_))
                 && String::from_utf8_lossy(&found).contains(char::REPLACEMENT_CHARACTER)
             {
-                warn(
-                    Trouble::NoUtf8,
-                    format_args!(
-                        "is not UTF-8: %j prints U+FFFD for such bytes. Later records of this channel that are not UTF-8 are not named"
-                    ),
-                );
+                warnings.report(channel, record, Warning::NotUtf8);
             }
             return Some(found);
         }
-        Ok(None) if MISSING.fetch_add(1, Ordering::Relaxed) < MAX_MISSING => {
-            let meant = similar(&serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()?, path)?;
-            warn(Trouble::Misspelt, format_args!("has no field {}, but has {meant}", path.join(".")));
+        Ok(None) if warnings.missing < MAX_MISSING => {
+            warnings.missing += 1;
+            let similar = similar(&serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()?, path)?;
+            warnings.report(channel, record, Warning::Misspelt { field: path.join("."), similar });
         }
         Ok(None) => {}
         Err(why) => {
             let why =
                 if text.is_empty() { "it is empty" } else { why.trim_start_matches("it is not JSON: ") };
-            warn(
-                Trouble::NoObject,
-                format_args!(
-                    "is no JSON object, so that %j prints nothing for it: {why}. Later records of this channel that are no JSON object are not named"
-                ),
-            );
+            warnings.report(channel, record, Warning::NoObject(why.into()));
         }
     }
     None
 }
 
-/// Names the first record of each channel with this trouble.
-fn warn_once(channel: &ChannelName, record: &Record, trouble: Trouble, what: fmt::Arguments<'_>) {
-    static NAMED: Mutex<BTreeSet<(ChannelName, Trouble)>> = Mutex::new(BTreeSet::new());
-    let mut named = NAMED.lock().unwrap_or_else(PoisonError::into_inner);
-    if named.len() < MAX_MATCHES && named.insert((channel.clone(), trouble)) {
-        status::warn(format_args!("{channel}: the record at offset {} {what}", record.offset));
-    }
-}
-
 /// Appends `record`, written by the template, to `out`.
 pub(crate) fn push(
-    format: &Format,
+    format: &Template,
     out: &mut Vec<u8>,
     channel: &ChannelName,
     record: &Record,
     escape: Escape,
     clock: &mut Clock,
+    warnings: &mut Warnings,
 ) {
     // Writing to a Vec cannot fail.
     for part in &format.0 {
@@ -109,7 +108,7 @@ pub(crate) fn push(
                         found.as_deref()
                     }
                     Field::Json(path) => {
-                        found = json_field(channel, record, path);
+                        found = json_field(channel, record, path, warnings);
                         found.as_deref()
                     }
                 };
@@ -172,13 +171,21 @@ mod tests {
     use netchan_proto::NewRecord;
 
     use super::*;
-    use crate::input::fixture::received;
+    use crate::fixture::received;
 
     fn written(format: &str, sent: NewRecord) -> String {
         let mut out = Vec::new();
-        let format: Format = format.parse().unwrap();
+        let format: Template = format.parse().unwrap();
         let channel = ChannelName::new("logs/web").unwrap();
-        push(&format, &mut out, &channel, &received(&[sent])[0], Escape::Off, &mut Clock::default());
+        push(
+            &format,
+            &mut out,
+            &channel,
+            &received(&[sent])[0],
+            Escape::Off,
+            &mut Clock::default(),
+            &mut Warnings::default(),
+        );
         String::from_utf8(out).unwrap()
     }
 
@@ -222,10 +229,18 @@ mod tests {
 
     #[test]
     fn only_text_from_senders_is_escaped() {
-        let format: Format = r"\e[1m%k %s %s{json}\e[0m".parse().unwrap();
+        let format: Template = r"\e[1m%k %s %s{json}\e[0m".parse().unwrap();
         let record = &received(&[NewRecord::new("\u{1b}c").key("\u{202e}")])[0];
         let mut out = Vec::new();
-        push(&format, &mut out, &ChannelName::new("x").unwrap(), record, Escape::On, &mut Clock::default());
+        push(
+            &format,
+            &mut out,
+            &ChannelName::new("x").unwrap(),
+            record,
+            Escape::On,
+            &mut Clock::default(),
+            &mut Warnings::default(),
+        );
         let expected = "\u{1b}[1m\\u{202e} \\u{1b}c \"\\u001bc\"\u{1b}[0m";
         assert_eq!(String::from_utf8(out).unwrap(), expected);
     }

@@ -1,17 +1,28 @@
-//! The template of `recv --format`: text with escapes for the parts of a record.
+//! Templates: text with escapes for the parts of a record.
 //!
 //! The escapes are those of kcat and date where these agree: `%` and a letter, then braces that say how.
+
+mod write;
 
 use std::str::FromStr;
 
 use netchan_proto::Timestamp;
 
-use crate::args::field_path::FieldPath;
-use crate::args::time;
+pub(crate) use self::write::{Warnings, push};
+use crate::error::Error;
+use crate::field_path::FieldPath;
+use crate::time;
 
-/// A parsed template.
+/// A text with escapes for the parts of a record. It is parsed from a text such as `%t %k %j{user.id}{csv}`.
+///
+/// | escape | part | braces after it |
+/// |---|---|---|
+/// | `%s`, `%k`, `%c`, `%o`, `%S` | payload, key, channel, offset, size | `{base64}`, `{hex}`, `{json}`, `{csv}` |
+/// | `%h{NAME}`, `%j{PATH}` | a header, a JSON field | the same |
+/// | `%t`, `%e` | time, event time | `{s}`, `{ms}`, `{us}`, `{ns}`, or a format of `strftime` |
+/// | `%h`, `%%` | all headers, a percent sign | |
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Format(pub(crate) Vec<Part>);
+pub struct Template(pub(crate) Vec<Part>);
 
 /// One piece of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,10 +73,20 @@ pub(crate) enum TimeFormat {
     Strftime(String),
 }
 
-impl Format {
-    /// `%t %s`, which `-t` stands for.
-    pub(crate) fn timed() -> Format {
-        Format(vec![
+impl Template {
+    /// Returns the paths of its JSON fields.
+    #[doc(hidden)]
+    pub fn json_fields(&self) -> impl Iterator<Item = &[String]> {
+        self.0.iter().filter_map(|part| match part {
+            Part::Field(Field::Json(path), _) => Some(&path[..]),
+            _ => None,
+        })
+    }
+
+    /// `%t %s`.
+    #[doc(hidden)]
+    pub fn timed() -> Template {
+        Template(vec![
             Part::Time(TimeOf::Log, TimeFormat::Rfc3339),
             Part::Literal(b" ".to_vec()),
             Part::Field(Field::Payload, Encoding::Plain),
@@ -73,10 +94,10 @@ impl Format {
     }
 }
 
-impl FromStr for Format {
-    type Err = String;
+impl FromStr for Template {
+    type Err = Error;
 
-    fn from_str(text: &str) -> Result<Format, String> {
+    fn from_str(text: &str) -> Result<Template, Error> {
         let mut parts = Vec::new();
         let mut literal = Vec::new();
         let mut rest = text;
@@ -107,7 +128,7 @@ impl FromStr for Format {
         if !literal.is_empty() {
             parts.push(Part::Literal(literal));
         }
-        Ok(Format(parts))
+        Ok(Template(parts))
     }
 }
 
@@ -233,7 +254,7 @@ mod tests {
             ("\\x4", "two hexadecimal"),
             ("\\xé1", "two hexadecimal"),
         ] {
-            let error = format.parse::<Format>().unwrap_err();
+            let error = format.parse::<Template>().unwrap_err().to_string();
             assert!(error.contains(why), "{format}: {error}");
         }
     }

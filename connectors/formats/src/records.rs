@@ -1,6 +1,6 @@
 //! Builds records from pieces of the input, with key and headers.
 //!
-//! These come from the command line, from a delimiter or a field in the line, or from a line that is a whole record as JSON.
+//! These come from the options, from a delimiter or a field in the line, or from a line that is a whole record as JSON.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -8,41 +8,47 @@ use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME};
 use netchan_proto::limits::{MAX_KEY, MAX_PAYLOAD};
 use netchan_proto::{AsRecord, NewRecord, RecordRef, Timestamp};
 
-use crate::args::time::{self, EventTime, When};
-use crate::input::encoding::{not_utf8, trim};
-use crate::input::line_times::LineTimes;
-use crate::input::split::Piece;
-use crate::input::{TIME_INHERITED, UNTERMINATED, json};
+use crate::encoding::{not_utf8, trim};
+use crate::error::Error;
+use crate::headers::{TIME_INHERITED, UNTERMINATED};
+use crate::json;
+use crate::line_times::LineTimes;
+use crate::split::Piece;
+use crate::time::{self, EventTime, When};
 
 /// How a piece of the input is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LineFormat {
+#[non_exhaustive]
+pub enum LineFormat {
     /// As a payload.
     Payload,
     /// As a key, the first of these delimiters, and a payload. Without the delimiter: as a payload without a key.
     Keyed(Vec<u8>),
     /// As a payload that is a JSON object, with the key in the field at this path.
     KeyField(Vec<String>),
-    /// As a record, as `recv --json` writes it.
+    /// As a record, as [`Style::Json`](crate::Style::Json) writes it.
     Json,
 }
 
 /// Fields for records that do not have their own.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecordDefaults {
-    pub(crate) key: Option<String>,
+#[non_exhaustive]
+pub struct RecordDefaults {
+    /// The key of records without one.
+    pub key: Option<String>,
     /// Headers for every record.
-    pub(crate) headers: Vec<(String, String)>,
+    pub headers: Vec<(String, String)>,
     /// The event time, or the field that has it.
-    pub(crate) event_time: Option<EventTime>,
+    pub event_time: Option<EventTime>,
     /// Another value than a time in that field counts as missing.
-    pub(crate) allows_bad_time: bool,
-    pub(crate) content_type: Option<String>,
+    pub allows_bad_time: bool,
+    /// The header `content-type`.
+    pub content_type: Option<String>,
 }
 
 /// Builds records of one format.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordBuilder {
+pub struct RecordBuilder {
     format: LineFormat,
     /// Pieces are lines of a text with fields: empty ones are no records, and how they end does not matter.
     is_text: bool,
@@ -59,10 +65,13 @@ pub(crate) struct RecordBuilder {
     unterminated: NewRecord,
 }
 
-/// A record that borrows from its piece where that is possible.
+/// A record that borrows from its piece where that is possible. A sender takes it as it is.
 #[derive(Debug)]
-pub(crate) enum Built<'a> {
+#[non_exhaustive]
+pub enum Built<'a> {
+    #[doc(hidden)]
     Borrowed(RecordRef<'a>),
+    #[doc(hidden)]
     Owned(NewRecord),
 }
 
@@ -77,7 +86,7 @@ impl AsRecord for Built<'_> {
 
 impl RecordBuilder {
     /// Builds records from pieces of this format. `is_lines` if they end with a newline.
-    pub(crate) fn new(format: LineFormat, is_lines: bool, defaults: RecordDefaults) -> RecordBuilder {
+    pub fn new(format: LineFormat, is_lines: bool, defaults: RecordDefaults) -> RecordBuilder {
         let RecordDefaults { key, mut headers, event_time, allows_bad_time, content_type } = defaults;
         let event_time = match event_time {
             // `now`: the time at which each record is sent.
@@ -114,7 +123,7 @@ impl RecordBuilder {
     }
 
     /// Gives every record one more header.
-    pub(crate) fn header(mut self, name: &str, value: &str) -> RecordBuilder {
+    pub fn header(mut self, name: &str, value: &str) -> RecordBuilder {
         self.headers.push((name.to_owned(), value.to_owned()));
         self.terminated = self.terminated.header(name, value);
         self.unterminated = self.terminated.clone().header(UNTERMINATED, "");
@@ -122,17 +131,19 @@ impl RecordBuilder {
     }
 
     /// A record with this payload, and only the headers that all have.
-    pub(crate) fn bare(&self, payload: &[u8]) -> NewRecord {
+    #[doc(hidden)]
+    pub fn bare(&self, payload: &[u8]) -> NewRecord {
         self.with_headers(NewRecord::new(payload.to_vec()), false)
     }
 
     /// Whether fields or times are read from lines of text, which have to be UTF-8 for that.
-    pub(crate) fn needs_utf8(&self) -> bool {
+    #[doc(hidden)]
+    pub fn needs_utf8(&self) -> bool {
         self.needs_utf8
     }
 
     /// The most bytes that a piece can have, so that each valid record fits.
-    pub(crate) fn max_input_len(&self) -> usize {
+    pub fn max_input_len(&self) -> usize {
         match &self.format {
             LineFormat::Payload | LineFormat::KeyField(_) => MAX_PAYLOAD,
             LineFormat::Keyed(delimiter) => MAX_PAYLOAD + MAX_KEY + delimiter.len(),
@@ -142,7 +153,8 @@ impl RecordBuilder {
     }
 
     /// Whether records have a payload alone, apart from an unterminated one.
-    pub(crate) fn is_plain(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_plain(&self) -> bool {
         self.format == LineFormat::Payload
             && self.key.is_none()
             && self.headers.is_empty()
@@ -150,13 +162,14 @@ impl RecordBuilder {
     }
 
     /// Whether a line was to be a record as JSON, and is another JSON object: one without a payload.
-    pub(crate) fn expects_payload_field(&self, line: &[u8]) -> bool {
+    #[doc(hidden)]
+    pub fn expects_payload_field(&self, line: &[u8]) -> bool {
         let has = |field: &str| json::at_path(line, &[field.to_owned()]).map(|value| value.is_some());
         self.format == LineFormat::Json && has("payload") == Ok(false) && has("payload_base64") == Ok(false)
     }
 
-    /// What finds the times of a file's lines, if they are in them.
-    pub(crate) fn line_times(&self) -> Option<LineTimes> {
+    /// Returns the state that finds the event times in the lines of one input. `None` if these are not read from the lines.
+    pub fn line_times(&self) -> Option<LineTimes> {
         match &self.event_time {
             Some(EventTime::InText(format)) => Some(LineTimes::in_text(format.clone())),
             Some(EventTime::Field(path, unit)) => {
@@ -168,7 +181,7 @@ impl RecordBuilder {
 
     #[cfg(test)]
     fn build<'a>(&'a self, piece: Piece<'a>) -> Result<Option<Built<'a>>, String> {
-        self.build_with(piece, None)
+        self.build_with(piece, None).map_err(|error| error.to_string())
     }
 
     /// Builds the record of a piece, with the [times](Self::line_times) of its file. `None` for an empty line of a text with fields.
@@ -176,11 +189,11 @@ impl RecordBuilder {
     /// # Errors
     /// Says what is wrong with the piece.
     #[inline]
-    pub(crate) fn build_with<'a>(
+    pub fn build_with<'a>(
         &'a self,
         mut piece: Piece<'a>,
         times: Option<&'a mut LineTimes>,
-    ) -> Result<Option<Built<'a>>, String> {
+    ) -> Result<Option<Built<'a>>, Error> {
         if self.is_text {
             piece.payload = trim(piece.payload);
             // It may be a sensor's failed reading.
@@ -194,11 +207,14 @@ impl RecordBuilder {
                 let at = error.valid_up_to();
                 let cause = format!("at character {}, {}", at + 1, not_utf8(&piece.payload[at..]));
                 // The parser has stumbled over the same byte.
-                if why.contains("invalid unicode") { cause } else { format!("{why}; {cause}") }
+                why.with_text(if why.to_string().contains("invalid unicode") {
+                    cause
+                } else {
+                    format!("{why}; {cause}")
+                })
             }
-            Ok(text) if self.format == LineFormat::Json && text.trim_start().starts_with('[') => {
-                format!("{why}; each line must be an object: jq -c '.[]' makes lines of a list")
-            }
+            Ok(text) if self.format == LineFormat::Json && text.trim_start().starts_with('[') => why
+                .with_text(format!("{why}; each line must be an object: jq -c '.[]' makes lines of a list")),
             _ => why,
         })
     }
@@ -207,7 +223,7 @@ impl RecordBuilder {
         &'a self,
         piece: Piece<'a>,
         times: Option<&'a mut LineTimes>,
-    ) -> Result<Built<'a>, String> {
+    ) -> Result<Built<'a>, Error> {
         let record = match &self.format {
             LineFormat::Payload => {
                 RecordRef { payload: piece.payload, key: self.key.as_deref(), headers: &[] }
@@ -252,7 +268,7 @@ impl RecordBuilder {
         }
     }
 
-    fn read_json(&self, line: &[u8], times: Option<&mut LineTimes>) -> Result<NewRecord, String> {
+    fn read_json(&self, line: &[u8], times: Option<&mut LineTimes>) -> Result<NewRecord, Error> {
         let mut record = json::read_with(line, |payload| self.event_time_of(payload, times))?;
         if let (Some(key), None) = (&self.key, record.as_record().key) {
             record = record.key(key.clone());
@@ -266,7 +282,7 @@ impl RecordBuilder {
         record: NewRecord,
         text: &[u8],
         mut times: Option<&mut LineTimes>,
-    ) -> Result<NewRecord, String> {
+    ) -> Result<NewRecord, Error> {
         let time = self.event_time_of(text, times.as_deref_mut())?;
         let record = time.into_iter().fold(record, NewRecord::event_time);
         Ok(if times.is_some_and(|times| times.is_inherited()) {
@@ -280,7 +296,7 @@ impl RecordBuilder {
         &self,
         payload: &[u8],
         times: Option<&mut LineTimes>,
-    ) -> Result<Option<Timestamp>, String> {
+    ) -> Result<Option<Timestamp>, Error> {
         match &self.event_time {
             None => Ok(None),
             Some(EventTime::InText(_) | EventTime::Field(..)) => {

@@ -8,7 +8,7 @@ const READ: usize = 64 << 10;
 
 /// What the first bytes of an input show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// UTF-16, after this many bytes of a byte-order mark.
     Utf16 { is_big_endian: bool, mark: usize },
     /// Compressed, or an archive: the format, a command that prints what is in it, and one that unpacks it in its place.
@@ -17,7 +17,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// Recognises an input by its first bytes. `None` for UTF-8, and whatever else can be sent as lines.
-    pub(crate) fn of(first: &[u8]) -> Option<Kind> {
+    pub fn of(first: &[u8]) -> Option<Kind> {
         let packed = |format, print, unpack| Some(Kind::Packed { format, print, unpack });
         match first {
             [0xff, 0xfe, ..] => Some(Kind::Utf16 { is_big_endian: false, mark: 2 }),
@@ -34,7 +34,7 @@ impl Kind {
     }
 
     /// What is wrong with sending this as text, and what to do.
-    pub(crate) fn advice(self) -> String {
+    pub fn advice(self) -> String {
         match self {
             Kind::Utf16 { .. } => {
                 "is UTF-16; to send its text, convert it with: iconv -f UTF-16 -t UTF-8".into()
@@ -52,12 +52,12 @@ impl Kind {
 }
 
 /// A line without the NUL bytes before it, which a truncation or a power failure leaves in a file.
-pub(crate) fn after_nuls(line: &[u8]) -> &[u8] {
+pub fn after_nuls(line: &[u8]) -> &[u8] {
     &line[line.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 /// A line without a byte-order mark at its beginning, and without the carriage return of CRLF.
-pub(crate) fn trim(line: &[u8]) -> &[u8] {
+pub fn trim(line: &[u8]) -> &[u8] {
     let line = line.strip_prefix(MARK).unwrap_or(line);
     line.strip_suffix(b"\r").unwrap_or(line)
 }
@@ -66,7 +66,7 @@ pub(crate) fn trim(line: &[u8]) -> &[u8] {
 ///
 /// # Errors
 /// Says where the file is not text.
-pub(crate) fn text(bytes: Vec<u8>) -> Result<String, String> {
+pub fn text(bytes: Vec<u8>) -> Result<String, String> {
     let bytes = match Kind::of(&bytes) {
         Some(Kind::Utf16 { .. }) => {
             let mut text = Vec::new();
@@ -95,7 +95,7 @@ pub(crate) fn not_utf8(rest: &[u8]) -> String {
 
 /// Reads UTF-16 as UTF-8, and everything else as it is. It knows by the first bytes.
 #[derive(Debug)]
-pub(crate) struct Utf8Reader<R> {
+pub struct Utf8Reader<R> {
     input: R,
     state: State,
     /// Bytes that were read and do not make a character yet.
@@ -114,7 +114,8 @@ enum State {
 }
 
 impl<R: Read> Utf8Reader<R> {
-    pub(crate) fn new(input: R) -> Utf8Reader<R> {
+    /// Reads from `input`.
+    pub fn new(input: R) -> Utf8Reader<R> {
         Utf8Reader { input, state: State::Start, rest: Vec::new(), text: Vec::new(), position: 0 }
     }
 

@@ -7,7 +7,8 @@ use std::io::Write;
 
 /// Whether the parts of a record are escaped when they are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Escape {
+#[non_exhaustive]
+pub enum Escape {
     /// Every byte is written as it was sent.
     Off,
     /// Control characters, and bytes that are not UTF-8, are written as escapes.
@@ -42,7 +43,8 @@ impl Escape {
 }
 
 /// Whether a terminal acts on `c` instead of showing it: it is a control character, or changes the writing direction.
-pub(crate) fn is_control(c: char) -> bool {
+#[doc(hidden)]
+pub fn is_control(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

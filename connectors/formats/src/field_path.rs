@@ -1,15 +1,17 @@
-//! The path of a field in JSON, as options have it: `user.id`, `air."pm2.5"`.
+//! The path of a field in JSON.
 
 use std::str::FromStr;
 
-/// The names, from the outermost to the innermost.
+use crate::error::Error;
+
+/// The path of a JSON field: its names, from the outermost to the innermost. It is parsed from a text such as `user.id` or `air."pm2.5"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FieldPath(pub(crate) Vec<String>);
+pub struct FieldPath(pub Vec<String>);
 
 impl FromStr for FieldPath {
-    type Err = String;
+    type Err = Error;
 
-    fn from_str(mut text: &str) -> Result<FieldPath, String> {
+    fn from_str(mut text: &str) -> Result<FieldPath, Error> {
         let mut names = Vec::new();
         loop {
             let quoted =
