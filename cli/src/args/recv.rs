@@ -240,6 +240,15 @@ pub(crate) enum By {
     EventTime,
 }
 
+impl std::convert::From<By> for netchan_pipeline::By {
+    fn from(by: By) -> Self {
+        match by {
+            By::Time => Self::Time,
+            By::EventTime => Self::EventTime,
+        }
+    }
+}
+
 /// Next step after a command failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OnFailure {

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use netchan::{Error, ErrorKind, Event};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::connect::holder;
@@ -210,6 +211,31 @@ impl ConnectTimeout {
                 () = sleep_until(report_at) => self.report(status),
             }
         }
+    }
+
+    /// Runs `work`, which passes on the `events` of its connection.
+    ///
+    /// # Errors
+    /// That of [`expired`](Self::expired).
+    pub(crate) async fn limit_waits_of<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+        events: &mut mpsc::UnboundedReceiver<Event>,
+        status: Status,
+    ) -> anyhow::Result<T> {
+        let mut work = std::pin::pin!(work);
+        let done = loop {
+            tokio::select! {
+                biased;
+                done = &mut work => break done,
+                Some(event) = events.recv() => self.see(&event, Instant::now()),
+                error = self.expired(status) => return Err(error),
+            }
+        };
+        while let Ok(event) = events.try_recv() {
+            self.see(&event, Instant::now());
+        }
+        Ok(done)
     }
 
     /// A record has arrived. The events that tell of its connection may wait behind many more.

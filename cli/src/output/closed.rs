@@ -1,20 +1,21 @@
 //! Detects that nobody reads the output any more, so that `recv | head -1` ends without waiting for another record.
 
 use std::future::Future;
-use std::os::fd::OwnedFd;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::oneshot;
 
-/// The reader of the output is gone. Ends `recv` without an error message.
-#[derive(Debug, thiserror::Error)]
-#[error("the reader of the output is gone")]
-pub(crate) struct OutputClosed;
+/// stdout without the standard library's line buffer.
+pub(crate) fn stdout() -> Result<OwnedFd> {
+    io::stdout().as_fd().try_clone_to_owned().context("stdout cannot be written")
+}
 
-/// Whether the error is [`OutputClosed`].
+/// Returns whether the reader of the output is gone, which ends `recv` without an error message.
 pub(crate) fn is_output_closed(error: &anyhow::Error) -> bool {
-    error.is::<OutputClosed>()
+    matches!(error.downcast_ref(), Some(netchan_pipeline::Error::OutputClosed))
 }
 
 /// Ready when the reader of `stdout` is gone; never for `None`.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use netchan_formats::{Encoder, json, time};
+use netchan_pipeline::Error::OutputClosed;
 use netchan_proto::{ChannelName, Position, Record, Timestamp};
 use rustix::event::Timespec;
 use tokio::process::Command;
@@ -24,7 +25,7 @@ use crate::args::OnFailure;
 use crate::exit::Exit;
 use crate::limits::with_own_descriptors;
 use crate::output::batch::{Batch, Entry};
-use crate::output::closed::{OutputClosed, has_no_reader};
+use crate::output::closed::has_no_reader;
 use crate::stop::{STOP_TIMEOUT, Stop};
 use crate::terminal::status::Status;
 

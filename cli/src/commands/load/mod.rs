@@ -1,21 +1,21 @@
-//! `netchan load`: loads the records of a channel, or of all that match a pattern, into a SQLite [`Table`].
+//! `netchan load`: loads the records of a channel, or of all that match a pattern, into a SQLite table.
 //!
 //! The database alone knows where to continue. Whenever it has another position than expected, receiving begins anew from there.
 
 mod backlog;
 mod report;
 
-use std::cell::RefCell;
 use std::future::poll_fn;
-use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::task::Poll;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use netchan::{
-    ChannelPositions, Error, ErrorKind, Event, Filter, Node, Pattern, PatternReceiver, Received, Start,
-    Tokio, parse_pattern,
+    Error, ErrorKind, Event, Node, Pattern, PatternReceiver, Received, Start, Tokio, parse_pattern,
 };
+use netchan_pipeline::Error as LoadError;
+use netchan_pipeline::sqlite::{Loader, Options, Resumed, may_repeat};
 use netchan_store::Standby;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
@@ -25,13 +25,10 @@ use crate::connect::existing;
 use crate::connect::partitions::infos;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL, no_answer};
 use crate::exit::Exit;
-use crate::output::table::{BY_EVENT_TIME, DECIMAL_COMMA, Held, Saved, Source, Table, is_locked, may_repeat};
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::{self, Status};
 
-/// The most records of one transaction. Other programs may have to wait for it.
-const BATCH: usize = 4096;
 /// How often to look whether the database was replaced, or `serve` waits for the data directory.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the database may be locked before that is reported.
@@ -49,80 +46,55 @@ pub(crate) async fn run(args: args::Load, status: Status) -> Result<Exit> {
 }
 
 /// Loads with the options of the last run, and again if a run beside this one changes them.
-async fn load(mut given: args::Load, stop: &mut Stop, status: Status) -> Result<Exit> {
-    let filter = args::filter::all_of(&given.filters).map_err(anyhow::Error::msg)?;
-    let (mut exit, mut options) = (Exit::Done, None);
+async fn load(args: args::Load, stop: &mut Stop, status: Status) -> Result<Exit> {
+    let is_local = parse_pattern(&args.target)?.0.is_none();
+    let (mut options, mut exit, mut overtaken) = (options(&args)?, Exit::Done, None);
     loop {
-        let (mut args, plain) = (given.clone(), table(&given, filter.as_ref())?);
-        keep_options(&mut args, &unlocked(&plain, stop, status, || plain.saved()).await?, status)?;
-        let table = table(&args, filter.as_ref())?;
-        ensure!(options.as_ref() != Some(&table.source.options), OtherOptions);
+        let loader = unlocked(&args.database, stop, status, || Loader::open(&options)).await?;
+        let resumed = loader.resumed();
+        let chosen = Some((resumed.by, resumed.has_decimal_comma));
+        ensure!(
+            chosen != overtaken,
+            "another `netchan load` has loaded these records with another --by or decimal sign, so this one ends: start it with the right ones"
+        );
         let mut loading = Loading {
-            report: Report::new(&args.target, &table, status),
+            report: Report::new(&options, &resumed, status),
             stop,
             exit,
             args: &args,
-            table: &table,
-            filter: filter.clone(),
+            options: &options,
+            loader,
             channels: args.target.clone(),
             follows: args.follow,
-            is_from_start: args.from_start,
+            is_local,
             status,
         };
-        let loaded = loading.run().await;
-        loading.report.finish(loaded.is_ok());
+        let loaded = loading.run(&resumed).await;
+        loading.report.finish(&loading.loader, loaded.is_ok());
         exit = loading.exit;
         match loaded {
-            Err(error) if error.is::<OtherOptions>() => {
-                (options, given.from_start) = (Some(table.source.options.clone()), false);
+            Err(error) if matches!(error.downcast_ref(), Some(LoadError::OtherOptions)) => {
+                (overtaken, options.rewrites) = (chosen, false)
             }
             loaded => return loaded.map(|()| exit),
         }
     }
 }
 
-/// Adds the options of the `last` run without which rows would be rewritten or rejected.
-fn keep_options(args: &mut args::Load, last: &Saved, status: Status) -> Result<()> {
-    if args.by.is_none() && last.had(BY_EVENT_TIME)? {
-        status.tell(
-            "going on with --by event-time, as the last run; --by time would read all records without it",
-        );
-        args.by = Some(args::By::EventTime);
-    }
-    if !args.decimal_comma && !args.decimal_point && last.had(DECIMAL_COMMA)? {
-        status.tell(
-            "going on with --decimal-comma, as the last run; --decimal-point would read all records without it",
-        );
-        args.decimal_comma = true;
-    }
-    Ok(())
-}
-
-fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
-    let (remote, pattern) = parse_pattern(&args.target)?;
-    let name = match &args.table {
+fn options(args: &args::Load) -> Result<Options> {
+    let table = match &args.table {
         Some(name) => name.clone(),
         None if Pattern::is_meant(&args.target) => {
             bail!("a pattern needs the name of the table: add --table NAME")
         }
-        None => pattern.as_str().replace(|c: char| !c.is_alphanumeric(), "_"),
+        None => parse_pattern(&args.target)?.1.as_str().replace(|c: char| !c.is_alphanumeric(), "_"),
     };
-    let mut options = format!("--key-field {}", args.key_field.0.join(".").to_ascii_lowercase());
-    options.extend(filter.map(|filter| format!(" --filter {}", filter.text())));
-    options.extend((args.by == Some(args::By::EventTime)).then_some(BY_EVENT_TIME));
-    options.extend(args.decimal_comma.then_some(DECIMAL_COMMA));
-    let source =
-        Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options };
-    Ok(Table {
-        database: args.database.clone(),
-        name,
-        key: args.key_field.clone(),
-        by: args.by.unwrap_or_default(),
-        has_decimal_comma: args.decimal_comma,
-        rewrites: args.from_start,
-        source,
-        schema: RefCell::default(),
-    })
+    let mut options = Options::new(&args.target, &args.database, table, args.key_field.clone());
+    options.filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
+    options.by = args.by.map(Into::into);
+    options.decimal_comma = (args.decimal_comma || args.decimal_point).then_some(args.decimal_comma);
+    (options.rewrites, options.creates_at_once) = (args.from_start, args.follow);
+    Ok(options)
 }
 
 /// A signal has ended the command. All that was loaded is committed.
@@ -130,18 +102,9 @@ fn table(args: &args::Load, filter: Option<&Filter>) -> Result<Table> {
 #[error("stopped")]
 struct Stopped(Exit);
 
-/// A run beside this one has loaded the same records in another way.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "another `netchan load` has loaded these records with another --by or decimal sign, so this one ends: start it with the right ones"
-)]
-struct OtherOptions;
-
 /// Why a receiver has ended.
 enum Ended {
     Done,
-    /// The database has another position.
-    Moved,
     /// `netchan serve` waits for the data directory, or the channel has turned out to be sealed or to have partitions.
     ToReopen,
 }
@@ -154,13 +117,12 @@ enum Next {
 
 struct Loading<'a> {
     args: &'a args::Load,
-    table: &'a Table,
-    filter: Option<Filter>,
+    options: &'a Options,
+    loader: Loader,
     /// The target, or the pattern of its partitions.
     channels: String,
     follows: bool,
-    /// The saved positions do not count, and no new one is saved yet.
-    is_from_start: bool,
+    is_local: bool,
     report: Report<'a>,
     stop: &'a mut Stop,
     exit: Exit,
@@ -168,49 +130,44 @@ struct Loading<'a> {
 }
 
 impl Loading<'_> {
-    async fn run(&mut self) -> Result<()> {
-        let (args, table) = (self.args, self.table);
-        let mut saved = self.unlocked(|| table.begin(args.follow)).await?;
-        self.report.begin(&saved);
-        self.is_from_start |= saved.is_outdated;
-        let (is_first_run, is_new) = (saved.start.is_empty(), !table.source.is_known(&saved));
-        let loaded = self.load(&mut saved).await;
-        if is_new && self.report.has_only_rejects() {
+    async fn run(&mut self, resumed: &Resumed) -> Result<()> {
+        self.report.begin(resumed);
+        let loaded = self.load().await;
+        if resumed.is_new && self.report.has_only_rejects() {
             // The next run may have another --key-field, or is to fail in the same way.
             if loaded.is_err() {
                 // It has to end now, and for its own reason.
-                let _ = table.forget(&saved);
+                let _ = self.loader.forget();
                 return loaded;
             }
-            self.unlocked(|| table.forget(&saved)).await?;
+            self.unlocked(|loader| loader.forget()).await?;
             bail!(
                 "no row is loaded, since all records are in {}: check --key-field and the columns of the table, and send CSV files with --csv",
-                table.rejects()
+                self.options.rejects()
             );
         }
-        if is_first_run && loaded.is_ok() && self.filter.is_some() {
+        if resumed.is_first && loaded.is_ok() && self.options.filter.is_some() {
             self.report.filtered();
         }
         loaded
     }
 
     /// Receives until the end, and again whenever the database or the node changes.
-    async fn load(&mut self, saved: &mut Saved) -> Result<()> {
-        let (args, table) = (self.args, self.table);
+    async fn load(&mut self) -> Result<()> {
+        let args = self.args;
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {
-            let builder = if self.is_local() { args.home.here(true)? } else { args.home.away()? };
+            let builder = if self.is_local { args.home.here(true)? } else { args.home.away()? };
             let node = builder.start().await?;
-            let ended = self.receive(&node, saved).await;
+            let ended = self.receive(&node).await;
             node.shutdown(SHUTDOWN).await?;
             let may_wait = give_up.is_some_and(|at| at.is_none_or(|at| Instant::now() < at));
             match ended {
                 Ok(Ended::Done) => return Ok(()),
                 Ok(Ended::ToReopen) => {}
-                Ok(Ended::Moved) => {
-                    *saved = self.unlocked(|| table.begin(true)).await?;
-                    ensure!(!saved.is_outdated, OtherOptions);
-                    self.report.moved(saved);
+                Err(error) if matches!(error.downcast_ref(), Some(LoadError::Moved)) => {
+                    self.unlocked(Loader::reopen).await?;
+                    self.report.moved(&self.loader.resumed());
                 }
                 Err(error)
                     if may_wait && error.downcast_ref().map(Error::kind) == Some(ErrorKind::NoChannel) =>
@@ -222,19 +179,15 @@ impl Loading<'_> {
         }
     }
 
-    fn is_local(&self) -> bool {
-        self.table.source.node.is_empty()
-    }
-
-    /// Loads from the `saved` positions on.
-    async fn receive(&mut self, node: &Node, saved: &mut Saved) -> Result<Ended> {
+    /// Loads from the saved positions on.
+    async fn receive(&mut self, node: &Node) -> Result<Ended> {
         let (args::Load { target, wait, home, .. }, follows) = (self.args, self.follows);
         let mut limit = ConnectTimeout::new(target, *wait, !self.args.follow, self.args.follow)
-            .local(self.is_local())
+            .local(self.is_local)
             .of_pattern();
-        let start = if self.is_from_start { ChannelPositions::default() } else { saved.start.clone() };
+        let start = self.loader.start();
         let mut builder = node.receiver_of(&self.channels).from(Start::ZERO).resume(start).follow(follows);
-        if let Some(filter) = &self.filter {
+        if let Some(filter) = &self.options.filter {
             builder = builder.filter(filter.text());
         }
         let mut receiver = tokio::select! {
@@ -242,20 +195,19 @@ impl Loading<'_> {
             error = no_answer(target, *wait) => return Err(error),
             exit = self.stop.wait() => bail!(Stopped(exit)),
         };
-        let standby = (follows && self.is_local())
+        let standby = (follows && self.is_local)
             .then(|| home.data_dir())
             .transpose()?
             .map(|dir| Standby::of(Some(&dir)));
         let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut checked, mut held, mut is_quiet) = (None, Held::default(), false);
-        let (mut is_behind, mut was_idle) = (true, false);
+        let (mut is_quiet, mut is_behind, mut was_idle) = (false, true, false);
         loop {
             let next = tokio::select! {
                 biased;
                 exit = self.stop.wait() => bail!(Stopped(exit)),
                 _ = ticks.tick() => Next::Tick,
-                next = next(&mut receiver) => next,
+                next = next(&mut receiver, self.loader.batch_len()) => next,
                 error = limit.expired(self.status) => return Err(error),
             };
             // The files of held records are sent whole once nothing of such a file has come between two ticks.
@@ -279,7 +231,7 @@ impl Loading<'_> {
                     }
                     continue;
                 }
-                Next::Tick if follows && self.was_moved(saved, &mut checked) => return Ok(Ended::Moved),
+                Next::Tick if follows && self.loader.was_moved() => bail!(LoadError::Moved),
                 Next::Tick if limit.is_channel_missing() && self.finds_partitions(node).await => {
                     return Ok(Ended::ToReopen);
                 }
@@ -300,10 +252,10 @@ impl Loading<'_> {
                 }
                 Next::Records(Err(error)) => {
                     if let ErrorKind::Truncated { end, .. } = error.kind() {
-                        let (table, positions) = (self.table, receiver.positions());
+                        let positions = receiver.positions();
                         // The error does not name its channel, but receiving goes on at `end` there.
                         for (_, position) in positions.iter().filter(|(_, position)| position.offset == end) {
-                            self.unlocked(|| table.roll_back(*position)).await?;
+                            self.unlocked(|loader| loader.roll_back(*position)).await?;
                         }
                     }
                     self.missing(error, &receiver)?;
@@ -311,37 +263,19 @@ impl Loading<'_> {
                 }
             };
             let after = receiver.positions();
-            let is_at = if !held.is_empty() && (is_whole || matches!(ended, Some(Ended::Done))) {
-                let records = held.take();
-                self.report.release(records.len());
-                self.commit(&records, saved, &after, None).await?
+            // Without records too: gaps and the filter move the positions.
+            if is_whole || matches!(ended, Some(Ended::Done)) {
+                let (held, loaded) = self.unlocked(|loader| loader.release(&after)).await?;
+                self.report.release(held.len());
+                self.report.loaded(&held, loaded);
             } else {
-                self.commit(&records, saved, &after, Some(&mut held)).await?
-            };
-            if !is_at {
-                return Ok(Ended::Moved);
+                let loaded = self.unlocked(|loader| loader.load(&records, &after)).await?;
+                self.report.loaded(&records, loaded);
             }
             if let Some(ended) = ended {
                 return Ok(ended);
             }
         }
-    }
-
-    /// Loads the records, and saves the positions `after` them, which gaps and the filter move too. Returns false if the database has another position.
-    async fn commit(
-        &mut self,
-        records: &[Received],
-        saved: &mut Saved,
-        after: &ChannelPositions,
-        mut held: Option<&mut Held>,
-    ) -> Result<bool> {
-        if records.is_empty() && saved.has(after) {
-            return Ok(true);
-        }
-        let table = self.table;
-        let loaded = self.unlocked(|| table.load(records, saved, after, held.as_deref_mut())).await?;
-        self.is_from_start &= loaded.is_none() || held.is_some_and(|held| !held.is_empty());
-        Ok(loaded.map(|loaded| self.report.loaded(records, loaded)).is_some())
     }
 
     /// Returns whether the target is a channel with partitions, which are received from now on.
@@ -383,43 +317,31 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Returns whether the database is known to have another position. It is only opened if its file has changed since it was `checked`,
-    /// since a reader can make a writer fail.
-    fn was_moved(&self, saved: &Saved, checked: &mut Option<(u64, SystemTime)>) -> bool {
-        let file =
-            self.table.database.metadata().ok().and_then(|file| Some((file.ino(), file.modified().ok()?)));
-        if file.is_some() && file == *checked {
-            return false;
-        }
-        // It may be locked, or half copied. A lasting error is met with the next record.
-        self.table.is_at(saved).is_ok_and(|is_at| {
-            *checked = file;
-            !is_at
-        })
-    }
-
-    async fn unlocked<T>(&mut self, attempt: impl FnMut() -> Result<T>) -> Result<T> {
-        unlocked(self.table, self.stop, self.status, attempt).await
+    async fn unlocked<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut Loader) -> Result<T, LoadError>,
+    ) -> Result<T> {
+        unlocked(&self.args.database, self.stop, self.status, || attempt(&mut self.loader)).await
     }
 }
 
 /// Repeats an attempt for as long as another program has the database locked.
 async fn unlocked<T>(
-    table: &Table,
+    database: &Path,
     stop: &mut Stop,
     status: Status,
-    mut attempt: impl FnMut() -> Result<T>,
+    mut attempt: impl FnMut() -> Result<T, LoadError>,
 ) -> Result<T> {
-    let path = table.database.display();
+    let path = database.display();
     let (mut report_at, mut was_reported) = (Instant::now() + SLOW_LOCK, false);
     loop {
         match attempt() {
-            Err(error) if is_locked(&error) => pause(stop).await?,
+            Err(LoadError::Locked) => pause(stop).await?,
             done => {
                 if was_reported && done.is_ok() {
                     status.tell(format_args!("{path} is no longer locked"));
                 }
-                return done.map_err(without_code).with_context(|| format!("cannot load into {path}"));
+                return done.map_err(with_options).with_context(|| format!("cannot load into {path}"));
             }
         }
         if Instant::now() >= report_at {
@@ -436,16 +358,27 @@ async fn pause(stop: &mut Stop) -> Result<()> {
     }
 }
 
-/// The cause of an error of SQLite only repeats it, with a number.
-fn without_code(error: anyhow::Error) -> anyhow::Error {
-    if error.is::<rusqlite::Error>() { anyhow::Error::msg(error.to_string()) } else { error }
+/// Adds the options that avoid an error.
+fn with_options(error: LoadError) -> anyhow::Error {
+    match &error {
+        LoadError::UnfitTable(_) => anyhow!("{error} with --table"),
+        LoadError::MixedOptions => anyhow!("{error} by --decimal-comma or --decimal-point, and by --by"),
+        LoadError::KeyNotUnique { table, column } => anyhow!(
+            "{error}: check --key-field. If that is the ID, run CREATE UNIQUE INDEX {table}_{column} ON {table} ({column})"
+        ),
+        LoadError::OtherKey { table, field } => anyhow!(
+            "the table {table} was loaded with --key-field {field}: give that again, or choose another table with --table. If that field \
+             was wrong, drop the table: it is then loaded anew"
+        ),
+        _ => error.into(),
+    }
 }
 
 /// The next event, or else the records that have arrived. Cancel safe.
-async fn next(receiver: &mut PatternReceiver<Tokio>) -> Next {
+async fn next(receiver: &mut PatternReceiver<Tokio>, most: usize) -> Next {
     poll_fn(|cx| match receiver.poll_event(cx) {
         Poll::Ready(Some(event)) => Poll::Ready(Next::Event(event)),
-        _ => receiver.poll_recv_batch(cx, BATCH).map(Next::Records),
+        _ => receiver.poll_recv_batch(cx, most).map(Next::Records),
     })
     .await
 }

@@ -1,16 +1,20 @@
 //! What `netchan load` says about the records that it has loaded.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Instant;
 
 use netchan::{ChannelName, Received};
 use netchan_formats::headers::INVALID;
 use netchan_formats::time::in_message;
 use netchan_formats::{Loss, own_time};
+use netchan_pipeline::By;
+use netchan_pipeline::sqlite::{
+    Cause, Change, Doubt, Loaded, Loader, Options, Outcome, Resumed, file_of, may_repeat,
+};
 
 use super::backlog::Backlog;
-use crate::args::By;
-use crate::output::table::{Change, Loaded, Outcome, Saved, Table, file_of, may_repeat};
+use crate::input::follow::has_table_name;
 use crate::terminal::formats;
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
@@ -22,7 +26,7 @@ const MAX_NAMED: usize = 100;
 pub(super) struct Report<'a> {
     /// As the user named it.
     target: &'a str,
-    table: &'a Table,
+    options: &'a Options,
     status: Status,
     new: u64,
     replaced: u64,
@@ -44,10 +48,10 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(target: &'a str, table: &'a Table, status: Status) -> Report<'a> {
+    pub(super) fn new(options: &'a Options, resumed: &Resumed, status: Status) -> Report<'a> {
         Report {
-            target,
-            table,
+            target: &options.target,
+            options,
             status,
             new: 0,
             replaced: 0,
@@ -56,41 +60,47 @@ impl<'a> Report<'a> {
             rejected: 0,
             named: BTreeSet::new(),
             is_first: false,
-            expects_times: table.by == By::EventTime,
-            rereads: table.rewrites,
+            expects_times: resumed.by == By::EventTime,
+            rereads: options.rewrites,
             backlog: Backlog::default(),
             exported: BTreeSet::new(),
             lacking: BTreeSet::new(),
         }
     }
 
-    pub(super) fn begin(&mut self, saved: &Saved) {
-        self.is_first = saved.start.is_empty();
-        if saved.is_emptied {
-            let table = &self.table.name;
+    pub(super) fn begin(&mut self, resumed: &Resumed) {
+        if self.options.by.is_none() && resumed.by == By::EventTime {
+            self.status.tell(
+                "going on with --by event-time, as the last run; --by time would read all records without it",
+            );
+        }
+        if self.options.decimal_comma.is_none() && resumed.has_decimal_comma {
+            self.status.tell("going on with --decimal-comma, as the last run; --decimal-point would read all records without it");
+        }
+        self.is_first = resumed.is_first;
+        if resumed.is_emptied {
+            let table = &self.options.table;
             self.status.tell(format_args!(
                 "all rows of the table {table} were deleted: --from-start loads them again"
             ));
         }
-        if saved.is_outdated || saved.start.is_empty() && !saved.other_options.is_empty() {
+        if let Some((earlier, now)) = &resumed.changed_options {
             self.rereads = true;
             self.status.tell(format_args!(
-                "{}: reading from the first record, since the options have changed from `{}` to `{}`; the rows of earlier runs stay",
+                "{}: reading from the first record, since the options have changed from `{earlier}` to `{now}`; the rows of earlier runs stay",
                 self.target,
-                saved.other_options.last().map_or("", String::as_str),
-                self.table.source.options
             ));
         }
     }
 
     /// The database has another position than the one that this command has saved.
-    pub(super) fn moved(&mut self, saved: &Saved) {
-        if saved.start.is_empty() {
-            *self = Report::new(self.target, self.table, self.status);
+    pub(super) fn moved(&mut self, resumed: &Resumed) {
+        if resumed.is_first {
+            *self = Report::new(self.options, resumed, self.status);
         }
         self.rereads = true;
-        let (path, table) = (self.table.database.display(), &self.table.name);
-        let text = match saved.start.is_empty() {
+        let (path, table) = (self.options.database.display(), &self.options.table);
+        let text = match resumed.is_first {
             true => format!(
                 "{path} was restored or deleted, or its table {table} was dropped: loading from the first record"
             ),
@@ -109,7 +119,7 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn rolled_back(&self) {
-        let table = &self.table.name;
+        let table = &self.options.table;
         self.status.warn_often(
             "kept",
             format_args!("the table {table} keeps their rows, and gets none twice if they are sent again"),
@@ -139,10 +149,14 @@ impl<'a> Report<'a> {
     pub(super) fn loaded(
         &mut self,
         records: &[Received],
-        Loaded { outcomes, left_out, unfilled, exports, doubts }: Loaded,
+        Loaded { outcomes, left_out, unfilled, files, doubts, .. }: Loaded,
     ) {
-        exports.into_iter().for_each(|(file, columns)| self.export(file, columns));
-        let (status, table) = (self.status, &self.table.name);
+        if records.is_empty() {
+            return;
+        }
+        let exports = files.into_iter().filter(|(file, _)| has_table_name(Path::new(file)));
+        exports.for_each(|(file, columns)| self.export(file, columns));
+        let (status, table) = (self.status, &self.options.table);
         if self.backlog.is_notice_due(records.len(), Instant::now())
             && let Some(Received { channel, record }) = records.last()
         {
@@ -162,7 +176,7 @@ impl<'a> Report<'a> {
                 formats::print_loss(&loss, channel.as_str(), status);
                 status.tell_often(
                     "noted loss",
-                    format_args!("{} has an entry for that loss", self.table.rejects()),
+                    format_args!("{} has an entry for that loss", self.options.rejects()),
                 );
             }
             if self.expects_times && matches!(outcome, Outcome::Taken(..)) && own_time(record).is_none() {
@@ -182,16 +196,12 @@ impl<'a> Report<'a> {
                     place()
                 ));
             }
-            if let (Outcome::Taken(id, change), Some(doubt)) = (&outcome, doubts.get(&at))
-                && change.replaces()
+            if let (Outcome::Taken(id, change), Some(doubts)) = (&outcome, doubts.get(&at))
+                && (change.replaces() || *change == Change::Rewritten)
             {
-                status.warn_often(
-                    "comma",
-                    format_args!("{}: row {id}: {doubt}, because of --decimal-comma", place()),
-                );
+                doubts.iter().for_each(|doubt| print_doubt(doubt, &format!("{}: row {id}", place()), status));
             }
             match outcome {
-                Outcome::Empty => {}
                 Outcome::Taken(_, Change::New) => self.new += 1,
                 Outcome::Held(_) | Outcome::Taken(_, Change::Repeat) => self.repeats += 1,
                 Outcome::Taken(id, Change::Deleted) => {
@@ -262,7 +272,14 @@ impl<'a> Report<'a> {
                         format_args!("{}: row {id} stays as it is, since it {clock}", place()),
                     );
                 }
-                Outcome::Rejected { id, why, has_row } => {
+                Outcome::Rejected { id, why, has_row, .. } => {
+                    let remedy = match why.cause {
+                        Cause::Csv => "; send CSV files with --csv",
+                        Cause::Comma => {
+                            ": if that is the decimal sign, end this command and run it again with --decimal-comma, which then holds for the whole channel"
+                        }
+                        _ => "",
+                    };
                     let of = id.map(|id| format!(" with the ID {id}")).unwrap_or_default();
                     let kept = if has_row { ". Its row stays as it was loaded before" } else { "" };
                     let since =
@@ -271,18 +288,19 @@ impl<'a> Report<'a> {
                     if std::mem::take(&mut self.rereads) {
                         status.tell(format_args!(
                             "if records are read a second time, rejects that were repaired are named again, and leave {} when their repair is read",
-                            self.table.rejects()
+                            self.options.rejects()
                         ));
                     }
                     status.warn_often(
                         "rejected",
                         format_args!(
-                            "{}: the record{of} is put into {}, since {since}{why}{kept}",
+                            "{}: the record{of} is put into {}, since {since}{why}{remedy}{kept}",
                             place(),
-                            self.table.rejects()
+                            self.options.rejects()
                         ),
                     );
                 }
+                _ => {}
             }
         }
         if let Some(columns) = unfilled
@@ -333,7 +351,7 @@ impl<'a> Report<'a> {
     }
 
     /// Says how many records were loaded, if there were any or the command `has_succeeded`.
-    pub(super) fn finish(&self, has_succeeded: bool) {
+    pub(super) fn finish(&self, loader: &Loader, has_succeeded: bool) {
         // Counts of lines that were left out come before it.
         status::finish();
         let counts = [
@@ -349,7 +367,7 @@ impl<'a> Report<'a> {
             .filter(|(count, _)| *count > 0)
             .map(|(count, word)| format!("{count} {word}"))
             .collect();
-        let (target, table, path) = (self.target, &self.table.name, self.table.database.display());
+        let (target, table, path) = (self.target, &self.options.table, self.options.database.display());
         let text = format!(
             "{target}: {} for the table {table} of {path}: {}",
             counted(total, "record"),
@@ -358,15 +376,29 @@ impl<'a> Report<'a> {
         match total {
             0 if has_succeeded => self.status.tell(format_args!("{target}: there is nothing new to load")),
             0 => {}
-            _ if self.rejected > 0 => match self.table.count_rejects() {
+            _ if self.rejected > 0 => match loader.count_rejects() {
                 Ok(count) => self.status.warn(format_args!(
                     "{text}. {} has {} now, from all runs; those that a later record has repaired are gone",
-                    self.table.rejects(),
+                    self.options.rejects(),
                     counted(count, "row")
                 )),
                 Err(_) => self.status.warn(text),
             },
             _ => self.status.tell(text),
         }
+    }
+}
+
+fn print_doubt(doubt: &Doubt, row: &str, status: Status) {
+    match doubt {
+        Doubt::Comma { column, text, stored } => status.warn_often(
+            "comma",
+            format_args!("{row}: {column} {text:?} is loaded as {stored}, not as {}, because of --decimal-comma", text.trim().replace(',', "")),
+        ),
+        Doubt::Rounded { column, text, stored } => status.warn_often(
+            "rounded",
+            format_args!("{row}: {column} {text:.60} is rounded to {stored:?}; a column of the type TEXT keeps all digits"),
+        ),
+        other => status.warn(format_args!("{row}: {other:?}")),
     }
 }

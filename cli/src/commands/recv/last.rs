@@ -1,58 +1,48 @@
-//! Finds where the last N records begin, if only some records count: those that match a filter, come after a start or before a
-//! time, or are the newest of several channels.
-//!
-//! A node resolves `--last N` for one channel without a look at the records. Here their times and offsets are received, from the
-//! last ones of each channel, then from further back, until there are N and no other record can be newer. Records that were trimmed
-//! are not missed.
+//! Runs the queries of `--last` and `--current`, where a node cannot count back by itself, and says what they pass over.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
-use std::future::poll_fn;
-use std::task::Poll;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, Epoch, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position, Record,
-    Start, Timestamp,
+    ChannelName, ChannelPositions, ErrorKind, Filter, LogId, Node, Offset, Pattern, Record, Start,
 };
-use netchan_formats::time::{self, When};
+use netchan_pipeline::Error;
+use netchan_pipeline::query::{Current, Query, Value};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::current::{self, ByEvent};
-use super::source::Source;
+use super::current;
+use super::source::selection;
 use crate::args;
-use crate::connect::timeout::{ConnectTimeout, no_answer};
+use crate::connect::timeout::ConnectTimeout;
 use crate::terminal::status::Status;
 
-/// The most records that can be found in this way, per channel with `--each`: each takes 24 bytes of memory.
-const MAX_COUNT: u64 = 1_000_000;
-/// How many records of each channel are looked at first. Then it is [`GROWTH`] times as many, and so on.
-const FIRST_REACH: u64 = 1 << 10;
-const GROWTH: u64 = 8;
-/// Keys whose values are checked for what the filter compares. Each record keeps its batch in memory.
-const MAX_CHECKED: usize = 256;
 /// A node that answers within this time has not kept the command waiting.
 const PROMPT: Duration = Duration::from_millis(250);
 
-/// The current record of each channel and key. Without `--each-key`, no record counts as having a key.
-type ByKey = BTreeMap<(ChannelName, Option<Vec<u8>>), Current>;
-
-#[derive(Clone)]
-struct Current {
-    position: Position,
-    /// With `--each-key`, it is kept only for the first [`MAX_CHECKED`] keys.
-    record: Option<Record>,
-    /// The last record, if that is left out for its older event time.
-    passed: Option<Offset>,
-}
-
-/// Receives a part of what the arguments ask for, to its end.
-struct Search<'a> {
-    node: &'a Node,
-    args: &'a args::Recv,
-    timeout: &'a mut ConnectTimeout,
+/// Runs a query for what the arguments select. `None` if no channel exists.
+async fn search<T>(
+    node: &Node,
+    args: &args::Recv,
+    timeout: &mut ConnectTimeout,
     status: Status,
+    run: impl AsyncFnOnce(&mut Query<'_>) -> Result<T, Error>,
+) -> Result<Option<T>> {
+    let (seen, mut events) = mpsc::unbounded_channel();
+    let mut query =
+        Query::new(node, &selection(args).from(args.start.lower_bound().unwrap_or(Start::Earliest)))
+            .answer_within(args.wait.filter(|wait| !wait.is_zero()).unwrap_or(Duration::MAX))
+            .on_event(move |event| drop(seen.send(event)));
+    match timeout.limit_waits_of(run(&mut query), &mut events, status).await? {
+        Err(Error::Channel(error)) if error.kind() == ErrorKind::NoChannel => Ok(None),
+        Err(Error::Channel(error)) => bail!(error),
+        Err(Error::TooMany(most)) if args.current => bail!("--each-key takes at most {most} keys"),
+        Err(Error::TooMany(most)) => bail!(
+            "--last can be at most {most} for several channels, and with --from, --since, --until or --filter: use --since alone"
+        ),
+        found => Ok(Some(found?)),
+    }
 }
 
 /// Where the records begin and end that `--last` asks for, in each channel; `None` if the node finds that by itself, or no channel exists.
@@ -70,17 +60,10 @@ pub(super) async fn find(
     if count == 0 || !(is_ranked || (Pattern::is_meant(&args.target) && !args.each)) {
         return Ok(None);
     }
-    if count > MAX_COUNT {
-        bail!(
-            "--last can be at most {MAX_COUNT} for several channels, and with --from, --since, --until or --filter: use --since \
-             alone"
-        );
-    }
-    let mut search = Search { node, args, timeout, status };
-    match search.run(count, is_ranked).await {
-        Err(error) if is_absent(&error) => Ok(None),
-        found => found.map(|newest| Some((newest.first_positions(), newest.ends))),
-    }
+    let found = search(node, args, timeout, status, async |query| {
+        if args.each { query.last_of_each(count).await } else { query.last(count).await }
+    });
+    Ok(found.await?.map(|span| (span.first, span.ends)))
 }
 
 /// Like [`find`], for a command that follows another node. If it has to wait for that, it begins no later than with what was sent meanwhile.
@@ -94,19 +77,15 @@ pub(super) async fn find_after_wait(
     status: Status,
 ) -> Result<Option<ChannelPositions>> {
     let (began, Some(count)) = (Instant::now(), args.start.last) else { return Ok(None) };
-    let mut search = Search { node, args, timeout, status };
-    let waited = async {
-        search.resolve(Start::Latest).await?;
+    let waited = search(node, args, timeout, status, async |query| {
+        query.resolve(Start::Latest).await?;
         if began.elapsed() < PROMPT && args.began.is_none() {
             return Ok(None);
         }
-        let since = search.resolve(args.began.map_or(Start::Ago(began.elapsed()), Start::Time)).await?;
-        Ok(Some((since, search.resolve(Start::Last(count)).await?)))
-    };
-    let waited = match waited.await {
-        Err(error) if is_absent(&error) => return Ok(None),
-        waited => waited?,
-    };
+        let since = query.resolve(args.began.map_or(Start::Ago(began.elapsed()), Start::Time)).await?;
+        Ok(Some((since, query.resolve(Start::Last(count)).await?)))
+    });
+    let Some(waited) = waited.await? else { return Ok(None) };
     let found = find(node, args, timeout, status).await?.map(|(first, _)| first);
     let Some((since, last)) = waited else { return Ok(found) };
     let mut first = found.unwrap_or(last);
@@ -128,19 +107,19 @@ pub(super) async fn find_current(
     timeout: &mut ConnectTimeout,
     status: Status,
 ) -> Result<Option<(ChannelPositions, Bound)>> {
-    // A record that does not match still replaces the one before it.
-    let all = args::Recv { filter: None, ..args.clone() };
-    let (newest, ends) = match (Search { node, args: &all, timeout, status }).newest_by_key().await {
-        Err(error) if is_absent(&error) => return Ok(None),
-        found => found?,
-    };
+    let by = args.by.unwrap_or_default().into();
+    let found = search(node, args, timeout, status, async |query| {
+        if args.each_key { query.current_of_keys(by).await } else { query.current(by).await }
+    });
+    let Some(found) = found.await? else { return Ok(None) };
     if args.each_key {
-        mention_keyless(&newest, &ends, &args.target, status);
+        mention_keyless(&found, &args.target, status);
     }
+    let Current { values: newest, ends, .. } = found;
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();
-    for ((channel, key), Current { position, record, passed }) in newest {
+    for ((channel, key), Value { position, record, passed, .. }) in newest {
         if let Some(offset) = passed.filter(|_| args.filter.is_some() || !status.is_quiet()) {
             status.warn_often("passed", format_args!(
                 "{channel}: the later record at offset {offset} is not the current value, since its event is older: it was sent late, or its clock was set back"
@@ -171,15 +150,14 @@ pub(super) async fn find_current(
 
 /// Warns if no record has a key, or if one without is left out that may be newer than a key's. A pattern may also match channels of one
 /// sensor each, which need none.
-fn mention_keyless(newest: &ByKey, ends: &ChannelPositions, target: &str, status: Status) {
+fn mention_keyless(Current { values: newest, ends, .. }: &Current, target: &str, status: Status) {
     if !newest.is_empty() && newest.keys().all(|(_, key)| key.is_none()) {
         let text = format!(
             "{target}: no record has a key, so that --each-key gives only the newest record of a channel. If several sensors share one, send with --key-field"
         );
         return if Pattern::is_meant(target) { status.tell(text) } else { status.warn(text) };
     }
-    for ((channel, _), Current { position: keyless, .. }) in
-        newest.iter().filter(|((_, key), _)| key.is_none())
+    for ((channel, _), Value { position: keyless, .. }) in newest.iter().filter(|((_, key), _)| key.is_none())
     {
         let mut others =
             newest.range((channel.clone(), None)..).take_while(|((other, _), _)| other == channel);
@@ -246,221 +224,4 @@ impl Bound {
 pub(super) fn is_absent(error: &anyhow::Error) -> bool {
     let error = error.downcast_ref::<netchan::Error>();
     error.is_some_and(|error| error.kind() == ErrorKind::NoChannel)
-}
-
-impl Search<'_> {
-    async fn run(&mut self, count: u64, is_ranked: bool) -> Result<Newest> {
-        if !is_ranked {
-            // The last N of all channels are among the last N of each.
-            return Ok(self.newest(count, count, None).await?.0);
-        }
-        let first = self.resolve(self.args.start.lower_bound().unwrap_or(Start::Earliest)).await?;
-        let end = self.resolve(Start::Latest).await?;
-        let limit = match self.args.until {
-            Some(until) => self.resolve(Start::Time(until.at(time::now()))).await?,
-            None => end.clone(),
-        };
-        let between = |from: &ChannelPositions, to: &ChannelPositions, channel: &ChannelName| {
-            let offset = |positions: &ChannelPositions| positions.get(channel).map_or(0, |at| at.offset.0);
-            offset(to).saturating_sub(offset(from))
-        };
-        // Records after --until are passed over.
-        let late = end.iter().map(|(channel, _)| between(&limit, &end, channel)).max().unwrap_or(0);
-        let mut reach = count.max(FIRST_REACH);
-        loop {
-            let (newest, starts) = self.newest(count, late.saturating_add(reach), Some(&first)).await?;
-            let is_whole = |channel: &ChannelName| {
-                let start = starts.get(channel).map_or(u64::MAX, |at| at.offset.0);
-                start <= first.get(channel).map_or(0, |at| at.offset.0)
-                    || reach / GROWTH >= between(&first, &end, channel)
-            };
-            if end.iter().all(|(channel, _)| is_whole(channel) || newest.has_all_of(channel)) {
-                return Ok(newest);
-            }
-            reach = reach.saturating_mul(GROWTH);
-        }
-    }
-
-    /// The newest record of each key in each channel, and where these end.
-    async fn newest_by_key(&mut self) -> Result<(ByKey, ChannelPositions)> {
-        let (mut source, mut newest) = (self.open(Start::Earliest, None).await?, ByKey::new());
-        let mut by_event = BTreeMap::new();
-        while let Some(record) = self.next(&mut source).await? {
-            if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
-                let key =
-                    (channel.clone(), record.key().filter(|_| self.args.each_key).map(|key| key.to_vec()));
-                let is_kept = newest.len() <= MAX_CHECKED || !self.args.each_key;
-                let mut current = Current { position, record: is_kept.then(|| record.clone()), passed: None };
-                if self.args.by == Some(args::By::EventTime)
-                    && let Some(earlier) =
-                        by_event.entry(key.clone()).or_insert_with(ByEvent::new).earlier(&record, &current)
-                {
-                    current = Current { passed: Some(position.offset), ..earlier };
-                }
-                newest.insert(key, current);
-            }
-            ensure!(newest.len() as u64 <= MAX_COUNT, "--each-key takes at most {MAX_COUNT} keys");
-        }
-        Ok((newest, source.positions()))
-    }
-
-    /// Where `start` is in each channel.
-    async fn resolve(&mut self, start: Start) -> Result<ChannelPositions> {
-        // No record is before that time, so that none is received.
-        let mut source = self.open(start, Some(When::At(Timestamp::MIN))).await?;
-        while self.next(&mut source).await?.is_some() {}
-        Ok(source.positions())
-    }
-
-    /// The newest of the last `reach` records of each channel, from `first` on, and where these begin.
-    async fn newest(
-        &mut self,
-        count: u64,
-        reach: u64,
-        first: Option<&ChannelPositions>,
-    ) -> Result<(Newest, ChannelPositions)> {
-        let mut source = self.open(Start::Last(reach), self.args.until).await?;
-        let starts = source.positions();
-        let mut newest = Newest::new(count, self.args.each);
-        while let Some(record) = self.next(&mut source).await? {
-            if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset))
-                && first
-                    .and_then(|first| first.get(channel))
-                    .is_none_or(|first| first.offset <= record.offset)
-            {
-                newest.push(channel, record.timestamp, position);
-            }
-        }
-        newest.ends = source.positions();
-        Ok((newest, starts))
-    }
-
-    async fn open(&self, start: Start, until: Option<When>) -> Result<Source> {
-        let args = args::Recv {
-            until,
-            no_follow: true,
-            wait: Some(Duration::ZERO),
-            merge: None,
-            cursor: None,
-            ..self.args.clone()
-        };
-        tokio::select! {
-            source = Source::open(self.node, &args, start, None) => Ok(source?),
-            error = no_answer(&args.target, self.args.wait) => Err(error),
-        }
-    }
-
-    /// The next record; `None` at the end.
-    async fn next(&mut self, source: &mut Source) -> Result<Option<Record>> {
-        loop {
-            let next = poll_fn(|cx| {
-                if let Poll::Ready(received) = source.poll_recv(cx) {
-                    return Poll::Ready(Ok(received));
-                }
-                source.poll_event(cx).map(Err)
-            });
-            let next = tokio::select! {
-                biased;
-                next = next => next,
-                error = self.timeout.expired(self.status) => return Err(error),
-            };
-            match next {
-                Ok(Ok(record)) => return Ok(record),
-                Ok(Err(error)) => match error.kind() {
-                    // Reported when the records are received.
-                    ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
-                    ErrorKind::NoChannel => return Err(error.into()),
-                    _ if source.continues_after_errors() => {}
-                    _ => return Err(error.into()),
-                },
-                Err(event) => {
-                    if let Some(event) = event {
-                        self.timeout.see(&event, Instant::now());
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// The time of each record, its channel's number, its offset and epoch. The oldest is on top.
-type Ranking = BinaryHeap<Reverse<(Timestamp, usize, Offset, Epoch)>>;
-
-/// The newest records of several channels.
-struct Newest {
-    count: usize,
-    is_per_channel: bool,
-    /// One for all channels, or one per channel. Each has at most `count` records.
-    rankings: Vec<Ranking>,
-    channels: Vec<Seen>,
-    numbers: BTreeMap<ChannelName, usize>,
-    /// Where receiving ended.
-    ends: ChannelPositions,
-}
-
-/// What was received of one channel.
-struct Seen {
-    log: LogId,
-    records: usize,
-    oldest: Timestamp,
-}
-
-impl Newest {
-    fn new(count: u64, is_per_channel: bool) -> Newest {
-        Newest {
-            count: usize::try_from(count).unwrap_or(usize::MAX),
-            is_per_channel,
-            rankings: Vec::new(),
-            channels: Vec::new(),
-            numbers: BTreeMap::new(),
-            ends: ChannelPositions::default(),
-        }
-    }
-
-    fn push(&mut self, channel: &ChannelName, time: Timestamp, Position { log, epoch, offset }: Position) {
-        let number = match self.numbers.get(channel) {
-            Some(number) => *number,
-            None => {
-                if self.is_per_channel || self.rankings.is_empty() {
-                    self.rankings.push(Ranking::new());
-                }
-                self.channels.push(Seen { log, records: 0, oldest: time });
-                self.numbers.insert(channel.clone(), self.channels.len() - 1);
-                self.channels.len() - 1
-            }
-        };
-        self.channels[number].records += 1;
-        let ranking = &mut self.rankings[if self.is_per_channel { number } else { 0 }];
-        ranking.push(Reverse((time, number, offset, epoch)));
-        if ranking.len() > self.count {
-            ranking.pop();
-        }
-    }
-
-    /// Whether no earlier record of the channel is among the newest.
-    fn has_all_of(&self, channel: &ChannelName) -> bool {
-        let Some(seen) = self.numbers.get(channel).map(|number| &self.channels[*number]) else {
-            return false;
-        };
-        let shared =
-            self.rankings.first().filter(|ranking| !self.is_per_channel && ranking.len() == self.count);
-        let oldest = shared.and_then(Ranking::peek);
-        seen.records >= self.count || oldest.is_some_and(|Reverse((time, ..))| seen.oldest <= *time)
-    }
-
-    /// The first of these records in each channel; of a channel without any, the end.
-    fn first_positions(&self) -> ChannelPositions {
-        let mut firsts = vec![None; self.channels.len()];
-        for Reverse((_, number, offset, epoch)) in self.rankings.iter().flatten() {
-            let first = firsts[*number].get_or_insert((*offset, *epoch));
-            *first = (*first).min((*offset, *epoch));
-        }
-        let mut positions = self.ends.clone();
-        for (channel, number) in &self.numbers {
-            if let Some((offset, epoch)) = firsts[*number] {
-                positions.set(channel.clone(), Position { log: self.channels[*number].log, epoch, offset });
-            }
-        }
-        positions
-    }
 }

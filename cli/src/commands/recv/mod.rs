@@ -1,7 +1,7 @@
 //! `netchan recv`: writes the records of one channel, or of all that match a pattern, to stdout, files or commands.
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
-//! cursor. [`source`] is where records come from, [`writer`] where they go, and [`receiving`] the loop in between. [`last`] finds where
+//! cursor. [`source`] is where records come from, [`output`] where they go, and [`receiving`] the loop in between. [`last`] finds where
 //! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
 //! the latter with [`misspelt`] and [`current`]. [`losses`] finds those that a sender has missed.
 //! [`handover`] gives the data directory back to `serve`.
@@ -14,9 +14,9 @@ mod latest;
 mod losses;
 mod misspelt;
 mod notices;
+mod output;
 mod receiving;
 mod source;
-mod writer;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -30,6 +30,7 @@ use netchan::{
     parse_pattern,
 };
 use netchan_formats::time;
+use netchan_pipeline::{Source, export};
 use netchan_proto::filter::terms::Operand;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -37,15 +38,11 @@ use tokio::time::timeout;
 use self::handover::Handover;
 use self::last::Bound;
 use self::receiving::{Ended, Receiving};
-use self::source::Source;
-use self::writer::Writer;
 use crate::args::{self, From};
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
-use crate::output::closed::{is_output_closed, reader_gone};
-use crate::output::position::{PositionFile, Scope};
-use crate::output::stream::stdout;
+use crate::output::closed::{is_output_closed, reader_gone, stdout};
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::closed_stream::was_closed;
@@ -71,7 +68,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             return Ok(Exit::Usage);
         }
     };
-    args.began = args.position.as_deref().and_then(|path| PositionFile::began(path, is_here));
+    args.began = args.position.as_deref().and_then(|path| export::first_run_began(path, is_here));
     if let Some((start, began)) = moving_start(&args).zip(args.began) {
         args.start.since = Some(time::When::At(began.min(start)));
     }
@@ -184,9 +181,7 @@ fn all_partitions(args: args::Recv) -> args::Recv {
 fn has_position_in_partitions(args: &args::Recv) -> bool {
     let Some(path) = args.position.as_deref() else { return false };
     let Ok(target) = args.target.parse::<Target>() else { return false };
-    let scope = Scope::Pattern(format!("{}@*", target.name));
-    let saved = PositionFile::new(path, scope).load();
-    saved.is_ok_and(|saved| saved.is_some_and(|saved| !saved.positions.is_empty()))
+    export::has_positions_in_partitions(path, &target.name)
 }
 
 fn is_partitioned(error: &anyhow::Error) -> bool {
@@ -195,7 +190,7 @@ fn is_partitioned(error: &anyhow::Error) -> bool {
 }
 
 async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
-    let (scope, is_remote) = source::check(args)?;
+    let is_remote = source::check(args)?;
     if args.output.is_none() && args.exec.is_none() && was_closed(io::stdout()) {
         bail!(
             "stdout is closed, so that records would be lost: redirect it to a file or a pipe, or use --output"
@@ -204,7 +199,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let stdout = stdout()?;
     let mut stop = Stop::listen()?;
     let hangup = Hangup::listen(args.output.is_some())?;
-    let mut writer = Writer::open(args, scope, &stdout, status)?;
+    let exec = output::exec(args, &stdout, status)?;
+    let mut exporter = output::exporter(args, &stdout, status)?;
     let watched = args.output.is_none().then(|| stdout.try_clone()).transpose()?;
     let mut reader_gone = pin!(reader_gone(watched)?);
 
@@ -212,7 +208,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let began =
         moving_start(args).or_else(|| follows_last(args).then(|| args.began.unwrap_or_else(time::now)));
     if let Some(start) = began.filter(|_| is_remote || args.via.is_some()) {
-        writer.save_began(start)?;
+        exporter.save_began(start)?;
     }
     let mut node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
@@ -223,7 +219,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let depends =
         begins_at_end || explains_start || has_exact_start || searches || args.wanted_from.is_some();
     let created = if depends { cursor_created(&node, args).await } else { None };
-    let continues = depends && (writer.saved_positions().is_some() || created.is_some());
+    let continues = depends && (exporter.saved_positions().is_some() || created.is_some());
     let (is_first_run, ignores_start) = (begins_at_end && !continues, explains_start && continues);
     if has_exact_start && continues {
         status
@@ -251,7 +247,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         args::Start { last: Some(_), .. } if !args.current => Some("--last"),
         _ => None,
     };
-    if let Some((why, option)) = writer.passed_over().zip(overridden) {
+    if let Some((why, option)) = exporter.passed_over().zip(overridden) {
         status.tell(format_args!(
             "{}: {option} has no effect, since a position is saved, and {why}; to get the earlier records, {}",
             args.target,
@@ -263,18 +259,18 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         Some(since) => notices::mention_deleted(&node, args, since, status).await,
         None => false,
     };
-    notices::mention_gone(&node, args, writer.saved_positions(), status).await;
+    notices::mention_gone(&node, args, exporter.saved_positions(), status).await;
     let mut timeout = connect_timeout(args, is_remote, &node)?;
-    let open = open(&node, args, writer.saved_positions(), &mut timeout, status);
+    let open = open(&node, args, exporter.saved_positions(), &mut timeout, status);
     let source = tokio::select! {
         source = open => source,
         exit = stop.wait() => return Ok(exit),
         () = &mut reader_gone => return Ok(Exit::Done),
     };
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
-        if Pattern::is_meant(&args.target) && writer.saved_positions().is_none() {
-            writer.save(ChannelPositions::default)?;
-            writer.close()?;
+        if Pattern::is_meant(&args.target) && exporter.saved_positions().is_none() {
+            exporter.save(ChannelPositions::default)?;
+            exporter.close()?;
         }
         source::keep_start(&node, args, status).await;
     }
@@ -284,7 +280,8 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let values = bound.as_ref().map(last::Bound::values).unwrap_or_default();
     let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, values, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
-    let mut receiving = Receiving::new(source, writer, timeout, args, (stop, hangup), progress, status);
+    let mut receiving =
+        Receiving::new(source, (exporter, exec), timeout, args, (stop, hangup), progress, status);
     if let Some(bound) = bound {
         receiving.end_at(bound);
     }
@@ -456,9 +453,9 @@ async fn open(
         }
         _ => None,
     };
-    let wider = losses::with_marked(args);
+    let wider = source::selection(&losses::with_marked(args)).from(start);
     tokio::select! {
-        source = Source::open(node, &wider, start, start_at) => Ok((source?, bound)),
+        source = Source::open(node, &wider, start_at) => Ok((source?, bound)),
         error = no_answer(&args.target, args.wait) => Err(error),
         error = timeout.expired(status) => Err(error),
     }
@@ -582,5 +579,5 @@ async fn progress(
     if !status.is_watched() || shows_records {
         return Progress::none();
     }
-    source.progress(node, args).await
+    source::progress(source, node, args).await
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use netchan::{ChannelPositions, Filter, LogInfo, Node, Offset, Pattern, Timestamp};
+use netchan::{ChannelPositions, Filter, LogId, LogInfo, Node, Offset, Pattern, Timestamp};
 use netchan_formats::headers::AFTER_LOSS;
 use netchan_formats::time;
 use netchan_proto::batch::known_headers::EVENT_TIME;
@@ -16,7 +16,6 @@ use rustix::fs::{Access, access};
 use tokio::time::timeout;
 
 use crate::args::{self, From};
-use crate::output::position::BEFORE_FIRST;
 use crate::terminal::status::Status;
 
 /// How long to wait for the node. Receiving says why it does not answer.
@@ -267,7 +266,7 @@ pub(super) async fn mention_gone(
     let Some(saved) = saved.filter(|_| Pattern::is_meant(&args.target) && args.via.is_none()) else { return };
     let Ok(Ok(channels)) = timeout(ANSWER_TIME, node.channels(&args.target)).await else { return };
     let names: BTreeSet<_> = channels.iter().map(|info| &info.name).collect();
-    for (channel, _) in saved.iter().filter(|(name, at)| **at != BEFORE_FIRST && !names.contains(name)) {
+    for (channel, _) in saved.iter().filter(|(name, at)| at.log != LogId::NONE && !names.contains(name)) {
         status.warn_often("deleted", format_args!(
             "{channel} was deleted since the last run, or this token may not read it. If it was deleted, any unread records are gone"
         ));

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use netchan_pipeline::export::is_cut_off;
 
 use crate::args;
-use crate::output::file::is_cut_off;
 use crate::terminal::status::{Plain, Status};
 use crate::terminal::units::counted;
 

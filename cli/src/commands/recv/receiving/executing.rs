@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use netchan::{ChannelName, ChannelPositions, ErrorKind, Pattern, Record, parse_names};
+use netchan_pipeline::Source;
 use tokio::time::sleep;
 
 use super::{Cursor, Receiving};
-use crate::commands::recv::source::Source;
 use crate::exit::Exit;
 use crate::output::batch::{Batch, Entry};
 use crate::output::exec::Outcome;
@@ -24,7 +24,7 @@ impl Receiving {
         let entry =
             Entry { channel, after: self.source.position_after(record.offset), record: record.clone() };
         self.batch.push(entry, || self.source.label());
-        let is_full = self.writer.exec().is_some_and(|exec| exec.is_full(&self.batch))
+        let is_full = self.exec.as_ref().is_some_and(|exec| exec.is_full(&self.batch))
             || self.left == Some(self.batch.len());
         if is_full && self.execute().await? {
             self.end_batch()?;
@@ -35,7 +35,7 @@ impl Receiving {
     /// Runs the command for the batch, if there is one. Returns false if the program is to end before it.
     pub(super) async fn execute(&mut self) -> Result<bool> {
         let mut failures = 0;
-        while let Some(exec) = self.writer.exec().filter(|_| !self.batch.is_empty()) {
+        while let Some(exec) = self.exec.as_mut().filter(|_| !self.batch.is_empty()) {
             match exec.process(&self.batch, failures, &mut self.stop, self.status).await? {
                 Outcome::Done if failures > 0 => self.status.warn_often(
                     "has succeeded",
@@ -101,7 +101,7 @@ impl Receiving {
 
     /// Advice after a failure that ends the program.
     fn how_to_continue(&mut self) -> String {
-        let is_batched = self.writer.exec().is_some_and(|exec| exec.is_batched());
+        let is_batched = self.exec.as_ref().is_some_and(|exec| exec.is_batched());
         let with =
             if self.batch.len() == 1 { "; to continue with this record" } else { "; to continue with these" };
         match self.source.offset_to_continue(self.first_unfinished()) {

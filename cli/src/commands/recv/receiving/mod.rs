@@ -1,5 +1,6 @@
-//! The loop of `recv`: takes records from a [`Source`] to a [`Writer`] until an end that the arguments name.
+//! The loop of `recv`: takes records from a [`Source`] to an [`Exporter`] until an end that the arguments name.
 
+mod commit_schedule;
 mod executing;
 
 use std::future::{Future, poll_fn};
@@ -12,19 +13,21 @@ use anyhow::{Result, bail};
 use netchan::{
     ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position, Record, Start,
 };
+use netchan_pipeline::Error::OutputClosed;
+use netchan_pipeline::Source;
+use netchan_pipeline::export::Exporter;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::commit_schedule::CommitSchedule;
 use super::handover::Handover;
 use super::last::Bound;
 use super::losses::{self, Wanted};
-use super::source::Source;
-use super::writer::Writer;
+use super::source::selection;
 use crate::args;
 use crate::connect::timeout::{ConnectTimeout, REPORT_INTERVAL};
 use crate::exit::Exit;
 use crate::output::batch::Batch;
-use crate::output::closed::OutputClosed;
-use crate::output::commit_schedule::CommitSchedule;
+use crate::output::exec::Exec;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::events;
 use crate::terminal::progress::Progress;
@@ -79,7 +82,9 @@ pub(super) enum Ended {
 /// Records being received.
 pub(super) struct Receiving {
     source: Source,
-    writer: Writer,
+    exporter: Exporter,
+    /// The command that takes the records, if one does.
+    exec: Option<Exec>,
     cursor: Option<Cursor>,
     /// The offset of the last record, if that is not done yet: the next run starts with it.
     unfinished: Option<Offset>,
@@ -119,7 +124,7 @@ pub(super) struct Receiving {
 impl Receiving {
     pub(super) fn new(
         source: Source,
-        writer: Writer,
+        (exporter, exec): (Exporter, Option<Exec>),
         timeout: ConnectTimeout,
         args: &args::Recv,
         (stop, hangup): (Stop, Hangup),
@@ -132,7 +137,9 @@ impl Receiving {
             timeout: args.wait.map(|wait| wait.max(SLOW_COMMIT)).or(args.no_follow.then_some(COMMIT_TIMEOUT)),
         });
         Receiving {
-            first: if args.start.last.is_some() && writer.saved_positions().is_none() && args.cursor.is_none()
+            first: if args.start.last.is_some()
+                && exporter.saved_positions().is_none()
+                && args.cursor.is_none()
             {
                 ChannelPositions::default()
             } else {
@@ -142,7 +149,8 @@ impl Receiving {
             filter_advice: super::notices::filter_advice(args),
             bound: None,
             source,
-            writer,
+            exporter,
+            exec,
             cursor,
             unfinished: None,
             batch: Batch::default(),
@@ -198,7 +206,7 @@ impl Receiving {
 
     /// Returns whether the node has never answered, so that nothing is known of where receiving began.
     fn is_unreached(&self) -> bool {
-        !self.is_reached && self.writer.saved_positions().is_none() && self.source.positions().is_empty()
+        !self.is_reached && self.exporter.saved_positions().is_none() && self.source.positions().is_empty()
     }
 
     /// Returns whether no record was received.
@@ -245,9 +253,7 @@ impl Receiving {
             }
             match next {
                 Next::Record(Ok(Some(record))) if self.is_after_end(&record) => {}
-                Next::Record(Ok(Some(record))) if self.writer.exec().is_some() => {
-                    self.add_to_batch(&record).await?
-                }
+                Next::Record(Ok(Some(record))) if self.exec.is_some() => self.add_to_batch(&record).await?,
                 Next::Record(Ok(Some(record))) => self.take(&record)?,
                 Next::Record(Ok(None)) if std::mem::take(&mut self.is_moved) => {
                     self.write()?;
@@ -262,7 +268,7 @@ impl Receiving {
                 }
                 Next::Stopped => break,
                 Next::Record(Err(error)) => self.report(error)?,
-                Next::SaveIsDue => self.writer.save_now()?,
+                Next::SaveIsDue => self.exporter.save_now()?,
                 Next::BatchIsDue => self.end_batch()?,
                 // The position is written before the next wait.
                 Next::MayHaveMoved => {}
@@ -306,7 +312,9 @@ impl Receiving {
     /// The receiver cannot be opened.
     pub(super) async fn reopen_source(&mut self, node: &Node, args: &args::Recv) -> Result<()> {
         let positions = self.cursor.is_none().then(|| self.source.positions());
-        self.source = Source::open(node, &losses::with_marked(args), Start::Earliest, positions).await?;
+        self.source =
+            Source::open(node, &selection(&losses::with_marked(args)).from(Start::Earliest), positions)
+                .await?;
         Ok(())
     }
 
@@ -353,7 +361,7 @@ impl Receiving {
             }
         });
         let commit_is_due = ready_at(self.cursor.as_ref().map(|cursor| cursor.schedule.due()));
-        let save_is_due = ready_at(self.writer.save_due());
+        let save_is_due = ready_at(self.exporter.save_due());
         tokio::select! {
             biased;
             exit = self.stop.wait() => {
@@ -372,17 +380,17 @@ impl Receiving {
 
     /// Saves the position of the first record, which may take long. After a kill, --last and --since would mean another start.
     fn save_start(&mut self, first: Offset) -> Result<()> {
-        if self.writer.saved_positions().is_none() && self.keeps_place {
+        if self.exporter.saved_positions().is_none() && self.keeps_place {
             self.unfinished = Some(first);
             self.write()?;
-            self.writer.save_now()?;
+            self.exporter.save_now()?;
             self.unfinished = None;
         }
         Ok(())
     }
 
     fn take(&mut self, record: &Record) -> Result<()> {
-        if !self.writer.has_room_for(record) {
+        if !self.exporter.has_room_for(record) {
             self.unfinished = Some(record.offset);
             self.write()?;
             if self.hangup.came() {
@@ -394,7 +402,7 @@ impl Receiving {
             }
             self.unfinished = None;
         }
-        self.writer.push(&self.source, record)?;
+        self.exporter.push(&self.source, record)?;
         self.count(1);
         Ok(())
     }
@@ -409,7 +417,7 @@ impl Receiving {
     /// Reports a gap or a roll-back, after the records before it. Another error ends the channel, or all.
     fn report(&mut self, error: Error) -> Result<()> {
         let source = &self.source;
-        self.writer.write(|| source.positions())?;
+        self.exporter.write(|| source.positions())?;
         match events::print_missing(error, &self.target, self.status) {
             Ok(exit) => {
                 if let (Exit::Truncated, Some(output)) = (exit, &self.output) {
@@ -449,8 +457,8 @@ impl Receiving {
             }
             positions
         };
-        self.writer.write(positions)?;
-        self.writer.save(positions)?;
+        self.exporter.write(positions)?;
+        self.exporter.save(positions)?;
         if let Some(cursor) = &mut self.cursor {
             cursor.schedule.set_written(positions());
         }
@@ -460,7 +468,7 @@ impl Receiving {
 
     /// Continues in new output files, where others were renamed.
     fn reopen(&mut self) -> Result<()> {
-        self.writer.reopen()?;
+        self.exporter.reopen()?;
         self.write()
     }
 
@@ -468,7 +476,7 @@ impl Receiving {
     async fn commit(&mut self) -> Result<()> {
         let Some(cursor) = &mut self.cursor else { return Ok(()) };
         let Some(positions) = cursor.schedule.begin() else { return Ok(()) };
-        self.writer.sync()?;
+        self.exporter.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
         // Events cannot be taken during a commit, which lasts as long as the node is down.
         let (status, target, mut was_reported) = (self.status, self.target.clone(), false);
@@ -520,10 +528,10 @@ impl Receiving {
     /// # Errors
     /// It could not be saved: the next run receives these records again.
     pub(super) async fn finish(&mut self) -> Result<()> {
-        self.writer.close()?;
+        self.exporter.close()?;
         let Some(Cursor { schedule, timeout: limit, .. }) = &self.cursor else { return Ok(()) };
         let Some(positions) = schedule.uncommitted() else { return Ok(()) };
-        self.writer.sync()?;
+        self.exporter.sync()?;
         let limit = limit.unwrap_or(COMMIT_TIMEOUT).max(COMMIT_TIMEOUT);
         let report = async {
             sleep(SLOW_LAST_COMMIT).await;

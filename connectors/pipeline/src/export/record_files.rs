@@ -1,4 +1,4 @@
-//! `recv --output DIR --files`: a file for each record, named by its offset.
+//! A file for each record, named by its offset.
 //!
 //! A file appears whole or not at all, also after a power failure: records are written under temporary names, synced together, and
 //! then renamed. A record that comes again, because a SIGKILL came before its position was saved, is written to the same name with
@@ -8,14 +8,14 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
 use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
-use crate::output::file::{Syncs, sync_directory, sync_file_system};
-use crate::output::stream::MAX_WRITE;
+use crate::error::{Context, Error, Result};
+use crate::export::file::{Syncs, sync_directory, sync_file_system};
+use crate::export::stream::MAX_WRITE;
 
-/// Records and bytes of output that wait for a sync at most, and so come again after a crash. `Writer` syncs at least every 200 ms.
+/// Records and bytes of output that wait for a sync at most, and so come again after a crash. `Exporter` syncs at least every 200 ms.
 const MAX_UNSYNCED: usize = 1024;
 const MAX_UNSYNCED_BYTES: usize = 16 << 20;
 /// So many files are synced one by one. For more it takes less time to sync the file system.
@@ -87,10 +87,12 @@ impl RecordFiles {
         let cannot = || format!("{} cannot be written", path.display());
         match has_content(&path, &self.scratch).with_context(cannot)? {
             Some(true) => {}
-            Some(false) => bail!(
-                "{} exists already and has another content: use a directory for each channel",
-                path.display()
-            ),
+            Some(false) => {
+                return Err(Error::Unusable(format!(
+                    "{} exists already and has another content: use a directory for each channel",
+                    path.display()
+                )));
+            }
             None => {
                 // One that a SIGKILL left is replaced.
                 let part = part(&self.dir, &name);
@@ -170,7 +172,7 @@ mod tests {
     use netchan_proto::{NewRecord, Offset};
 
     use super::*;
-    use crate::output::position::BEFORE_FIRST;
+    use crate::source::BEFORE_FIRST;
 
     fn open(dir: &Path) -> RecordFiles {
         RecordFiles::open(dir, Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off)).unwrap()

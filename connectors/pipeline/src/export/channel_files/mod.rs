@@ -1,6 +1,6 @@
-//! `recv --output DIR/`: a file for each channel, appended to.
+//! A file for each channel, appended to.
 //!
-//! The order of writes is that of [`position`](crate::output::position): the length of a file is saved before the first record goes
+//! The order of writes is that of [`position`](crate::export::position): the length of a file is saved before the first record goes
 //! into it, and only written records are saved as received.
 
 mod confined_dir;
@@ -9,18 +9,16 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
 use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
 use self::confined_dir::ConfinedDir;
-use crate::output::file::{
-    Syncs, append, has_earlier_content, is_cut_off, is_deleted, lock_output, sync_file_system,
-};
-use crate::output::length::{Length, length_of, truncate_to};
-use crate::output::position::{FileEnd, Saved};
-use crate::output::stream::MAX_WRITE;
-use crate::terminal::status::Status;
+use crate::error::{Context, Result};
+use crate::export::event::{Event, Events};
+use crate::export::file::{Syncs, append, is_cut_off, is_deleted, lock_output, sync_file_system};
+use crate::export::length::{Length, length_of, truncate_to};
+use crate::export::position::{FileEnd, Saved};
+use crate::export::stream::MAX_WRITE;
 
 /// Files that are open at once.
 const MAX_OPEN: usize = 64;
@@ -44,7 +42,7 @@ pub(crate) struct ChannelFiles {
     /// Lengths are saved with a position, so that they need checksums, and open files are locked.
     is_saved: bool,
     /// Warns of the first file that has content already.
-    expects_empty: Option<Status>,
+    expects_empty: Option<Events>,
 }
 
 /// A channel's file, which may be closed, and its buffer.
@@ -89,13 +87,13 @@ impl ChannelFiles {
     ///
     /// # Errors
     /// A file is shorter than its saved length, or another run writes it.
-    pub(crate) fn continue_at(&mut self, saved: &Saved, status: Status) -> Result<()> {
+    pub(crate) fn continue_at(&mut self, saved: &Saved, events: &Events) -> Result<()> {
         self.is_saved = true;
         for (channel, end) in &saved.files {
             self.open_file(channel)?;
             let Some(state) = self.files.get_mut(channel) else { continue };
             let Some((file, path)) = &state.file else { continue };
-            let length = truncate_to(file, path, end.length, saved.is_closed, status)?;
+            let length = truncate_to(file, path, end.length, saved.is_closed, events)?;
             if length <= end.length.bytes {
                 state.written_unterminated = end.unterminated && length > 0;
             }
@@ -105,8 +103,8 @@ impl ChannelFiles {
     }
 
     /// Has it warn of the first file that has content already.
-    pub(crate) fn expect_empty(&mut self, status: Status) {
-        self.expects_empty = Some(status);
+    pub(crate) fn expect_empty(&mut self, events: &Events) {
+        self.expects_empty = Some(events.clone());
     }
 
     /// Appends a record to the buffer of its channel's file. `before` is its position, asked for if the buffer was empty.
@@ -184,8 +182,8 @@ impl ChannelFiles {
         let length = length_of(file, path)?;
         let is_new = state.length.is_none_or(|known| known.bytes != length);
         if is_new {
-            if let Some(status) = self.expects_empty.take_if(|_| length > 0 && state.length.is_none()) {
-                status.warn(has_earlier_content(path));
+            if let Some(events) = self.expects_empty.take_if(|_| length > 0 && state.length.is_none()) {
+                events.report(Event::NotEmpty(path.clone()));
             }
             self.has_new |= length == 0;
             state.length = Some(Length::of(file, path, length));
@@ -281,13 +279,13 @@ mod tests {
     use netchan_proto::NewRecord;
 
     use super::*;
-    use crate::output::position::BEFORE_FIRST;
+    use crate::source::BEFORE_FIRST;
 
     fn open(dir: &Path, saved: &BTreeMap<ChannelName, FileEnd>) -> Result<ChannelFiles> {
         let encoder = Encoder::new(Style::Payload, b"\n".to_vec(), Escape::Off);
         let saved = Saved { files: saved.clone(), ..Saved::default() };
         let mut files = ChannelFiles::open(dir, encoder)?;
-        files.continue_at(&saved, Status::new(false, true))?;
+        files.continue_at(&saved, &Events::default())?;
         Ok(files)
     }
 

@@ -8,10 +8,11 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
 use netchan_proto::ChannelName;
 use rustix::fs::{Mode, OFlags, mkdirat, open, openat};
 use rustix::io::Errno;
+
+use crate::error::{Context, Error, Result};
 
 /// The suffix of files. Directories have none: `a` and `a/b` are both channels.
 const FILE_SUFFIX: &str = ".log";
@@ -55,7 +56,10 @@ impl ConfinedDir {
             || format!("the output {} cannot be opened (symbolic links are not followed)", path.display());
         let file = self.create(&entries).with_context(cannot)?;
         if !file.metadata().with_context(cannot)?.is_file() {
-            bail!("the output {} exists already and is not a regular file", path.display());
+            return Err(Error::Unusable(format!(
+                "the output {} exists already and is not a regular file",
+                path.display()
+            )));
         }
         Ok((file, path))
     }

@@ -1,51 +1,22 @@
 //! The versions of each row, by which a correction is told from a record that is sent or read again.
 
-use anyhow::Result;
 use netchan::{Position, Received};
 use netchan_formats::encoding::after_nuls;
 use netchan_formats::{FieldPath, own_time};
 use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
+use super::loaded::Change;
 use super::row::{Row, is_same_name, trimmed};
 use super::{file_of, integer, may_repeat, quoted};
-use crate::args::By;
+use crate::by::By;
+use crate::error::Result;
 
 /// Earlier versions of an ID that are searched for one that a new one resembles.
 const MAX_COMPARED: usize = 64;
 
 /// Nanoseconds in which a file is sent again to a new channel. If one of its earlier versions comes later, that is meant.
 const REPLAY_TIME: i64 = 60_000_000_000;
-
-/// What a record means for the row of its ID.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    New,
-    /// The row has its values, or had them when it was read before.
-    Repeat,
-    /// The same, but another program has deleted the row since.
-    Deleted,
-    /// The same, but the table had other values: it has a new column, or another program has changed the row.
-    Rewritten,
-    /// The names of the fields that differ, if they are known.
-    Replaced(Vec<String>),
-    /// The same if event times should have decided, and one of the two versions has none.
-    Untimed(Vec<String>),
-    /// It replaces the row, with the values that these fields had before another file corrected them. It may be of a copy, or a new export.
-    Reverted(Vec<String>),
-    /// It is of a file that is sent again, and a record from elsewhere has replaced it.
-    Superseded,
-    /// The row has a later time of this kind.
-    Older(By),
-    /// It has come before, and has no event time by which it could replace the row.
-    UntimedRepeat,
-}
-
-impl Change {
-    pub(crate) fn replaces(&self) -> bool {
-        matches!(self, Change::New | Change::Replaced(_) | Change::Untimed(_) | Change::Reverted(_))
-    }
-}
 
 /// A record with an ID. Times are nanoseconds since 1970.
 #[derive(Debug)]

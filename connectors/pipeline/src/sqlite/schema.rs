@@ -1,9 +1,9 @@
 //! How a table was defined, so that a running command can create it again when it is dropped.
 
-use anyhow::Result;
 use rusqlite::Connection;
 
 use super::{mark, quoted};
+use crate::error::Result;
 
 /// The name and the statement of a table, then those of its indexes. Empty before the table was seen.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use netchan::Received;
 use super::{Change, Outcome, file_of};
 
 /// The last such record of each ID. While there are any, the saved position stays before them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Held(BTreeMap<String, Received>);
 
 impl Held {
@@ -33,9 +33,9 @@ impl Held {
         }
     }
 
-    /// Removes all records, and returns them in the order of sending.
-    pub(crate) fn take(&mut self) -> Vec<Received> {
-        let mut records: Vec<_> = std::mem::take(&mut self.0).into_values().collect();
+    /// Returns the records in the order of sending.
+    pub(crate) fn in_order(&self) -> Vec<Received> {
+        let mut records: Vec<_> = self.0.values().cloned().collect();
         records.sort_by_key(|received| (received.record.timestamp, received.record.offset));
         records
     }

@@ -1,47 +1,30 @@
-//! The SQLite table of `netchan load`: a row for each ID, written in one transaction with the position after its record.
+//! The tables of a load, and its transactions.
 //!
 //! The database is opened for each transaction, and the position in it is checked there. So a database that was restored or deleted,
-//! or that another command has loaded further, is never written on from the wrong place.
-//!
-//! [`rows`] takes each record through these steps: [`row`] reads it, [`versions`] decides whether it replaces the row of its ID, [`columns`] writes it or [`rejects`] keeps it, and [`positions`] saves how far
-//! each channel is. Some records are [`held`] for a moment, and [`schema`] keeps the definition of the table.
-
-mod columns;
-mod held;
-mod positions;
-mod rejects;
-mod row;
-mod rows;
-mod schema;
-mod versions;
+//! or that another loader has loaded further, is never written on from the wrong place.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use netchan::{ChannelPositions, Offset, Position, Received};
+use netchan::{ChannelPositions, Position, Received};
 use netchan_formats::FieldPath;
-use netchan_formats::headers::MAY_REPEAT;
-use rusqlite::{Connection, ErrorCode, OpenFlags, Transaction, TransactionBehavior};
+use rusqlite::{Connection, OpenFlags, Transaction, TransactionBehavior};
 
-use self::columns::Columns;
-pub(crate) use self::held::Held;
-pub(crate) use self::positions::{BY_EVENT_TIME, DECIMAL_COMMA, Saved, Source};
-use self::rejects::Rejects;
-pub(crate) use self::rows::Outcome;
-use self::rows::Rows;
-use self::schema::Schema;
-pub(crate) use self::versions::Change;
-use self::versions::Versions;
-use crate::args::By;
+use super::columns::Columns;
+use super::held::Held;
+use super::loaded::Loaded;
+use super::positions::{Saved, Source};
+use super::rejects::Rejects;
+use super::rows::Rows;
+use super::schema::Schema;
+use super::versions::Versions;
+use super::{mark, positions, quoted};
+use crate::by::By;
+use crate::error::{Context, Error, Result};
 
 /// How long one attempt waits for a lock on the database.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The header that names the file of a record.
-const FILE: &str = "file";
 
 /// A table, and how records are loaded into it.
 #[derive(Debug)]
@@ -58,27 +41,12 @@ pub(crate) struct Table {
     pub(crate) schema: RefCell<Schema>,
 }
 
-/// The result of a transaction.
-#[derive(Debug, Default)]
-pub(crate) struct Loaded {
-    /// One for each record.
-    pub(crate) outcomes: Vec<Outcome>,
-    /// Names of fields that the table has no place for.
-    pub(crate) left_out: BTreeSet<String>,
-    /// Names of columns that no record has a field for, if there was a record with an ID.
-    pub(crate) unfilled: Option<Vec<String>>,
-    /// For each export, the columns that are to be filled, and whether its first record has a field for them.
-    pub(crate) exports: Vec<(String, Vec<(String, bool)>)>,
-    /// How a number was read that may be another one, by the index of its record.
-    pub(crate) doubts: BTreeMap<usize, String>,
-}
-
 impl Table {
-    /// Returns where to continue. The tables that are missing are created if the command `is_sure` to need them, or else with the first
+    /// Returns where to continue. The tables that are missing are created if the loader `is_sure` to need them, or else with the first
     /// position: a mistyped channel is to leave nothing behind.
     ///
     /// # Errors
-    /// The database cannot be written or [is locked](is_locked), the table has no unique column for the ID, or was loaded by another field.
+    /// The database cannot be written or is locked, the table has no unique column for the ID, or was loaded by another field.
     pub(crate) fn begin(&self, is_sure: bool) -> Result<Saved> {
         if !is_sure && !self.database.exists() {
             return Ok(Saved::default());
@@ -102,7 +70,7 @@ impl Table {
     /// Reads the positions and options of earlier runs. Creates nothing.
     ///
     /// # Errors
-    /// The database cannot be read, or [is locked](is_locked).
+    /// The database cannot be read, or is locked.
     pub(crate) fn saved(&self) -> Result<Saved> {
         match self.database.exists().then(|| self.connect(OpenFlags::empty())).transpose()? {
             Some(connection) if connection.table_exists(None::<&str>, positions::TABLE)? => {
@@ -117,14 +85,11 @@ impl Table {
         if let Some(key) = saved
             .other_options
             .last()
-            .map(|options| positions::key_option(options))
+            .map(|options| positions::key_field(options))
             .filter(|_| !self.rewrites && !self.source.is_known(saved))
+            && has_rows(connection, &self.name)?
         {
-            ensure!(
-                !has_rows(connection, &self.name)?,
-                "the table {} was loaded with {key}: give that again, or choose another table with --table. If that field was wrong, drop the table: it is then loaded anew",
-                self.name
-            );
+            return Err(Error::OtherKey { table: self.name.clone(), field: key.to_owned() });
         }
         Ok(())
     }
@@ -132,7 +97,7 @@ impl Table {
     /// Forgets the `saved` positions, so that the next run is a first one again.
     ///
     /// # Errors
-    /// The database cannot be written, or [is locked](is_locked).
+    /// The database cannot be written, or is locked.
     pub(crate) fn forget(&self, saved: &Saved) -> Result<()> {
         self.source.forget(&self.connect(OpenFlags::empty())?, &self.name, saved)
     }
@@ -140,7 +105,7 @@ impl Table {
     /// Notes that a channel has lost its records from this position on, so that they undo no correction if they are sent again.
     ///
     /// # Errors
-    /// The database cannot be written, or [is locked](is_locked).
+    /// The database cannot be written, or is locked.
     pub(crate) fn roll_back(&self, end: Position) -> Result<()> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, ..) = self.prepare(&mut connection)?;
@@ -151,7 +116,7 @@ impl Table {
     /// Returns whether the database still has the tables, and these positions.
     ///
     /// # Errors
-    /// It cannot be read, or [is locked](is_locked).
+    /// It cannot be read, or is locked.
     pub(crate) fn is_at(&self, saved: &Saved) -> Result<bool> {
         if !self.database.exists() {
             return Ok(false);
@@ -165,22 +130,22 @@ impl Table {
         Ok(self.source.read(&connection, &self.name)?.is_as(saved))
     }
 
-    /// Writes the records, and moves `saved` to the positions `after` them. Returns `None`, and writes nothing, unless the database
+    /// Writes the records, and moves `saved` to the positions `after` them. It fails unless the database
     /// [is at](Self::is_at) `saved`. Without `held`, the records are those that were held.
     ///
     /// # Errors
-    /// It cannot be written, or [is locked](is_locked). Nothing was written then.
+    /// It cannot be written, or is locked. Nothing was written then.
     pub(crate) fn load(
         &self,
         records: &[Received],
         saved: &mut Saved,
         after: &ChannelPositions,
         mut held: Option<&mut Held>,
-    ) -> Result<Option<Loaded>> {
+    ) -> Result<Loaded> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let (transaction, columns, found) = self.prepare(&mut connection)?;
         if !found.is_as(saved) {
-            return Ok(None);
+            return Err(Error::Moved);
         }
         let rows = Rows {
             connection: &transaction,
@@ -203,16 +168,15 @@ impl Table {
         let moved = self.source.read(&transaction, &self.name)?;
         transaction.commit()?;
         *saved = moved;
-        Ok(Some(loaded))
+        Ok(loaded)
     }
 
-    /// The name of the table of rejected records.
-    pub(crate) fn rejects(&self) -> String {
-        format!("{}_rejects", self.name)
+    fn rejects(&self) -> String {
+        Rejects::name(&self.name)
     }
 
     /// # Errors
-    /// The database cannot be read, or [is locked](is_locked).
+    /// The database cannot be read, or is locked.
     pub(crate) fn count_rejects(&self) -> Result<u64> {
         let query = format!("SELECT count(*) FROM {}", quoted(&self.rejects()));
         let count: i64 = self.connect(OpenFlags::empty())?.query_row(&query, [], |row| row.get(0))?;
@@ -226,9 +190,9 @@ impl Table {
 
     fn connect(&self, flags: OpenFlags) -> Result<Connection> {
         // A relative path could be taken for `:memory:` or a URI.
-        let path = std::path::absolute(&self.database)?;
-        if let Some(dir) = path.parent() {
-            ensure!(dir.exists(), "the directory {} does not exist", dir.display());
+        let path = std::path::absolute(&self.database).context("the path of the database is invalid")?;
+        if let Some(dir) = path.parent().filter(|dir| !dir.exists()) {
+            return Err(Error::Unusable(format!("the directory {} does not exist", dir.display())));
         }
         let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE | flags)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
@@ -285,10 +249,11 @@ impl Table {
             }
             let is_own = Table::is_marked(transaction, name)?
                 && transaction.column_exists(None::<&str>, name.as_str(), "offset")?;
-            ensure!(
-                is_own,
-                "the table {name} exists, and its name is needed: rename it, or choose another table with --table"
-            );
+            if !is_own {
+                return Err(Error::UnfitTable(format!(
+                    "the table {name} exists, and its name is needed: rename it"
+                )));
+            }
         }
         if Table::is_marked(transaction, &self.name)? {
             return Ok(());
@@ -308,43 +273,6 @@ impl Table {
     }
 }
 
-/// The name of an index on a table. It is dropped with that, so it tells a new table from one whose rows were deleted.
-fn mark(table: &str) -> String {
-    format!("netchan_{table}_index")
-}
-
 fn has_rows(connection: &Connection, table: &str) -> rusqlite::Result<bool> {
     connection.prepare(&format!("SELECT 1 FROM {}", quoted(table)))?.exists([])
-}
-
-fn integer(offset: Offset) -> i64 {
-    i64::try_from(offset.0).unwrap_or(i64::MAX)
-}
-
-/// The value of a header, as a text.
-fn header(record: &netchan::Record, name: &str) -> Option<String> {
-    record
-        .headers()
-        .find(|(other, _)| *other == name)
-        .map(|(_, value)| String::from_utf8_lossy(value).into_owned())
-}
-
-/// Returns whether a record is of a file that is sent again.
-pub(crate) fn may_repeat(record: &netchan::Record) -> bool {
-    record.headers().any(|(name, _)| name == MAY_REPEAT)
-}
-
-/// The file that a record was read from, if its sender has said so.
-pub(crate) fn file_of(record: &netchan::Record) -> Option<String> {
-    header(record, FILE).or_else(|| header(record, MAY_REPEAT))
-}
-
-/// Returns whether another program has the database locked, so that a later attempt may succeed.
-pub(crate) fn is_locked(error: &anyhow::Error) -> bool {
-    error.downcast_ref().and_then(rusqlite::Error::sqlite_error_code) == Some(ErrorCode::DatabaseBusy)
-}
-
-/// A name as an identifier of SQL.
-fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

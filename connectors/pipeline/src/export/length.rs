@@ -6,12 +6,12 @@ use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Seek, SeekFrom};
 use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
-use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
-use crate::input::follow::Identity;
-use crate::terminal::status::Status;
+use crate::error::{Context, Error, Result};
+use crate::export::event::{Event, Events};
 
 /// Bytes at each end of an output by which an edit is noticed.
 const CHECKED: u64 = 256;
@@ -29,7 +29,7 @@ pub(crate) struct Length {
 /// The file that a run has written, and under which name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
-    pub(crate) identity: Identity,
+    pub(crate) identity: u64,
     /// A checksum of the name. A run with a copy of the position and another output is not to touch the file.
     pub(crate) name: u32,
 }
@@ -54,10 +54,11 @@ impl Length {
     }
 }
 
-/// `None` without a creation time: another file may get the inode of a deleted output.
-fn identity(metadata: &Metadata) -> Option<Identity> {
-    let identity = Identity::new(metadata.ino(), metadata.created().ok());
-    (identity != Identity::new(metadata.ino(), None)).then_some(identity)
+/// The inode, with a hash of the creation time in its upper half. `None` without that time: another file may get the inode of a deleted output.
+fn identity(metadata: &Metadata) -> Option<u64> {
+    let created = metadata.created().ok()?.duration_since(UNIX_EPOCH).ok().filter(|time| !time.is_zero())?;
+    let hash = short(Sha256::new_with_prefix(created.as_nanos().to_le_bytes()));
+    Some(metadata.ino() ^ (u64::from(hash) << 32))
 }
 
 /// A checksum of the first bytes and the last ones before `end`, if the file has them.
@@ -83,14 +84,14 @@ fn short(hash: Sha256) -> u32 {
 /// The length that was saved for the output at `path`.
 ///
 /// # Errors
-/// There is none: the run before had no `--output`.
+/// There is none: the run before had no output file.
 pub(crate) fn saved_length(path: &Path, length: Option<Length>) -> Result<Length> {
     let Some(length) = length else {
-        bail!(
-            "the position was saved by a run without --output, so that it does not say how much of {} to keep: use a new \
+        return Err(Error::Unusable(format!(
+            "the position was saved by a run without an output file, so that it does not say how much of {} to keep: use a new \
              position file, and a new output too unless you start after the records that it has",
             path.display()
-        );
+        )));
     };
     Ok(length)
 }
@@ -116,50 +117,40 @@ pub(crate) fn truncate_to(
     path: &Path,
     saved: Length,
     is_closed: bool,
-    status: Status,
+    events: &Events,
 ) -> Result<u64> {
     let (length, expected) = (length_of(file, path)?, saved.bytes);
     if length == 0 {
         if !is_closed {
-            truncate_renamed(path, saved, status)?;
+            truncate_renamed(path, saved, events)?;
         }
         return Ok(0);
     }
     if length < expected {
-        bail!(
+        return Err(Error::Unusable(format!(
             "{} has {length} bytes, but {expected} were written before the saved position: it is not the output that \
              was written, or a part of it is lost. Move it away, and a new file gets the records after that position",
             path.display()
-        );
+        )));
     }
     if length == expected || is_closed {
         return Ok(length);
     }
     if saved.was_edited(file) {
-        status.warn(format_args!(
-            "{} was edited, and stays as it is, though the last run was killed: the last records that it has may come twice",
-            path.display()
-        ));
+        events.report(Event::Edited(path.to_owned()));
         return Ok(length);
     }
-    remove_end(file, path, expected, status)?;
+    remove_end(file, path, expected, events)?;
     Ok(expected)
 }
 
 /// Truncates the file that a killed run has written as `path`, or warns if that cannot be done.
-fn truncate_renamed(path: &Path, saved: Length, status: Status) -> Result<()> {
+fn truncate_renamed(path: &Path, saved: Length, events: &Events) -> Result<()> {
     let is_same = |origin: Origin| path.metadata().is_ok_and(|it| identity(&it) == Some(origin.identity));
     let is_replaced = saved.file.is_some_and(|origin| !is_same(origin));
     match is_replaced.then(|| find_renamed(path, saved)).flatten() {
-        Some((file, path)) => remove_end(&file, &path, saved.bytes, status)?,
-        None if saved.bytes > 0 || is_replaced => status.warn_often(
-            "rotated",
-            format_args!(
-                "{} is new or was emptied: it gets the records after the saved position. The last command was killed, so that the old \
-                 one may have some of them too",
-                path.display()
-            ),
-        ),
+        Some((file, path)) => remove_end(&file, &path, saved.bytes, events)?,
+        None if saved.bytes > 0 || is_replaced => events.report(Event::Rotated(path.to_owned())),
         None => {}
     }
     Ok(())
@@ -172,7 +163,7 @@ fn find_renamed(path: &Path, saved: Length) -> Option<(File, PathBuf)> {
     let entries = fs::read_dir(path.canonicalize().ok()?.parent()?).ok()?;
     let found = entries
         .flatten()
-        .find(|entry| wanted.may_have(entry.ino()) && entry.metadata().is_ok_and(is_it))?
+        .find(|entry| wanted as u32 == entry.ino() as u32 && entry.metadata().is_ok_and(is_it))?
         .path();
     let file = OpenOptions::new().read(true).write(true).open(&found).ok()?;
     let is_free = !matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock));
@@ -180,25 +171,13 @@ fn find_renamed(path: &Path, saved: Length) -> Option<(File, PathBuf)> {
 }
 
 /// Removes what a file has after `length`, and says so.
-fn remove_end(file: &File, path: &Path, length: u64, status: Status) -> Result<()> {
+fn remove_end(file: &File, path: &Path, length: u64, events: &Events) -> Result<()> {
     let Some(excess @ 1..) = length_of(file, path)?.checked_sub(length) else { return Ok(()) };
-    let kept = keep_end(path, length).map_or(String::new(), |kept| {
-        format!(
-            ". If another program had added some, they are in {}, which the next kill may overwrite",
-            kept.display()
-        )
-    });
+    let kept = keep_end(path, length).ok();
     file.set_len(length)
         .and_then(|()| file.sync_data())
         .with_context(|| format!("{} cannot be truncated", path.display()))?;
-    status.tell_often(
-        "truncated output",
-        format_args!(
-            "{}: the last run was killed, and there are {excess} bytes beyond its saved position. They are removed, and \
-             its records among them are received again{kept}",
-            path.display(),
-        ),
-    );
+    events.report(Event::Truncated { path: path.to_owned(), bytes: excess, kept });
     Ok(())
 }
 

@@ -3,19 +3,20 @@
 //! Other programs rotate these files. One that was renamed is written on until it is [opened again](OutputFile::reopen), and one
 //! that was deleted is created again.
 
-use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{File, Metadata, OpenOptions, TryLockError};
+use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::{Errno, retry_on_intr, write};
 
 use super::length::{Length, length_of, saved_length, truncate_to};
-use crate::terminal::blocking::Blocking;
-use crate::terminal::status::{self, Status};
+use crate::error::{Context, Error, Result};
+use crate::export::event::{Event, Events};
 
-/// The file of `--output FILE`, or stdout.
+/// An output file, or a descriptor such as stdout.
 #[derive(Debug)]
 pub(crate) struct OutputFile {
     file: File,
@@ -70,7 +71,7 @@ impl OutputFile {
     pub(crate) fn lock(&mut self) -> Result<()> {
         self.is_locked = true;
         match &self.path {
-            Some(path) if self.file.metadata()?.is_file() => lock_output(&self.file, path),
+            Some(path) if metadata(&self.file)?.is_file() => lock_output(&self.file, path),
             _ => Ok(()),
         }
     }
@@ -90,11 +91,11 @@ impl OutputFile {
         &mut self,
         saved: Option<Length>,
         is_closed: bool,
-        status: Status,
+        events: &Events,
     ) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(true) };
         let expected = saved_length(path, saved)?;
-        self.length = truncate_to(&self.file, path, expected, is_closed, status)?;
+        self.length = truncate_to(&self.file, path, expected, is_closed, events)?;
         Ok(self.length == expected.bytes)
     }
 
@@ -119,16 +120,11 @@ impl OutputFile {
     ///
     /// # Errors
     /// It cannot be read or created.
-    pub(crate) fn see_changes(&mut self) -> Result<bool> {
+    pub(crate) fn see_changes(&mut self, events: &Events) -> Result<bool> {
         let Some(path) = &self.path else { return Ok(false) };
         if is_deleted(&self.file)? {
-            let what = match path.exists() {
-                true => {
-                    "was replaced, and may lack the records of that moment: stop this command before an edit, and send SIGHUP after a rotation"
-                }
-                false => "was deleted, and is created again: it gets only the records from now on",
-            };
-            status::warn(format_args!("{} {what}", path.display()));
+            let event = if path.exists() { Event::Replaced } else { Event::Deleted };
+            events.report(event(path.clone()));
             self.replace()?;
             return Ok(true);
         }
@@ -148,7 +144,7 @@ impl OutputFile {
     pub(crate) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.is_synced = false;
         if self.path.is_none() {
-            return Blocking(&self.file).write_all(bytes);
+            return write_all(&self.file, bytes);
         }
         append(&self.file, bytes)?;
         self.length = self.file.metadata()?.len();
@@ -161,7 +157,7 @@ impl OutputFile {
     /// The disk failed: none of it may be taken for written.
     pub(crate) fn sync(&mut self) -> Result<()> {
         self.syncs.run(|| {
-            if !self.is_synced && self.file.metadata()?.is_file() {
+            if !self.is_synced && metadata(&self.file)?.is_file() {
                 self.file.sync_data().context("the output cannot be synced")?;
             }
             self.is_synced = true;
@@ -178,7 +174,7 @@ impl OutputFile {
         self.length == 0
     }
 
-    /// The length of `--output FILE`, as it is known; `None` for stdout.
+    /// The length of the file, as it is known; `None` for stdout.
     pub(crate) fn length(&self) -> Option<Length> {
         self.path.as_ref().map(|path| Length::of(&self.file, path, self.length))
     }
@@ -195,7 +191,11 @@ impl Syncs {
     /// # Errors
     /// That of `sync`, or an earlier one has failed.
     pub(crate) fn run(&mut self, sync: impl FnOnce() -> Result<()>) -> Result<()> {
-        ensure!(!self.has_failed, "an earlier sync of the output has failed: some of it may be lost");
+        if self.has_failed {
+            return Err(Error::Unusable(
+                "an earlier sync of the output has failed: some of it may be lost".into(),
+            ));
+        }
         let synced = sync();
         self.has_failed = synced.is_err();
         synced
@@ -208,7 +208,7 @@ impl Syncs {
 /// They cannot be written.
 pub(crate) fn append(file: &File, bytes: &[u8]) -> io::Result<()> {
     let before = file.metadata()?;
-    let written = Blocking(file).write_all(bytes);
+    let written = write_all(file, bytes);
     if written.is_err() && before.is_file() {
         // The first error says what is wrong.
         let _ = file.set_len(before.len());
@@ -221,21 +221,7 @@ pub(crate) fn append(file: &File, bytes: &[u8]) -> io::Result<()> {
 /// # Errors
 /// Another run has locked it.
 pub(crate) fn lock_output(file: &File, path: &Path) -> Result<()> {
-    ensure!(
-        lock(file),
-        "the output {} is in use by another `netchan recv --position`: wait until that has ended, or use another output",
-        path.display()
-    );
-    Ok(())
-}
-
-/// The warning for an output that has content, though there is no position file yet: that may have been lost.
-pub(crate) fn has_earlier_content(path: &Path) -> String {
-    format!(
-        "{} is not empty, but no position is saved: appending to it. If an earlier run wrote it, records are in it twice. If another command writes \
-         it, use another file: after a crash, each removes what the other has added",
-        path.display()
-    )
+    if lock(file) { Ok(()) } else { Err(Error::InUse(path.to_owned())) }
 }
 
 /// Locks a file until it is closed, and returns whether nobody else has locked it.
@@ -245,7 +231,8 @@ pub(crate) fn lock(file: &File) -> bool {
 }
 
 /// Whether the file at `path` ends without `delimiter`: its last record had none, or a killed run did not finish it.
-pub(crate) fn is_cut_off(path: &Path, delimiter: &[u8]) -> bool {
+#[doc(hidden)]
+pub fn is_cut_off(path: &Path, delimiter: &[u8]) -> bool {
     let is_cut_off = || {
         // Opening a pipe would wait for its writer.
         let file = path.is_file().then(|| File::open(path).ok())??;
@@ -276,8 +263,25 @@ fn open_to_append(path: &Path) -> Result<(File, bool)> {
 ///
 /// # Errors
 /// Its metadata cannot be read.
-pub(crate) fn is_deleted(file: &File) -> io::Result<bool> {
-    Ok(file.metadata()?.nlink() == 0)
+pub(crate) fn is_deleted(file: &File) -> Result<bool> {
+    Ok(metadata(file)?.nlink() == 0)
+}
+
+fn metadata(file: &File) -> Result<Metadata> {
+    file.metadata().context("the output cannot be read")
+}
+
+/// Writes all bytes, and waits for space in a pipe that its reader has made non-blocking.
+fn write_all(file: &File, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match retry_on_intr(|| write(file, bytes)) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(written) => bytes = &bytes[written..],
+            Err(Errno::AGAIN) => _ = retry_on_intr(|| poll(&mut [PollFd::new(file, PollFlags::OUT)], None))?,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 /// Makes the name of a new file survive a power failure.
@@ -318,14 +322,12 @@ pub(crate) fn sync_file_system(dir: impl AsFd) -> io::Result<()> {
 mod tests {
     use std::fs;
 
-    use anyhow::bail;
-
     use super::*;
 
     fn open(path: &Path, saved: Option<Option<u64>>) -> Result<OutputFile> {
         let mut file = OutputFile::open(path)?;
         if let Some(length) = saved {
-            file.truncate(length.map(Length::plain), false, Status::new(false, true))?;
+            file.truncate(length.map(Length::plain), false, &Events::default())?;
         }
         Ok(file)
     }
@@ -358,11 +360,13 @@ mod tests {
         file.write_all(b"three\n").unwrap();
         assert_eq!(fs::read(&old).unwrap(), b"one\ntwo\n");
         assert_eq!(fs::read(&path).unwrap(), b"three\n");
-        assert!(!file.see_changes().unwrap());
+        assert!(!file.see_changes(&Events::default()).unwrap());
         fs::write(&path, "other").unwrap();
-        assert!(file.see_changes().unwrap() && !file.see_changes().unwrap());
+        assert!(
+            file.see_changes(&Events::default()).unwrap() && !file.see_changes(&Events::default()).unwrap()
+        );
         fs::remove_file(&path).unwrap();
-        assert!(file.see_changes().unwrap());
+        assert!(file.see_changes(&Events::default()).unwrap());
         file.write_all(b"four\n").unwrap();
         file.sync().unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"four\n");
@@ -372,7 +376,7 @@ mod tests {
     fn after_a_failed_sync_no_other_one_succeeds() {
         let mut syncs = Syncs::default();
         syncs.run(|| Ok(())).unwrap();
-        syncs.run(|| bail!("the disk failed")).unwrap_err();
+        syncs.run(|| Err(Error::Unusable("the disk failed".into()))).unwrap_err();
         syncs.run(|| Ok(())).unwrap_err();
     }
 

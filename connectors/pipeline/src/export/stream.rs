@@ -1,25 +1,19 @@
 //! Records one after another, to stdout or into one file.
 //!
 //! One write has at most [`MAX_WRITE`] bytes, or one record that is larger. That bounds what a SIGKILL can duplicate (see
-//! [`position`](crate::output::position)).
+//! [`position`](crate::export::position)).
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
 
-use anyhow::{Context, Result};
 use netchan_formats::Encoder;
 use netchan_proto::{ChannelName, Position, Record};
 
-use crate::output::closed::OutputClosed;
-use crate::output::file::OutputFile;
+use super::event::Events;
+use crate::error::{Error, Result};
+use crate::export::file::OutputFile;
 
 /// Bytes of output in one write.
 pub(crate) const MAX_WRITE: usize = 64 << 10;
-
-/// stdout without the standard library's line buffer.
-pub(crate) fn stdout() -> Result<OwnedFd> {
-    io::stdout().as_fd().try_clone_to_owned().context("stdout cannot be written")
-}
 
 /// A file or a pipe that takes records, and a buffer in front of it.
 #[derive(Debug)]
@@ -66,8 +60,8 @@ impl OutputStream {
     ///
     /// # Errors
     /// As [`OutputFile::see_changes`].
-    pub(crate) fn see_changes(&mut self) -> Result<bool> {
-        let has_changed = self.is_buffered && self.file.see_changes()?;
+    pub(crate) fn see_changes(&mut self, events: &Events) -> Result<bool> {
+        let has_changed = self.is_buffered && self.file.see_changes(events)?;
         if has_changed {
             self.written_unterminated = self.file.is_cut_off(self.encoder.ending());
         }
@@ -77,7 +71,7 @@ impl OutputStream {
     /// Writes out the buffer. Blocks while the reader is slow.
     ///
     /// # Errors
-    /// [`OutputClosed`], or it cannot be written.
+    /// [`Error::OutputClosed`], or it cannot be written.
     pub(crate) fn write(&mut self) -> Result<()> {
         if !std::mem::take(&mut self.is_buffered) {
             return Ok(());
@@ -86,8 +80,8 @@ impl OutputStream {
             self.buffer.splice(..0, self.encoder.ending().iter().copied());
         }
         self.file.write_all(&self.buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::BrokenPipe => anyhow::Error::new(OutputClosed),
-            _ => anyhow::Error::new(error).context("the output cannot be written"),
+            io::ErrorKind::BrokenPipe => Error::OutputClosed,
+            _ => Error::Io { what: "the output cannot be written".into(), source: error },
         })?;
         self.written_unterminated = self.unterminated;
         self.buffer.clear();
@@ -128,7 +122,7 @@ mod tests {
     use netchan_proto::NewRecord;
 
     use super::*;
-    use crate::output::position::BEFORE_FIRST;
+    use crate::source::BEFORE_FIRST;
 
     fn stream(delimiter: &[u8], unterminated: bool) -> (OutputStream, File) {
         let encoder = Encoder::new(Style::Payload, delimiter.to_vec(), Escape::Off);

@@ -1,12 +1,14 @@
 //! The columns of the table, and the values that a row has for them.
 
-use anyhow::{Context, Result, ensure};
 use netchan_formats::FieldPath;
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension, params_from_iter};
 
+use super::loaded::{Cause, Doubt, Reason};
+use super::quoted;
 use super::row::{Field, Row, is_same_name, with_point};
-use super::{Table, quoted};
+use super::table::Table;
+use crate::error::{Error, Result};
 
 /// The column that gets the whole record.
 const BODY: &str = "body";
@@ -58,8 +60,8 @@ impl Columns {
         let mut others = statement.query_map([table], read)?.collect::<Result<Vec<_>, _>>()?;
         let find = |name: &str| others.iter().position(|column| is_same_name(&column.name, name));
         let field = path.last().map_or("id", String::as_str);
-        let at = find(&path.join("_")).or_else(|| find(field)).or_else(|| find("id")).with_context(|| {
-            format!("the table {table} has no column {field} for the ID: add it, or choose another table with --table")
+        let at = find(&path.join("_")).or_else(|| find(field)).or_else(|| find("id")).ok_or_else(|| {
+            Error::UnfitTable(format!("the table {table} has no column {field} for the ID: add it"))
         })?;
         let parts = others.iter().filter(|column| column.is_primary).count();
         let max_id = others[at].max_exact();
@@ -77,10 +79,9 @@ impl Columns {
         let upsert = connection
             .prepare(&format!("INSERT INTO {name} ({column}) VALUES (?1) ON CONFLICT ({column}) DO NOTHING"));
         let is_ambiguous = upsert.as_ref().is_err_and(|error| error.to_string().contains("ON CONFLICT"));
-        ensure!(
-            !is_ambiguous,
-            "the column {key} of the table {table} is neither its primary key nor unique: check --key-field. If that is the ID, run CREATE UNIQUE INDEX {table}_{key} ON {table} ({key})"
-        );
+        if is_ambiguous {
+            return Err(Error::KeyNotUnique { table: table.clone(), column: key });
+        }
         upsert?;
         Ok(Columns { table: name, key, max_id, is_row_id, passed, others })
     }
@@ -111,61 +112,55 @@ impl Columns {
 
     /// # Errors
     /// The column would round the ID, or takes only whole numbers.
-    pub(super) fn check_id(&self, id: &str) -> Result<(), String> {
+    pub(super) fn check_id(&self, id: &str) -> Result<(), Reason> {
         let digits = id.strip_prefix('-').unwrap_or(id);
         if self.is_row_id && id.parse::<f64>().is_err() {
-            return Err(format!(
+            return Err(Cause::Value.since(format!(
                 "the ID is no number, and the column {} is an INTEGER PRIMARY KEY: TEXT takes any ID",
                 self.key
-            ));
+            )));
         }
         let is_rounded = |max: u64| digits.parse().ok().is_none_or(|number: u64| number > max);
         match !digits.is_empty()
             && digits.bytes().all(|byte| byte.is_ascii_digit())
             && self.max_id.is_some_and(is_rounded)
         {
-            true => Err(format!(
+            true => Err(Cause::Value.since(format!(
                 "the ID has too many digits for the column {}, unless its type is TEXT",
                 self.key
-            )),
+            ))),
             false => Ok(()),
         }
     }
 
     /// # Errors
     /// Names a field that is no number, though its column is for numbers. SQLite would store it as a text, which is above any number.
-    pub(super) fn check(&self, row: &Row<'_>) -> Result<(), String> {
+    pub(super) fn check(&self, row: &Row<'_>) -> Result<(), Reason> {
         for column in self.others.iter().filter(|column| column.is_number()) {
             if let Some(Value::Text(text)) = row.field(&column.name).map(|field| column.value(field)) {
-                let advice = match number(&text.trim().replace([',', '.'], "")) {
-                    Some(_) if column.has_decimal_comma => {
-                        "has a point that may be the decimal sign or not, under --decimal-comma: write a comma in its place if it is, and otherwise leave it out"
-                    }
-                    Some(_) if text.contains(',') => {
-                        "has a comma: if that is the decimal sign, end this command and run it again with --decimal-comma, which then holds for the whole channel"
-                    }
-                    _ => "is no number",
+                let (cause, advice) = match number(&text.trim().replace([',', '.'], "")) {
+                    Some(_) if column.has_decimal_comma => (
+                        Cause::Value,
+                        "has a point that may be the decimal sign or not: write a comma in its place if it is, and otherwise leave it out",
+                    ),
+                    Some(_) if text.contains(',') => (Cause::Comma, "has a comma"),
+                    _ => (Cause::Value, "is no number"),
                 };
                 let shown: String = text.chars().take(MAX_SHOWN).collect();
-                return Err(format!("its field {} is {shown:?}, which {advice}", column.name));
+                return Err(cause.since(format!("its field {} is {shown:?}, which {advice}", column.name)));
             }
         }
         Ok(())
     }
 
     /// Says how a number is read whose comma may as well stand between thousands.
-    pub(super) fn doubt(&self, row: &Row<'_>) -> Option<String> {
+    pub(super) fn doubt(&self, row: &Row<'_>) -> Option<Doubt> {
         self.others.iter().filter(|column| column.has_decimal_comma && column.is_number()).find_map(
             |column| {
                 let Field::Text(text) = row.field(&column.name)? else { return None };
                 let (whole, rest) = text.trim().split_once(',').filter(|parts| is_thousands(*parts))?;
-                (!whole.contains('.')).then(|| {
-                    format!(
-                        "{} {text:?} is loaded as {}, not as {whole}{rest}",
-                        column.name,
-                        format!("{whole}.{rest}").trim_end_matches('0').trim_end_matches('.')
-                    )
-                })
+                let stored = format!("{whole}.{rest}").parse().ok()?;
+                Some(Doubt::Comma { column: column.name.clone(), text, stored })
             },
         )
     }

@@ -1,6 +1,5 @@
 //! The table of the records that cannot be rows, and of the lines that a sender has lost.
 
-use anyhow::Result;
 use netchan::{Offset, Received};
 use netchan_formats::encoding::after_nuls;
 use netchan_formats::{Loss, own_time};
@@ -8,7 +7,8 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, params};
 
 use super::{file_of, integer, quoted};
-use crate::args::By;
+use crate::by::By;
+use crate::error::Result;
 
 /// Equal records of a channel share a row, with the offset and the file of the last one.
 pub(super) struct Rejects<'a> {
@@ -20,6 +20,11 @@ pub(super) struct Rejects<'a> {
 impl<'a> Rejects<'a> {
     pub(super) const COLUMNS: &'static str = "body, reason TEXT, id TEXT, times INTEGER, file TEXT, channel TEXT, \"offset\" INTEGER, event_time INTEGER, UNIQUE (body, channel)";
     pub(super) const INDEX: &'static str = "id";
+
+    /// The name of the one that belongs to `table`.
+    pub(super) fn name(table: &str) -> String {
+        format!("{table}_rejects")
+    }
 
     pub(super) fn new(connection: &'a Connection, name: &str, by: By) -> Rejects<'a> {
         Rejects { connection, table: quoted(name), by }

@@ -2,24 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, ensure};
-use netchan::{ChannelName, ChannelPositions, Pattern, Position};
+use netchan::{ChannelName, ChannelPositions, Filter, Pattern, Position, parse_pattern};
+use netchan_formats::FieldPath;
 use rusqlite::Connection;
+
+use crate::by::By;
+use crate::error::{Error, Result};
 
 pub(super) const TABLE: &str = "netchan_positions";
 
-/// The part of [`Source::options`] that stands for `--by event-time`.
-pub(crate) const BY_EVENT_TIME: &str = " --by event-time";
-/// The same for `--decimal-comma`.
-pub(crate) const DECIMAL_COMMA: &str = " --decimal-comma";
+// The parts of `Source::options`. They are a stored format, which is spelt as the program's options are.
+const KEY_FIELD: &str = "--key-field ";
+const FILTER: &str = " --filter ";
+pub(super) const BY_EVENT_TIME: &str = " --by event-time";
+pub(super) const DECIMAL_COMMA: &str = " --decimal-comma";
 
-/// The channels that a command loads, and how it selects their records.
+/// The channels that a loader loads, and how it selects their records.
 #[derive(Debug)]
 pub(crate) struct Source {
     /// The address of the node. Empty for this machine.
     pub(crate) node: String,
     pub(crate) pattern: Pattern,
-    /// With other options, other records may be loaded, so they have other positions. `--key-field` is the first one.
+    /// With other options, other records may be loaded, so they have other positions. The key is the first one.
     pub(crate) options: String,
 }
 
@@ -31,7 +35,7 @@ pub(crate) struct Saved {
     /// Where to continue. A channel without a position of its own has one that was saved with another address: the node may be the same,
     /// and if it is not, the position is of another log, and receiving begins with the first record.
     pub(crate) start: ChannelPositions,
-    /// Positions that are not for this command: the options of each.
+    /// Positions that are not for this loader: the options of each.
     pub(crate) other_options: Vec<String>,
     /// A later run has had another clock or decimal sign, so that the records must be read again.
     pub(crate) is_outdated: bool,
@@ -49,10 +53,9 @@ impl Saved {
     pub(crate) fn had(&self, option: &str) -> Result<bool> {
         let has = |options: &&String| options[selection(options).len()..].contains(option);
         let count = self.last_options.values().filter(has).count();
-        ensure!(
-            count == 0 || count == self.last_options.len(),
-            "only some of these channels were loaded with{option}: load them by separate commands, or choose for all by --decimal-comma or --decimal-point, and by --by"
-        );
+        if count > 0 && count < self.last_options.len() {
+            return Err(Error::MixedOptions);
+        }
         Ok(count > 0)
     }
 
@@ -74,9 +77,9 @@ fn selection(options: &str) -> &str {
     options.trim_end_matches(DECIMAL_COMMA).trim_end_matches(BY_EVENT_TIME)
 }
 
-/// The `--key-field FIELD` of the options of a source.
-pub(super) fn key_option(options: &str) -> &str {
-    options.split(" --").next().unwrap_or_default()
+/// The field of the key in the options of a source.
+pub(super) fn key_field(options: &str) -> &str {
+    options.trim_start_matches(KEY_FIELD).split(" --").next().unwrap_or_default()
 }
 
 pub(super) fn create(connection: &Connection) -> Result<()> {
@@ -93,10 +96,25 @@ pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
 }
 
 impl Source {
+    pub(super) fn new(
+        target: &str,
+        key: &FieldPath,
+        filter: Option<&Filter>,
+        by: By,
+        has_decimal_comma: bool,
+    ) -> Result<Source> {
+        let (remote, pattern) = parse_pattern(target)?;
+        let mut options = format!("{KEY_FIELD}{}", key.0.join(".").to_ascii_lowercase());
+        options.extend(filter.map(|filter| format!("{FILTER}{}", filter.text())));
+        options.extend((by == By::EventTime).then_some(BY_EVENT_TIME));
+        options.extend(has_decimal_comma.then_some(DECIMAL_COMMA));
+        Ok(Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options })
+    }
+
     /// Returns whether these channels were read before by the same field, with any other options.
     pub(crate) fn is_known(&self, saved: &Saved) -> bool {
         !saved.start.is_empty()
-            || saved.other_options.iter().any(|other| key_option(other) == key_option(&self.options))
+            || saved.other_options.iter().any(|other| key_field(other) == key_field(&self.options))
     }
 
     /// Deletes the positions that this source has `saved`.
@@ -119,9 +137,11 @@ impl Source {
         while let Some(row) = rows.next()? {
             let (channel, position): (String, String) = (row.get(0)?, row.get(1)?);
             let (channel, position) =
-                ChannelName::new(&channel).ok().zip(position.parse::<Position>().ok()).with_context(
-                    || format!("netchan_positions has an invalid row for the channel {channel}: delete it"),
-                )?;
+                ChannelName::new(&channel).ok().zip(position.parse::<Position>().ok()).ok_or_else(|| {
+                    Error::Unusable(format!(
+                        "netchan_positions has an invalid row for the channel {channel}: delete it"
+                    ))
+                })?;
             let whole = channel.as_str().rsplit_once('@').filter(|_| channel.partition().is_some());
             if !self.pattern.matches(&channel) && whole.is_none_or(|(name, _)| name != self.pattern.as_str())
             {

@@ -1,8 +1,5 @@
 //! Makes a row or a reject of each record, within a transaction.
 
-use std::path::Path;
-
-use anyhow::{Result, ensure};
 use netchan::{Offset, Position, Received};
 use netchan_formats::headers::INVALID;
 use netchan_formats::{FieldPath, Loss};
@@ -10,27 +7,12 @@ use rusqlite::{Connection, ErrorCode};
 
 use super::columns::Columns;
 use super::held::Held;
+use super::loaded::{Cause, Change, Loaded, Outcome, Reason};
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
-use super::versions::{Change, Version, Versions};
-use super::{Loaded, file_of, header, may_repeat};
-use crate::input::follow::has_table_name;
-
-/// What has become of a record.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Empty,
-    Rejected {
-        id: Option<String>,
-        why: String,
-        /// The table has a row with that ID.
-        has_row: bool,
-    },
-    /// The record of this ID waits for the rest of a file. Nothing was written.
-    Held(String),
-    /// The ID, and what the record means for its row.
-    Taken(String, Change),
-}
+use super::versions::{Version, Versions};
+use super::{file_of, header, may_repeat};
+use crate::error::{Error, Result};
 
 /// The tables that records go into.
 pub(super) struct Rows<'a> {
@@ -64,19 +46,19 @@ impl Rows<'_> {
             parsed if received.record.headers().get(INVALID).is_some() => {
                 let key = received.record.key().map(|key| String::from_utf8_lossy(key).into_owned());
                 let id = parsed.ok().map(|(id, _)| id).or(key).or_else(|| id_of_damaged(payload, self.key));
-                self.rejected(received, id, header(&received.record, INVALID).unwrap_or_default())?
+                self.rejected(
+                    received,
+                    id,
+                    Cause::Invalid.since(header(&received.record, INVALID).unwrap_or_default()),
+                )?
             }
             _ if payload.is_empty() => Outcome::Empty,
             Err(why) => {
                 let is_row = !payload.starts_with(b"{")
                     && !payload.starts_with(b"[")
                     && payload.iter().any(|byte| b",;\t".contains(byte));
-                let why = if is_row && why.contains("not JSON") {
-                    why + "; send CSV files with --csv"
-                } else {
-                    why
-                };
-                self.rejected(received, id_of_damaged(payload, self.key), why)?
+                let cause = if is_row && why.contains("not JSON") { Cause::Csv } else { Cause::Invalid };
+                self.rejected(received, id_of_damaged(payload, self.key), cause.since(why))?
             }
             Ok((id, row)) => {
                 loaded.left_out.extend(self.columns.left_out(&row).map(str::to_owned));
@@ -84,19 +66,18 @@ impl Rows<'_> {
                     .unfilled
                     .get_or_insert_with(|| self.columns.to_fill())
                     .retain(|name| row.field(name).is_none());
-                let is_new_export = |file: &String| {
-                    has_table_name(Path::new(file))
-                        && loaded.exports.last().is_none_or(|(last, _)| last != file)
-                };
-                if let Some(file) = file_of(&received.record).filter(is_new_export) {
+                let is_new_file = |file: &String| loaded.files.last().is_none_or(|(last, _)| last != file);
+                if let Some(file) = file_of(&received.record).filter(is_new_file) {
                     let columns = self
                         .columns
                         .to_fill()
                         .into_iter()
                         .map(|name| (name.clone(), row.field(&name).is_some()));
-                    loaded.exports.push((file, columns.collect()));
+                    loaded.files.push((file, columns.collect()));
                 }
-                loaded.doubts.extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), doubt)));
+                loaded
+                    .doubts
+                    .extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), vec![doubt])));
                 let version = Version::new(received, position, &row);
                 self.write(
                     id,
@@ -108,7 +89,7 @@ impl Rows<'_> {
             }
         };
         if let Outcome::Rejected { id, why, .. } = &outcome {
-            self.rejects.add(received, id.as_deref(), why)?;
+            self.rejects.add(received, id.as_deref(), &why.text)?;
         }
         Ok(outcome)
     }
@@ -118,7 +99,7 @@ impl Rows<'_> {
         &self,
         Received { record, .. }: &Received,
         id: Option<String>,
-        why: String,
+        why: Reason,
     ) -> Result<Outcome> {
         let (id, has_row) = id.map(|id| self.columns.find(self.connection, id)).transpose()?.unzip();
         Ok(match id {
@@ -173,7 +154,7 @@ impl Rows<'_> {
             Ok(has_changed) => has_changed,
             // It may need a value that a held record frees.
             Err(why)
-                if why.contains("UNIQUE constraint failed")
+                if why.text.contains("UNIQUE constraint failed")
                     && change.replaces()
                     && held.is_some_and(|held| !held.is_empty()) =>
             {
@@ -205,17 +186,18 @@ impl Rows<'_> {
     }
 
     /// Writes a row in place of the version `before` it. Returns whether that has changed it, or why its values cannot be stored.
-    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Result<bool, String>> {
+    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Result<bool, Reason>> {
         if let Err(why) = self.columns.check(row) {
             return Ok(Err(why));
         }
         match self.columns.write(self.connection, id, row, before) {
             Err(error) if is_refusal(&error) => {
-                ensure!(
-                    !self.connection.is_autocommit(),
-                    "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
-                );
-                Ok(Err(format!("the table refuses it: {error}")))
+                if self.connection.is_autocommit() {
+                    return Err(Error::Unusable(format!(
+                        "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
+                    )));
+                }
+                Ok(Err(Cause::Refused.since(format!("the table refuses it: {error}"))))
             }
             written => Ok(Ok(written?)),
         }

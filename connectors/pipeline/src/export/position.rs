@@ -1,7 +1,7 @@
-//! The position file of `recv --position`: where the next run continues, after any end, SIGKILL included.
+//! The position file: where the next run continues, after any end, SIGKILL included.
 //!
 //! The output is written first, the position second. A process killed in between writes the output of its last write again,
-//! and skips no record. With `--output` the file also holds the length that the output had at that position. The next run
+//! and skips no record. With output files it also holds the length that the output had at that position. The next run
 //! truncates the output to it, unless the last one ended its output as it should, so nothing is duplicated either. The output is synced before each such position is saved, so
 //! that this holds after a power failure too. Other positions are not synced: after a power failure the file may be an older one.
 
@@ -10,20 +10,15 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
-use netchan::ChannelPositions;
-use netchan_proto::{ChannelName, Epoch, LogId, Offset, Position, Timestamp};
+use netchan::{ChannelPositions, Pattern, Target, parse_pattern};
+use netchan_proto::{ChannelName, Epoch, Offset, Position, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::hex::hex;
-use crate::input::follow::Identity;
-use crate::output::file::lock;
-use crate::output::length::{Length, Origin};
-
-/// The position in a channel that did not exist yet: the next run starts with its first record.
-pub(crate) const BEFORE_FIRST: Position =
-    Position { log: LogId::NONE, epoch: Epoch(0), offset: Offset::ZERO };
+use crate::error::{Context, Error, Result};
+use crate::export::file::lock;
+use crate::export::length::{Length, Origin};
+use crate::source::BEFORE_FIRST;
 
 /// What a position file belongs to. One file is not used for two.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +28,15 @@ pub(crate) enum Scope {
     Pattern(String),
 }
 
+impl Scope {
+    pub(crate) fn of(target: &str) -> Result<Scope> {
+        Ok(match Pattern::is_meant(target) {
+            true => Scope::Pattern(parse_pattern(target)?.1.as_str().to_owned()),
+            false => Scope::Channel(target.parse::<Target>()?.name),
+        })
+    }
+}
+
 /// The content of a position file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Saved {
@@ -40,9 +44,9 @@ pub(crate) struct Saved {
     pub(crate) positions: ChannelPositions,
     /// Whether the last record was written to stdout, or to the output file, without a delimiter.
     pub(crate) unterminated: bool,
-    /// With `--output FILE`: the length of the file at these positions.
+    /// With one output file: the length of the file at these positions.
     pub(crate) length: Option<Length>,
-    /// With `--output DIR/`: the same of each channel's file.
+    /// With a directory: the same of each channel's file.
     pub(crate) files: BTreeMap<ChannelName, FileEnd>,
     /// Nothing was written to the output files after these positions: what is behind these lengths is from others, and stays.
     pub(crate) is_closed: bool,
@@ -69,7 +73,7 @@ pub(crate) struct PositionFile {
     began_at_end: bool,
     /// A hash of this run's filter.
     filter: Option<String>,
-    /// When this run began, if its command line names no other machine.
+    /// When this run began, if it names no other machine.
     began_here: Option<Timestamp>,
 }
 
@@ -102,7 +106,8 @@ impl PositionFile {
     pub(crate) fn begin(&mut self, begins_at_end: bool, filter: Option<&str>) -> Option<&'static str> {
         let saved = fs::read(&self.path).ok().and_then(|text| serde_json::from_slice::<Value>(&text).ok());
         self.began_at_end = saved.as_ref().map_or(begins_at_end, |saved| saved["began_at_end"] == true);
-        self.filter = filter.map(|text| hex(&Sha256::digest(text)[..8]));
+        self.filter =
+            filter.map(|text| Sha256::digest(text)[..8].iter().map(|byte| format!("{byte:02x}")).collect());
         match saved?["filter"].as_str() {
             Some(before) if Some(before) != self.filter.as_deref() => Some("the last run had another filter"),
             _ => self.began_at_end.then_some("the first run began at the end of the channel"),
@@ -124,11 +129,7 @@ impl PositionFile {
         let file = file.with_context(|| {
             format!("the position cannot be saved in {path}: {} cannot be opened", self.lock.display())
         })?;
-        ensure!(
-            lock(&file),
-            "the position file {path} is in use by another `netchan recv`: wait until that has ended, or use another file"
-        );
-        Ok(file)
+        if lock(&file) { Ok(file) } else { Err(Error::InUse(self.path.clone())) }
     }
 
     /// The saved positions; `None` if there are none yet.
@@ -159,41 +160,53 @@ impl PositionFile {
         let saved = match &self.scope {
             Scope::Channel(channel) => match Entry::from_json(&value) {
                 Some(entry) if entry.channel != *channel && entry.position == BEFORE_FIRST => {
-                    bail!(unused(entry.channel.as_str()))
+                    return Err(Error::Unusable(unused(entry.channel.as_str())));
                 }
-                None if unmatched.is_some() => bail!(unused(unmatched.unwrap_or_default())),
-                Some(entry) if entry.channel != *channel => bail!(
-                    "{path} holds a position in the channel {}, not in {channel}: use one file for each",
-                    entry.channel
-                ),
-                None if value["pattern"].is_string() => bail!(
-                    "{path} holds positions for the pattern {}, not for the channel {channel}: use one file for each",
-                    value["pattern"].as_str().unwrap_or_default()
-                ),
+                None if unmatched.is_some() => {
+                    return Err(Error::Unusable(unused(unmatched.unwrap_or_default())));
+                }
+                Some(entry) if entry.channel != *channel => {
+                    return Err(Error::OtherTarget(format!(
+                        "{path} holds a position in the channel {}, not in {channel}",
+                        entry.channel
+                    )));
+                }
+                None if value["pattern"].is_string() => {
+                    return Err(Error::OtherTarget(format!(
+                        "{path} holds positions for the pattern {}, not for the channel {channel}",
+                        value["pattern"].as_str().unwrap_or_default()
+                    )));
+                }
                 entry => entry.map(Entry::into_saved),
             },
             Scope::Pattern(pattern) => match value["pattern"].as_str() {
-                Some(other) if other != pattern && unmatched.is_some() => bail!(unused(other)),
-                Some(other) if other != pattern => bail!(
-                    "{path} holds positions for the pattern {other}, not for {pattern}: use another file for it, with --since to begin where the other ended"
-                ),
+                Some(other) if other != pattern && unmatched.is_some() => {
+                    return Err(Error::Unusable(unused(other)));
+                }
+                Some(other) if other != pattern => {
+                    return Err(Error::OtherTarget(format!(
+                        "{path} holds positions for the pattern {other}, not for {pattern}"
+                    )));
+                }
                 _ => match (
                     pattern_from_json(&value).or_else(|| before_partitions(&value, pattern)),
                     Entry::from_json(&value),
                 ) {
                     (None, Some(Entry { channel, position: BEFORE_FIRST, .. })) => {
-                        bail!(unused(channel.as_str()))
+                        return Err(Error::Unusable(unused(channel.as_str())));
                     }
-                    (None, Some(Entry { channel, .. })) => bail!(
-                        "{path} holds a position in the channel {channel}, not for the pattern {pattern}: use another file for it, with --since to begin where the other ended"
-                    ),
+                    (None, Some(Entry { channel, .. })) => {
+                        return Err(Error::OtherTarget(format!(
+                            "{path} holds a position in the channel {channel}, not for the pattern {pattern}"
+                        )));
+                    }
                     (saved, _) => saved,
                 },
             },
         };
-        saved.map(|saved| Some(Saved { is_closed, ..saved })).with_context(|| {
-            format!("{path} is not a position file; name another file, and choose where to start with --from")
-        })
+        saved
+            .map(|saved| Some(Saved { is_closed, ..saved }))
+            .ok_or_else(|| Error::NoPositionFile(self.path.clone()))
     }
 
     /// Its path, if there is no such file.
@@ -232,11 +245,6 @@ impl PositionFile {
     /// It cannot be written.
     pub(crate) fn save_began(&self, time: Timestamp) -> Result<()> {
         self.replace(&json!({ "began": time.0, "began_at_end": self.began_at_end }), true)
-    }
-
-    /// When the first run began that used the file at `path`, if none has reached the node.
-    pub(crate) fn began(path: &Path, is_here: bool) -> Option<Timestamp> {
-        began(&serde_json::from_slice(&fs::read(path).ok()?).ok()?, is_here)
     }
 
     fn replace(&self, value: &Value, synced: bool) -> Result<()> {
@@ -285,6 +293,19 @@ impl PositionFile {
     }
 }
 
+/// When the first run began that used the position file at `path`, if none has reached the node.
+#[doc(hidden)]
+pub fn first_run_began(path: &Path, is_here: bool) -> Option<Timestamp> {
+    began(&serde_json::from_slice(&fs::read(path).ok()?).ok()?, is_here)
+}
+
+/// Returns whether an earlier run has found that the channel has partitions, and saved its positions in them.
+#[doc(hidden)]
+pub fn has_positions_in_partitions(path: &Path, channel: &ChannelName) -> bool {
+    let saved = PositionFile::new(path, Scope::Pattern(format!("{channel}@*"))).load();
+    saved.is_ok_and(|saved| saved.is_some_and(|saved| !saved.positions.is_empty()))
+}
+
 fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
     saved["began"].as_i64().or(saved["absent_here"].as_i64().filter(|_| !is_here)).map(Timestamp)
 }
@@ -323,7 +344,7 @@ impl Entry {
         })
     }
 
-    /// A file with this entry alone. The length may be that of `--output FILE` or of the channel's file in `--output DIR/`.
+    /// A file with this entry alone. The length may be that of one output file or of the channel's file in a directory.
     fn into_saved(self) -> Saved {
         let end = self.length.map(|length| FileEnd { length, unterminated: self.unterminated });
         Saved {
@@ -366,7 +387,7 @@ fn push_end(value: &mut Value, unterminated: bool, length: Option<Length>) {
         if let Some(checksum) = checksum {
             value["checksum"] = checksum.into();
         }
-        if let Some(Origin { identity: Identity(file), name }) = file {
+        if let Some(Origin { identity: file, name }) = file {
             // As text, since jq would round the number.
             value["file"] = format!("{file:x}-{name:x}").into();
         }
@@ -391,16 +412,15 @@ fn end_from_json(value: &Value) -> Option<(bool, Option<Length>)> {
 
 fn origin_from_text(text: &str) -> Option<Origin> {
     let (file, name) = text.split_once('-')?;
-    Some(Origin {
-        identity: Identity(u64::from_str_radix(file, 16).ok()?),
-        name: u32::from_str_radix(name, 16).ok()?,
-    })
+    Some(Origin { identity: u64::from_str_radix(file, 16).ok()?, name: u32::from_str_radix(name, 16).ok()? })
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs::Permissions;
     use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use netchan::LogId;
 
     use super::*;
 
@@ -430,11 +450,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = of_channel(&dir.path().join("at"), "a/b");
         assert_eq!(file.load().unwrap(), None);
-        let length = Length {
-            bytes: 1 << 60,
-            checksum: Some(7),
-            file: Some(Origin { identity: Identity(u64::MAX), name: 7 }),
-        };
+        let length =
+            Length { bytes: 1 << 60, checksum: Some(7), file: Some(Origin { identity: u64::MAX, name: 7 }) };
         let end = FileEnd { length, unterminated: false };
         let files = BTreeMap::from([(channel("a/b"), end)]);
         for saved in [

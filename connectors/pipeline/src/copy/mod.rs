@@ -1,0 +1,230 @@
+//! Copies a channel into another one, each record once, however often it is killed.
+//!
+//! The destination stores how far the copy is, so a later run needs nothing else to continue. Of a channel with partitions, copy each one.
+//!
+//! ```
+//! use netchan_pipeline::copy::{Copier, Options};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let dir = tempfile::tempdir()?;
+//! # let node = netchan::Node::builder().data_dir(dir.path().join("data")).start().await?;
+//! let orders = node.sender("orders").open().await?;
+//! for order in ["tea", "milk"] {
+//!     orders.send(order).await?.durable().await?;
+//!
+//!     let options = Options::new("orders".parse()?, "backup".parse()?);
+//!     let copier = Copier::open(&node, &node, options, |event| eprintln!("{event:?}")).await?;
+//!     assert_eq!(copier.run().await?.records, 1);
+//! }
+//! assert_eq!(node.info("backup").await?.next.0, 2);
+//! # Ok(())
+//! # }
+//! ```
+
+mod checkpoint;
+
+use std::future::poll_fn;
+use std::task::Poll;
+
+use netchan::{
+    Epoch, ErrorKind, LogId, Node, Note, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+};
+
+use self::checkpoint::{Checkpoint, producer_id};
+use crate::error::{Error, Result};
+
+/// Records that are taken from the receiver at a time.
+const BATCH: usize = 1024;
+
+/// The next records, or none at the end.
+type Records = Result<Vec<Record>, netchan::Error>;
+
+/// The options of a [`Copier`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The source.
+    pub from: Target,
+    /// The destination.
+    pub to: Target,
+    /// Waits for new records until the source is sealed. Off by default.
+    pub follows: bool,
+    /// Accepts a destination that has other records. Off by default.
+    pub appends: bool,
+    /// The settings of the destination, if that is created.
+    pub settings: Settings,
+}
+
+impl Options {
+    /// Returns the default options for these channels.
+    pub fn new(from: Target, to: Target) -> Options {
+        Options { from, to, follows: false, appends: false, settings: Settings::default() }
+    }
+}
+
+/// An event of a copy, which goes on after it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// An event of the source's connection. Those of the destination come from [`Copier::sender`].
+    Connection(netchan::Event),
+    /// A new copy begins with this record. Copies get the offsets and the times of the destination.
+    First(Record),
+    /// The source lacks records, and so will the destination.
+    Missing(netchan::Error),
+    /// The source has lost records that the destination has, and keeps.
+    #[non_exhaustive]
+    RolledBack {
+        /// Where the source ends now.
+        end: Offset,
+        /// How many records these are.
+        lost: u64,
+        /// The offset after them in the destination, if the token may read that.
+        before: Option<Offset>,
+    },
+}
+
+/// The receiver and the sender of a copy.
+#[derive(derive_more::Debug)]
+pub struct Copier<'a> {
+    receiver: Receiver,
+    log: LogId,
+    /// The oldest records, or the gap before them, until they are copied.
+    first: Option<Records>,
+    sender: Sender,
+    options: Options,
+    #[debug(skip)]
+    on_event: Box<dyn FnMut(Event) + Send + 'a>,
+}
+
+impl<'a> Copier<'a> {
+    /// Opens the source through one node, and the destination through the other. These differ only for two data directories.
+    ///
+    /// # Errors
+    /// A channel cannot be opened.
+    pub async fn open(
+        source: &Node,
+        destination: &Node,
+        options: Options,
+        mut on_event: impl FnMut(Event) + Send + 'a,
+    ) -> Result<Copier<'a>> {
+        let Options { from, to, follows, .. } = &options;
+        let mut receiver =
+            source.receiver(from.to_string()).from(Start::Earliest).follow(*follows).open().await?;
+        // The first records tell which log it is, and so does a gap before them.
+        let first = match next(&mut receiver, &mut on_event).await {
+            Err(error) if !matches!(error.kind(), ErrorKind::Gap { .. }) => return Err(error.into()),
+            first => Some(first),
+        };
+        let Some(Position { log, .. }) = receiver.position() else {
+            return Err(netchan::Error::new(
+                ErrorKind::NoChannel,
+                format!("{from}: there is no such channel"),
+            )
+            .into());
+        };
+        let sender = destination.sender(to.to_string()).settings(options.settings.clone());
+        let sender = sender.producer(producer_id(&to.name, log)).open().await?;
+        Ok(Copier { receiver, log, first, sender, options, on_event: Box::new(on_event) })
+    }
+
+    /// Returns the sender of the destination, for its events, or to seal it. A record that is sent through it would count as a copied one.
+    pub fn sender(&self) -> &Sender {
+        &self.sender
+    }
+
+    /// Copies records until the source ends and all are durable.
+    ///
+    /// # Errors
+    /// The destination has other records, or one of the channels fails.
+    ///
+    /// # Cancel safety
+    /// The next copier continues after the records that have reached the destination.
+    pub async fn run(mut self) -> Result<Copied> {
+        let earlier = self.sender.producer().await?;
+        let (mut sequence, mut checkpoint) = (earlier.next_sequence, None);
+        if !earlier.note.bytes().is_empty() {
+            let saved: Checkpoint = String::from_utf8_lossy(earlier.note.bytes()).parse()?;
+            self.receiver.seek(Start::Resume(saved.position(self.log, sequence)));
+            (self.first, checkpoint) = (None, Some(saved));
+        } else if !self.options.appends && has_records(&self.sender).await? {
+            return Err(Error::NotEmpty(self.options.to.to_string()));
+        }
+        if let Some(record) = self.first.iter().flatten().flatten().next() {
+            (self.on_event)(Event::First(record.clone()));
+        }
+        loop {
+            let records = match self.first.take() {
+                Some(first) => first,
+                None => next(&mut self.receiver, &mut self.on_event).await,
+            };
+            match records {
+                Ok(records) if records.is_empty() => break,
+                Ok(records) => {
+                    let epoch = self.receiver.position().map_or(Epoch(0), |position| position.epoch);
+                    for record in &records {
+                        let found = Checkpoint { sequence, offset: record.offset, epoch };
+                        if !checkpoint.is_some_and(|checkpoint| checkpoint.leads_to(found)) {
+                            let note = Note::new(found.to_string())
+                                .map_err(|error| Error::Unusable(error.to_string()))?;
+                            self.sender.note(sequence, note).await?;
+                            checkpoint = Some(found);
+                        }
+                        self.sender.send(record).await?;
+                        sequence += 1;
+                    }
+                }
+                Err(error) => {
+                    self.report(error, checkpoint.map(|at| at.position(self.log, sequence).offset)).await?
+                }
+            }
+        }
+        self.sender.flush().await?;
+        let end = self.receiver.position().map_or(Offset::ZERO, |position| position.offset);
+        Ok(Copied { records: sequence - earlier.next_sequence, end })
+    }
+
+    /// Reports a gap or a roll-back of a source that is `copied` up to this offset. Returns any other error.
+    async fn report(&mut self, error: netchan::Error, copied: Option<Offset>) -> Result<()> {
+        let event = match (error.kind(), copied) {
+            (ErrorKind::Truncated { end, .. }, Some(copied)) => {
+                self.sender.flush().await?;
+                let before = self.sender.info().await.ok().map(|info| info.next);
+                Event::RolledBack { end, lost: copied.0.saturating_sub(end.0), before }
+            }
+            (ErrorKind::Gap { .. } | ErrorKind::Truncated { .. }, _) => Event::Missing(error),
+            _ => return Err(error.into()),
+        };
+        (self.on_event)(event);
+        Ok(())
+    }
+}
+
+/// The result of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Copied {
+    /// How many records it has copied.
+    pub records: u64,
+    /// The offset after the last one in the source.
+    pub end: Offset,
+}
+
+async fn next(receiver: &mut Receiver, on_event: &mut impl FnMut(Event)) -> Records {
+    poll_fn(|cx| {
+        while let Poll::Ready(Some(event)) = receiver.poll_event(cx) {
+            on_event(Event::Connection(event));
+        }
+        receiver.poll_recv_batch(cx, BATCH)
+    })
+    .await
+}
+
+/// Returns whether anything was ever sent to the channel.
+async fn has_records(sender: &Sender) -> Result<bool> {
+    match sender.info().await {
+        Err(error) if error.kind() == ErrorKind::Permission => Err(Error::CannotCheck(error)),
+        info => Ok(info?.next > Offset::ZERO),
+    }
+}

@@ -1,0 +1,286 @@
+//! Finds the last N records if only some count, and the current value of each key.
+//!
+//! A node resolves [`Start::Last`] for one channel without a look at the records. A query receives them: the last ones of each channel, then
+//! from further back, until there are N and no other can be newer. It returns positions, at which a [`Source`] can begin.
+//!
+//! ```
+//! use netchan::Filter;
+//! use netchan_pipeline::query::Query;
+//! use netchan_pipeline::{By, Selection, Source};
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let dir = tempfile::tempdir()?;
+//! # let node = netchan::Node::builder().data_dir(dir.path().join("data")).start().await?;
+//! for (room, degrees) in [("rooms/hall", "31"), ("rooms/attic", "35"), ("rooms/hall", "19")] {
+//!     node.sender(room).open().await?.send(degrees).await?.durable().await?;
+//! }
+//! let mut hot = Selection::new("rooms/*");
+//! hot.filter = Some(Filter::parse("payload > 30")?);
+//! let mut query = Query::new(&node, &hot);
+//!
+//! let last = query.last(1).await?;
+//! let mut source = Source::open(&node, &hot, Some(last.first)).await?;
+//! assert_eq!(source.recv().await?.ok_or("no record")?.payload, "35");
+//!
+//! let current = query.current(By::Time).await?;
+//! let records = current.values.into_values().filter_map(|value| value.record);
+//! assert_eq!(records.map(|record| record.payload).collect::<Vec<_>>(), ["35", "19"]);
+//! # Ok(())
+//! # }
+//! ```
+
+mod by_event;
+mod newest;
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use netchan::{
+    ChannelName, ChannelPositions, ErrorKind, Event, Node, Offset, Position, Record, Start, Timestamp,
+};
+use tokio::time::timeout;
+
+use self::by_event::ByEvent;
+use self::newest::Newest;
+use crate::by::By;
+use crate::error::{Error, Result};
+use crate::selection::Selection;
+use crate::source::Source;
+
+/// The most records or keys that a query finds. Each of the last records takes 24 bytes of memory.
+pub const MAX_RECORDS: u64 = 1_000_000;
+/// How many records of each channel are looked at first. Then it is [`GROWTH`] times as many, and so on.
+const FIRST_REACH: u64 = 1 << 10;
+const GROWTH: u64 = 8;
+/// Keys whose records are returned. Each record keeps its batch in memory.
+const MAX_KEPT: usize = 256;
+
+/// Where the last records are.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Span {
+    /// The first of them in each channel. Of a channel without any, the end.
+    pub first: ChannelPositions,
+    /// Where the query has ended in each channel.
+    pub ends: ChannelPositions,
+}
+
+impl Span {
+    fn of(newest: Newest) -> Span {
+        Span { first: newest.first_positions(), ends: newest.ends }
+    }
+}
+
+/// The current values.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Current {
+    /// By channel and key. Unless the query was for each key, no record counts as having one.
+    pub values: BTreeMap<(ChannelName, Option<Vec<u8>>), Value>,
+    /// Where the query has ended in each channel.
+    pub ends: ChannelPositions,
+}
+
+/// The current value of a channel or a key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Value {
+    /// A receiver that begins here gets its record first.
+    pub position: Position,
+    /// Its record. With more than 256 keys it may be left out.
+    pub record: Option<Record>,
+    /// The last record, if that is passed over for its older event time.
+    pub passed: Option<Offset>,
+}
+
+/// Searches the records that a [`Selection`] has now. Gaps are passed over. All methods are cancel safe.
+#[derive(derive_more::Debug)]
+pub struct Query<'a> {
+    node: &'a Node,
+    selection: Selection,
+    answer_time: Duration,
+    #[debug(skip)]
+    on_event: Box<dyn FnMut(Event) + Send + 'a>,
+}
+
+impl<'a> Query<'a> {
+    /// Returns a query that does not wait for a channel, and uses no cursor.
+    pub fn new(node: &'a Node, selection: &Selection) -> Query<'a> {
+        let mut selection = selection.clone();
+        (selection.follows, selection.waits, selection.cursor) = (false, None, None);
+        selection.merge = Some(Duration::ZERO);
+        Query { node, selection, answer_time: Duration::MAX, on_event: Box::new(drop) }
+    }
+
+    /// Passes the events of its connections to `listener`.
+    #[must_use]
+    pub fn on_event(self, listener: impl FnMut(Event) + Send + 'a) -> Query<'a> {
+        Query { on_event: Box::new(listener), ..self }
+    }
+
+    /// Fails with [`Error::NoAnswer`] if opening a receiver takes longer than this.
+    #[must_use]
+    pub fn answer_within(self, answer_time: Duration) -> Query<'a> {
+        Query { answer_time, ..self }
+    }
+
+    /// Finds the last `count` records of all channels together.
+    ///
+    /// # Errors
+    /// `count` is above [`MAX_RECORDS`], or a receiver fails.
+    pub async fn last(&mut self, count: u64) -> Result<Span> {
+        self.find_last(count, false).await
+    }
+
+    /// Finds the last `count` records of each channel.
+    ///
+    /// # Errors
+    /// As for [`last`](Self::last).
+    pub async fn last_of_each(&mut self, count: u64) -> Result<Span> {
+        self.find_last(count, true).await
+    }
+
+    /// Finds the newest record of each channel. It reads them whole: a record that the filter or the times leave out still replaces the one before it.
+    ///
+    /// # Errors
+    /// A receiver fails.
+    pub async fn current(&mut self, by: By) -> Result<Current> {
+        self.find_current(by, false).await
+    }
+
+    /// Does the same as [`current`](Self::current) for each key in each channel.
+    ///
+    /// # Errors
+    /// There are more than [`MAX_RECORDS`] keys, or a receiver fails.
+    pub async fn current_of_keys(&mut self, by: By) -> Result<Current> {
+        self.find_current(by, true).await
+    }
+
+    /// Returns where `start` is in each channel.
+    ///
+    /// # Errors
+    /// A receiver fails.
+    pub async fn resolve(&mut self, start: Start) -> Result<ChannelPositions> {
+        let mut none = self.selection.clone().from(start);
+        none.until = Some(Timestamp::MIN);
+        let mut source = self.open(none).await?;
+        while self.next(&mut source).await?.is_some() {}
+        Ok(source.positions())
+    }
+
+    async fn find_last(&mut self, count: u64, is_per_channel: bool) -> Result<Span> {
+        if count > MAX_RECORDS {
+            return Err(Error::TooMany(MAX_RECORDS));
+        }
+        let (start, until) = (self.selection.start.unwrap_or(Start::Earliest), self.selection.until);
+        if start == Start::Earliest && until.is_none() && self.selection.filter.is_none() {
+            // The last N of all channels are among the last N of each.
+            return Ok(Span::of(self.newest(Newest::new(count, is_per_channel), count, None).await?.0));
+        }
+        let first = self.resolve(start).await?;
+        let end = self.resolve(Start::Latest).await?;
+        let limit = match until {
+            Some(until) => self.resolve(Start::Time(until)).await?,
+            None => end.clone(),
+        };
+        let between = |from: &ChannelPositions, to: &ChannelPositions, channel: &ChannelName| {
+            let offset = |positions: &ChannelPositions| positions.get(channel).map_or(0, |at| at.offset.0);
+            offset(to).saturating_sub(offset(from))
+        };
+        // Records after `until` are passed over.
+        let late = end.iter().map(|(channel, _)| between(&limit, &end, channel)).max().unwrap_or(0);
+        let mut reach = count.max(FIRST_REACH);
+        loop {
+            let (newest, starts) = self
+                .newest(Newest::new(count, is_per_channel), late.saturating_add(reach), Some(&first))
+                .await?;
+            let is_whole = |channel: &ChannelName| {
+                let start = starts.get(channel).map_or(u64::MAX, |at| at.offset.0);
+                start <= first.get(channel).map_or(0, |at| at.offset.0)
+                    || reach / GROWTH >= between(&first, &end, channel)
+            };
+            if end.iter().all(|(channel, _)| is_whole(channel) || newest.has_all_of(channel)) {
+                return Ok(Span::of(newest));
+            }
+            reach = reach.saturating_mul(GROWTH);
+        }
+    }
+
+    async fn find_current(&mut self, by: By, is_per_key: bool) -> Result<Current> {
+        let mut all = self.selection.clone().from(Start::Earliest);
+        (all.filter, all.until) = (None, None);
+        let mut source = self.open(all).await?;
+        let (mut values, mut by_event) = (BTreeMap::new(), BTreeMap::new());
+        while let Some(record) = self.next(&mut source).await? {
+            if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
+                let key = (channel.clone(), record.key().filter(|_| is_per_key).map(|key| key.to_vec()));
+                let is_kept = values.len() <= MAX_KEPT || !is_per_key;
+                let mut value = Value { position, record: is_kept.then(|| record.clone()), passed: None };
+                if by == By::EventTime
+                    && let Some(earlier) =
+                        by_event.entry(key.clone()).or_insert_with(ByEvent::new).earlier(&record, &value)
+                {
+                    value = Value { passed: Some(position.offset), ..earlier };
+                }
+                values.insert(key, value);
+            }
+            if values.len() as u64 > MAX_RECORDS {
+                return Err(Error::TooMany(MAX_RECORDS));
+            }
+        }
+        Ok(Current { values, ends: source.positions() })
+    }
+
+    /// The newest of the last `reach` records of each channel, from `first` on, and where these begin.
+    async fn newest(
+        &mut self,
+        mut newest: Newest,
+        reach: u64,
+        first: Option<&ChannelPositions>,
+    ) -> Result<(Newest, ChannelPositions)> {
+        let mut source = self.open(self.selection.clone().from(Start::Last(reach))).await?;
+        let starts = source.positions();
+        while let Some(record) = self.next(&mut source).await? {
+            if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset))
+                && first
+                    .and_then(|first| first.get(channel))
+                    .is_none_or(|first| first.offset <= record.offset)
+            {
+                newest.push(channel, record.timestamp, position);
+            }
+        }
+        newest.ends = source.positions();
+        Ok((newest, starts))
+    }
+
+    async fn open(&mut self, selection: Selection) -> Result<Source> {
+        match timeout(self.answer_time, Source::open(self.node, &selection, None)).await {
+            Ok(source) => Ok(source?),
+            Err(_) => Err(Error::NoAnswer { target: selection.target, waited: self.answer_time }),
+        }
+    }
+
+    /// The next record; `None` at the end.
+    async fn next(&mut self, source: &mut Source) -> Result<Option<Record>> {
+        loop {
+            let next = poll_fn(|cx| match source.poll_recv(cx) {
+                Poll::Ready(received) => Poll::Ready(Ok(received)),
+                Poll::Pending => source.poll_event(cx).map(Err),
+            });
+            match next.await {
+                Ok(Ok(record)) => return Ok(record),
+                Ok(Err(error)) => match error.kind() {
+                    // Reported when the records are received.
+                    ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
+                    ErrorKind::NoChannel => return Err(error.into()),
+                    _ if source.continues_after_errors() => {}
+                    _ => return Err(error.into()),
+                },
+                Err(event) => event.into_iter().for_each(&mut self.on_event),
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Which records are received, from one channel or from all that match a pattern.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan::{
+    ByteStream, ChannelPositions, CursorName, Error, Filter, Node, PatternReceiver, Receiver, Start,
+    Timestamp, Tokio,
+};
+
+type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
+
+/// The options of a receiver, from which any number of them can be opened.
+#[derive(Clone, derive_more::Debug)]
+pub struct Selection {
+    /// A channel or a pattern, with the address of its node if that is another one.
+    pub target: String,
+    /// Where to begin unless positions are saved. By default, a source begins with new records, and a query looks at all.
+    pub start: Option<Start>,
+    /// Ends before the first record that was sent after this time.
+    pub until: Option<Timestamp>,
+    /// Waits for new records at the end. Off by default.
+    pub follows: bool,
+    /// Waits for a single channel that does not exist. By default it does if it `follows`.
+    pub waits: Option<bool>,
+    /// Leaves out the records that do not match.
+    pub filter: Option<Filter>,
+    /// Begins at this cursor, which [`Source::commit`](crate::Source::commit) moves.
+    pub cursor: Option<CursorName>,
+    /// The partitions of a pattern such as `orders@*`. All if it is empty.
+    pub partitions: Vec<u16>,
+    /// Orders the records of a pattern by time, and waits so long for a channel without any.
+    pub merge: Option<Duration>,
+    #[debug(skip)]
+    connect: Option<Arc<dyn Fn() -> Connecting + Send + Sync>>,
+}
+
+impl Selection {
+    /// Selects a channel or a pattern, with the default options.
+    pub fn new(target: impl Into<String>) -> Selection {
+        Selection {
+            target: target.into(),
+            start: None,
+            until: None,
+            follows: false,
+            waits: None,
+            filter: None,
+            cursor: None,
+            partitions: Vec::new(),
+            merge: None,
+            connect: None,
+        }
+    }
+
+    /// Sets [`start`](Self::start).
+    #[must_use]
+    pub fn from(self, start: Start) -> Selection {
+        Selection { start: Some(start), ..self }
+    }
+
+    /// Reaches the node through the streams that `connect` opens.
+    #[must_use]
+    pub fn connect_with<S, F>(self, connect: impl Fn() -> F + Send + Sync + 'static) -> Selection
+    where
+        S: ByteStream,
+        F: Future<Output = io::Result<S>> + Send + 'static,
+    {
+        let boxed = move || -> Connecting {
+            let attempt = connect();
+            Box::pin(async { Ok(Box::new(attempt.await?) as Box<dyn ByteStream>) })
+        };
+        Selection { connect: Some(Arc::new(boxed)), ..self }
+    }
+
+    pub(crate) async fn open_channel(&self, node: &Node, saved: Option<Start>) -> Result<Receiver, Error> {
+        let start = saved.or(self.start).unwrap_or(Start::Latest);
+        let mut builder = node
+            .receiver(&self.target)
+            .from(start)
+            .follow(self.follows)
+            .wait(self.waits.unwrap_or(self.follows));
+        if let Some(until) = self.until {
+            builder = builder.until(until);
+        }
+        if let Some(filter) = &self.filter {
+            builder = builder.filter(filter.text());
+        }
+        if let Some(cursor) = &self.cursor {
+            builder = builder.cursor(cursor.as_str());
+        }
+        if let Some(connect) = self.connect.clone() {
+            builder = builder.connect_with(move || connect());
+        }
+        builder.open().await
+    }
+
+    pub(crate) async fn open_pattern(
+        &self,
+        node: &Node,
+        saved: Option<ChannelPositions>,
+    ) -> Result<PatternReceiver<Tokio>, Error> {
+        let mut builder =
+            node.receiver_of(&self.target).from(self.start.unwrap_or(Start::Latest)).follow(self.follows);
+        if !self.partitions.is_empty() {
+            builder = builder.partitions(self.partitions.iter().copied());
+        }
+        if let Some(positions) = saved {
+            builder = builder.from(Start::ZERO).resume(positions);
+        }
+        if let Some(window) = self.merge {
+            builder = builder.merge_by_time(window);
+        }
+        if let Some(until) = self.until {
+            builder = builder.until(until);
+        }
+        if let Some(filter) = &self.filter {
+            builder = builder.filter(filter.text());
+        }
+        if let Some(cursor) = &self.cursor {
+            builder = builder.cursor(cursor.as_str());
+        }
+        if let Some(connect) = self.connect.clone() {
+            builder = builder.connect_with(move || connect());
+        }
+        builder.open().await
+    }
+}

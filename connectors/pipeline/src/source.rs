@@ -1,0 +1,176 @@
+//! One receiver for a channel or a pattern, with the positions around each record.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use netchan::{
+    ChannelName, ChannelPositions, Epoch, Error, Event, LogId, Node, Offset, Pattern, PatternReceiver,
+    Position, Received, Receiver, Record, Start, Target, Tokio,
+};
+
+use crate::selection::Selection;
+
+/// The position in a channel that did not exist yet: the next run starts with its first record.
+pub(crate) const BEFORE_FIRST: Position =
+    Position { log: LogId::NONE, epoch: Epoch(0), offset: Offset::ZERO };
+
+/// The open receiver of a [`Selection`].
+#[derive(Debug)]
+pub struct Source(Kind);
+
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "sources are few, and are not moved often")]
+enum Kind {
+    Channel {
+        receiver: Receiver,
+        target: Target,
+        /// The node said that there is no such channel.
+        is_absent: bool,
+    },
+    /// `channel` is that of the last record.
+    Pattern { receiver: PatternReceiver<Tokio>, channel: Option<ChannelName> },
+}
+
+impl Source {
+    /// Opens the receiver at the `saved` positions, or else at the start of the selection.
+    ///
+    /// # Errors
+    /// The selection is invalid, or its node refuses it.
+    pub async fn open(
+        node: &Node,
+        selection: &Selection,
+        saved: Option<ChannelPositions>,
+    ) -> Result<Source, Error> {
+        if Pattern::is_meant(&selection.target) {
+            return Ok(Source(Kind::Pattern {
+                receiver: selection.open_pattern(node, saved).await?,
+                channel: None,
+            }));
+        }
+        let target: Target = selection.target.parse()?;
+        let saved = saved.and_then(|saved| saved.get(&target.name));
+        let start = saved.map(|at| if at == BEFORE_FIRST { Start::ZERO } else { Start::Resume(at) });
+        let receiver = selection.open_channel(node, start).await?;
+        Ok(Source(Kind::Channel { receiver, target, is_absent: false }))
+    }
+
+    /// Waits for the next record. `None` at the end. Cancel safe.
+    ///
+    /// # Errors
+    /// Those of the receiver. Records follow a gap or a roll-back.
+    pub async fn recv(&mut self) -> Result<Option<Record>, Error> {
+        poll_fn(|cx| self.poll_recv(cx)).await
+    }
+
+    /// Polls for the result of [`recv`](Self::recv).
+    #[inline]
+    pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
+        match &mut self.0 {
+            Kind::Channel { receiver, .. } => receiver.poll_recv(cx),
+            Kind::Pattern { receiver, channel } => receiver.poll_recv(cx).map_ok(|received| {
+                let Received { channel: name, record } = received?;
+                *channel = Some(name);
+                Some(record)
+            }),
+        }
+    }
+
+    /// The channel of the last record. `None` if there was none yet.
+    #[inline]
+    pub fn channel(&self) -> Option<&ChannelName> {
+        match &self.0 {
+            Kind::Channel { target, .. } => Some(&target.name),
+            Kind::Pattern { channel, .. } => channel.as_ref(),
+        }
+    }
+
+    /// The name of that channel in messages.
+    #[doc(hidden)]
+    pub fn label(&self) -> String {
+        match &self.0 {
+            Kind::Channel { target, .. } => target.to_string(),
+            Kind::Pattern { channel, .. } => channel.as_ref().map(ToString::to_string).unwrap_or_default(),
+        }
+    }
+
+    /// The next event of the connection.
+    pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        match &mut self.0 {
+            Kind::Channel { receiver, .. } => receiver.poll_event(cx),
+            Kind::Pattern { receiver, .. } => receiver.poll_event(cx),
+        }
+    }
+
+    /// Notes that the channel does not exist. Until it does, the position is before its first record.
+    #[doc(hidden)]
+    pub fn set_absent(&mut self) {
+        if let Kind::Channel { is_absent, .. } = &mut self.0 {
+            *is_absent = true;
+        }
+    }
+
+    /// The positions after the last records, in all channels.
+    pub fn positions(&self) -> ChannelPositions {
+        match &self.0 {
+            Kind::Channel { receiver, target, is_absent } => {
+                let position = receiver.position().or(is_absent.then_some(BEFORE_FIRST));
+                position.map(|position| (target.name.clone(), position)).into_iter().collect()
+            }
+            Kind::Pattern { receiver, .. } => receiver.positions(),
+        }
+    }
+
+    /// The position of the last record, which has this offset: a receiver that starts there gets it again.
+    pub fn position_at(&self, offset: Offset) -> Option<Position> {
+        let after = match &self.0 {
+            Kind::Channel { receiver, .. } => receiver.position(),
+            Kind::Pattern { receiver, channel } => receiver.position(channel.as_ref()?),
+        };
+        after.map(|position| Position { offset, ..position })
+    }
+
+    /// The position after the last record, which has this offset.
+    #[doc(hidden)]
+    pub fn position_after(&self, offset: Offset) -> Position {
+        self.position_at(offset.plus(1)).unwrap_or(BEFORE_FIRST)
+    }
+
+    /// The positions in all channels, with that of the last record in its own.
+    pub fn positions_at(&self, offset: Offset) -> ChannelPositions {
+        let mut positions = self.positions();
+        if let (Some(channel), Some(position)) = (self.channel(), self.position_at(offset)) {
+            positions.set(channel.clone(), position);
+        }
+        positions
+    }
+
+    /// The offset at which to continue: that of the `unfinished` record, or else the next one. `None` for several
+    /// channels, each of which has its own.
+    #[doc(hidden)]
+    pub fn offset_to_continue(&self, unfinished: Option<Offset>) -> Option<Offset> {
+        match &self.0 {
+            Kind::Channel { receiver, .. } => {
+                unfinished.or_else(|| receiver.position().map(|position| position.offset))
+            }
+            Kind::Pattern { .. } => None,
+        }
+    }
+
+    /// Whether the error that came last, other than a gap or a roll-back, has ended one channel only, so that records
+    /// of others may follow.
+    #[doc(hidden)]
+    pub fn continues_after_errors(&self) -> bool {
+        matches!(&self.0, Kind::Pattern { receiver, .. } if !receiver.is_closed())
+    }
+
+    /// Commits the positions to the cursors of their channels.
+    pub async fn commit(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
+        match &mut self.0 {
+            Kind::Channel { receiver, target, .. } => match positions.get(&target.name) {
+                None | Some(BEFORE_FIRST) => Ok(()),
+                Some(position) => receiver.commit(position).await,
+            },
+            Kind::Pattern { receiver, .. } => receiver.commit_all(positions).await,
+        }
+    }
+}
