@@ -196,9 +196,7 @@ impl<'a> Report<'a> {
                     place()
                 ));
             }
-            if let (Outcome::Taken(id, change), Some(doubts)) = (&outcome, doubts.get(&at))
-                && (change.replaces() || *change == Change::Rewritten)
-            {
+            if let (Outcome::Taken(id, _), Some(doubts)) = (&outcome, doubts.get(&at)) {
                 doubts.iter().for_each(|doubt| print_doubt(doubt, &format!("{}: row {id}", place()), status));
             }
             match outcome {

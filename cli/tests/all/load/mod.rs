@@ -2,6 +2,7 @@
 
 mod columns;
 mod rejects;
+mod tables;
 mod versions;
 
 use std::fs;

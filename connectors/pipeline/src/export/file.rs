@@ -343,7 +343,7 @@ mod tests {
         file.write_all(b"x").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"0123x");
         assert!(open(&path, Some(Some(6))).is_err(), "shorter than the position says");
-        assert!(open(&path, Some(None)).is_err(), "saved without --output");
+        assert!(open(&path, Some(None)).is_err(), "saved without an output file");
         fs::write(&path, "").unwrap();
         assert_eq!(open(&path, Some(Some(6))).unwrap().length, 0, "after a rotation");
     }

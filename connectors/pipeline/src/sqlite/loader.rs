@@ -18,6 +18,8 @@ use crate::error::{Error, Result};
 
 /// The most records of one transaction. Other programs may have to wait for it.
 const BATCH: usize = 4096;
+/// The same if a trigger may roll it back: it is repeated for each such record.
+const SMALL_BATCH: usize = 128;
 
 /// The options of a [`Loader`].
 #[derive(Clone, Debug)]
@@ -164,7 +166,7 @@ impl Loader {
 
     /// Returns how many records a transaction should have at most.
     pub fn batch_len(&self) -> usize {
-        BATCH
+        if self.table.schema.borrow().may_roll_back { SMALL_BATCH } else { BATCH }
     }
 
     /// Loads the records, and saves the positions `after` them, in one transaction.
@@ -189,10 +191,9 @@ impl Loader {
         if records.is_empty() && self.saved.has(after) {
             return Ok(Loaded::default());
         }
-        // A transaction that fails is to leave them as they were.
-        let mut held = may_hold.then(|| self.held.clone());
-        let loaded = self.table.load(records, &mut self.saved, after, held.as_mut())?;
-        self.held = held.unwrap_or_default();
+        let (loaded, held) =
+            self.table.load(records, &mut self.saved, after, may_hold.then_some(&self.held))?;
+        self.held = held;
         self.is_from_start &= !self.held.is_empty();
         Ok(loaded)
     }

@@ -32,18 +32,22 @@
 //! # }
 //! ```
 
-// `rows` takes each record through these steps: `row` reads it, `versions` decides whether it replaces the row of its ID, and `columns` writes
-// it or `rejects` keeps it.
+// `rows` takes each record through these steps: `row` reads it, `versions` decides whether it replaces the row of its ID, `columns` converts
+// its fields, and `upsert` writes it or `rejects` keeps it.
+mod column;
 mod columns;
+mod functions;
 mod held;
 mod loaded;
 mod loader;
+mod number;
 mod positions;
 mod rejects;
 mod row;
 mod rows;
 mod schema;
 mod table;
+mod upsert;
 mod versions;
 
 use netchan::Offset;

@@ -1,18 +1,22 @@
 //! Makes a row or a reject of each record, within a transaction.
 
+use std::collections::BTreeMap;
+
 use netchan::{Offset, Position, Received};
 use netchan_formats::headers::INVALID;
 use netchan_formats::{FieldPath, Loss};
-use rusqlite::{Connection, ErrorCode};
+use rusqlite::Connection;
 
 use super::columns::Columns;
 use super::held::Held;
 use super::loaded::{Cause, Change, Loaded, Outcome, Reason};
 use super::rejects::Rejects;
 use super::row::{Row, id_of_damaged, trimmed};
+use super::schema::Schema;
+use super::upsert::Failure;
 use super::versions::{Version, Versions};
 use super::{file_of, header, may_repeat};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// The tables that records go into.
 pub(super) struct Rows<'a> {
@@ -21,13 +25,17 @@ pub(super) struct Rows<'a> {
     /// Records that are read again write their rows again: these may be deleted, or have new columns.
     pub(super) rewrites: bool,
     pub(super) has_decimal_comma: bool,
+    /// The records at which a trigger has rolled an earlier attempt back, by their indexes.
+    pub(super) refused: &'a BTreeMap<usize, Reason>,
+    pub(super) schema: &'a Schema,
     pub(super) columns: Columns,
     pub(super) versions: Versions<'a>,
     pub(super) rejects: Rejects<'a>,
 }
 
 impl Rows<'_> {
-    /// `position` is one in the record's channel. What is odd about its fields is added to `loaded`.
+    /// `position` is one in the record's channel. What is odd about its fields is added to `loaded`. A rejected record may have ended
+    /// the transaction.
     ///
     /// # Errors
     /// The transaction has failed.
@@ -75,9 +83,6 @@ impl Rows<'_> {
                         .map(|name| (name.clone(), row.field(&name).is_some()));
                     loaded.files.push((file, columns.collect()));
                 }
-                loaded
-                    .doubts
-                    .extend(self.columns.doubt(&row).map(|doubt| (loaded.outcomes.len(), vec![doubt])));
                 let version = Version::new(received, position, &row);
                 self.write(
                     id,
@@ -85,10 +90,13 @@ impl Rows<'_> {
                     &row,
                     received,
                     held,
+                    loaded,
                 )?
             }
         };
-        if let Outcome::Rejected { id, why, .. } = &outcome {
+        if let Outcome::Rejected { id, why, .. } = &outcome
+            && !self.connection.is_autocommit()
+        {
             self.rejects.add(received, id.as_deref(), &why.text)?;
         }
         Ok(outcome)
@@ -118,6 +126,7 @@ impl Rows<'_> {
         row: &Row<'_>,
         received: &Received,
         held: Option<&Held>,
+        loaded: &mut Loaded,
     ) -> Result<Outcome> {
         let Rows { connection, columns, versions, rejects, .. } = self;
         if let Err(why) = columns.check_id(&id) {
@@ -141,12 +150,12 @@ impl Rows<'_> {
             before => before.as_ref().filter(|_| is_rewritten).map(|before| (before, None)),
         };
         let stored = match written {
-            Some((row, before)) => self.store(&id, row, before)?,
+            Some((row, before)) => self.store(&id, row, before, loaded)?,
             // An earlier run may have taken its 2.500 for 2.5.
             None if self.has_decimal_comma
                 && before.as_ref().is_some_and(|now| row.differences(now, self.key).is_empty()) =>
             {
-                columns.check(row).map(|()| false)
+                columns.upsert(connection, &id, row, None).map(|_| false)
             }
             None => Ok(false),
         };
@@ -155,6 +164,7 @@ impl Rows<'_> {
             // It may need a value that a held record frees.
             Err(why)
                 if why.text.contains("UNIQUE constraint failed")
+                    && !connection.is_autocommit()
                     && change.replaces()
                     && held.is_some_and(|held| !held.is_empty()) =>
             {
@@ -186,25 +196,30 @@ impl Rows<'_> {
     }
 
     /// Writes a row in place of the version `before` it. Returns whether that has changed it, or why its values cannot be stored.
-    fn store(&self, id: &str, row: &Row<'_>, before: Option<&Row<'_>>) -> Result<Result<bool, Reason>> {
-        if let Err(why) = self.columns.check(row) {
-            return Ok(Err(why));
+    fn store(
+        &self,
+        id: &str,
+        row: &Row<'_>,
+        before: Option<&Row<'_>>,
+        loaded: &mut Loaded,
+    ) -> Result<Result<bool, Reason>> {
+        let index = loaded.outcomes.len();
+        if let Some(why) = self.refused.get(&index) {
+            return Ok(Err(why.clone()));
         }
-        match self.columns.write(self.connection, id, row, before) {
-            Err(error) if is_refusal(&error) => {
-                if self.connection.is_autocommit() {
-                    return Err(Error::Unusable(format!(
-                        "a trigger has rolled the transaction back at the ID {id} ({error}): with RAISE(ABORT) it would reject only that record"
-                    )));
-                }
-                Ok(Err(Cause::Refused.since(format!("the table refuses it: {error}"))))
+        let (upsert, doubts) = match self.columns.upsert(self.connection, id, row, before) {
+            Ok(converted) => converted,
+            Err(why) => return Ok(Err(why)),
+        };
+        match upsert.run(self.schema) {
+            Ok(has_changed) => {
+                loaded.doubts.extend((!doubts.is_empty()).then_some((index, doubts)));
+                Ok(Ok(has_changed))
             }
-            written => Ok(Ok(written?)),
+            Err(Failure::Refused(why)) => {
+                Ok(Err(Cause::Refused.since(format!("the table refuses it: {why}"))))
+            }
+            Err(Failure::Other(error)) => Err(error.into()),
         }
     }
-}
-
-/// Returns whether the values of a row are at fault.
-fn is_refusal(error: &rusqlite::Error) -> bool {
-    matches!(error.sqlite_error_code(), Some(ErrorCode::ConstraintViolation | ErrorCode::TypeMismatch))
 }

@@ -1,13 +1,20 @@
-//! How a table was defined, so that a running command can create it again when it is dropped.
+//! How a table was defined, so that a running loader can create it again when it is dropped.
 
 use rusqlite::Connection;
 
 use super::{mark, quoted};
 use crate::error::Result;
 
-/// The name and the statement of a table, then those of its indexes. Empty before the table was seen.
+/// Empty before the table was seen.
 #[derive(Debug, Default)]
-pub(crate) struct Schema(Vec<(String, String)>);
+pub(crate) struct Schema {
+    /// The name and the statement of the table, then those of its indexes.
+    parts: Vec<(String, String)>,
+    pub(super) has_triggers: bool,
+    pub(super) may_have_conflict_clause: bool,
+    /// A trigger, or a table that one writes to, may roll the transaction back.
+    pub(super) may_roll_back: bool,
+}
 
 impl Schema {
     pub(super) fn read(connection: &Connection, table: &str) -> Result<Schema> {
@@ -16,14 +23,28 @@ impl Schema {
             AND name != ?2 COLLATE NOCASE ORDER BY type DESC",
         )?;
         let parts = statement.query_map([table, &mark(table)], |row| row.try_into())?;
-        Ok(Schema(parts.collect::<Result<_, _>>()?))
+        let parts: Vec<(String, String)> = parts.collect::<Result<_, _>>()?;
+        let has_triggers = connection
+            .prepare("SELECT 1 FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE AND type = 'trigger'")?
+            .exists([table])?;
+        Ok(Schema {
+            has_triggers,
+            may_have_conflict_clause: parts
+                .first()
+                .is_some_and(|(_, sql)| sql.to_uppercase().contains("CONFLICT")),
+            may_roll_back: has_triggers
+                && connection
+                    .prepare("SELECT 1 FROM sqlite_schema WHERE sql LIKE '%ROLLBACK%'")?
+                    .exists([])?,
+            parts,
+        })
     }
 
     /// Creates the table as it was, or else with the columns `id` and `body`.
     pub(super) fn create(&self, connection: &Connection, table: &str) -> Result<()> {
         let plain = format!("CREATE TABLE {} (id TEXT PRIMARY KEY, body TEXT)", quoted(table));
-        connection.execute_batch(self.0.first().map_or(&plain, |(_, sql)| sql))?;
-        for (name, sql) in self.0.iter().skip(1) {
+        connection.execute_batch(self.parts.first().map_or(&plain, |(_, sql)| sql))?;
+        for (name, sql) in self.parts.iter().skip(1) {
             let (mut free, mut sql) = (name.clone(), sql.clone());
             let mut taken =
                 connection.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE")?;

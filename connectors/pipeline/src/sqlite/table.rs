@@ -4,6 +4,7 @@
 //! or that another loader has loaded further, is never written on from the wrong place.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,13 +14,13 @@ use rusqlite::{Connection, OpenFlags, Transaction, TransactionBehavior};
 
 use super::columns::Columns;
 use super::held::Held;
-use super::loaded::Loaded;
+use super::loaded::{Loaded, Outcome};
 use super::positions::{Saved, Source};
 use super::rejects::Rejects;
 use super::rows::Rows;
 use super::schema::Schema;
 use super::versions::Versions;
-use super::{mark, positions, quoted};
+use super::{functions, mark, positions, quoted};
 use crate::by::By;
 use crate::error::{Context, Error, Result};
 
@@ -131,7 +132,7 @@ impl Table {
     }
 
     /// Writes the records, and moves `saved` to the positions `after` them. It fails unless the database
-    /// [is at](Self::is_at) `saved`. Without `held`, the records are those that were held.
+    /// [is at](Self::is_at) `saved`. Without `held`, the records are those that were held. Returns those that are held then.
     ///
     /// # Errors
     /// It cannot be written, or is locked. Nothing was written then.
@@ -140,35 +141,49 @@ impl Table {
         records: &[Received],
         saved: &mut Saved,
         after: &ChannelPositions,
-        mut held: Option<&mut Held>,
-    ) -> Result<Loaded> {
+        held: Option<&Held>,
+    ) -> Result<(Loaded, Held)> {
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
-        let (transaction, columns, found) = self.prepare(&mut connection)?;
-        if !found.is_as(saved) {
-            return Err(Error::Moved);
+        let mut refused = BTreeMap::new();
+        // Each attempt that a trigger rolls back has one more record refused.
+        'attempt: loop {
+            let (transaction, columns, found) = self.prepare(&mut connection)?;
+            if !found.is_as(saved) {
+                return Err(Error::Moved);
+            }
+            let rows = Rows {
+                connection: &transaction,
+                key: &self.key,
+                rewrites: self.rewrites,
+                has_decimal_comma: self.has_decimal_comma,
+                refused: &refused,
+                schema: &self.schema.borrow(),
+                columns,
+                versions: Versions::new(&transaction, &self.versions(), &self.key, self.by),
+                rejects: Rejects::new(&transaction, &self.rejects(), self.by),
+            };
+            let (mut loaded, mut held) = (Loaded::default(), held.cloned());
+            for received in records {
+                let outcome =
+                    rows.take(received, after.get(&received.channel), held.as_ref(), &mut loaded)?;
+                if let Outcome::Rejected { why, .. } = &outcome
+                    && transaction.is_autocommit()
+                {
+                    refused.insert(loaded.outcomes.len(), why.clone());
+                    continue 'attempt;
+                }
+                held.iter_mut().for_each(|held| held.see(received, &outcome));
+                loaded.outcomes.push(outcome);
+            }
+            let held = held.unwrap_or_default();
+            if held.is_empty() {
+                self.source.write(&transaction, &self.name, saved, after)?;
+            }
+            let moved = self.source.read(&transaction, &self.name)?;
+            transaction.commit()?;
+            *saved = moved;
+            return Ok((loaded, held));
         }
-        let rows = Rows {
-            connection: &transaction,
-            key: &self.key,
-            rewrites: self.rewrites,
-            has_decimal_comma: self.has_decimal_comma,
-            columns,
-            versions: Versions::new(&transaction, &self.versions(), &self.key, self.by),
-            rejects: Rejects::new(&transaction, &self.rejects(), self.by),
-        };
-        let mut loaded = Loaded::default();
-        for received in records {
-            let outcome = rows.take(received, after.get(&received.channel), held.as_deref(), &mut loaded)?;
-            held.iter_mut().for_each(|held| held.see(received, &outcome));
-            loaded.outcomes.push(outcome);
-        }
-        if held.is_none_or(|held| held.is_empty()) {
-            self.source.write(&transaction, &self.name, saved, after)?;
-        }
-        let moved = self.source.read(&transaction, &self.name)?;
-        transaction.commit()?;
-        *saved = moved;
-        Ok(loaded)
     }
 
     fn rejects(&self) -> String {
@@ -198,6 +213,7 @@ impl Table {
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // As in SQLite's own shell: an order may come before its customer.
         connection.pragma_update(None, "foreign_keys", false)?;
+        functions::register(&connection)?;
         Ok(connection)
     }
 
