@@ -4,6 +4,7 @@
 //! run.
 
 mod connection;
+mod csv;
 mod filter;
 mod formats;
 mod jobs;
@@ -13,6 +14,7 @@ mod recovery;
 mod subscription;
 
 pub use connection::{connection, handshake};
+pub use csv::csv;
 pub use filter::filter;
 pub use formats::{batch, batch_stream, compressed, frame, message};
 pub use jobs::{group, job_messages};
@@ -40,6 +42,7 @@ pub const TARGETS: &[Target] = &[
     ("members", members),
     ("job_messages", job_messages),
     ("group", group),
+    ("csv", csv),
 ];
 
 /// An input that is read as a list of numbers and byte strings. After its end, all of them are zero or empty.

@@ -39,7 +39,7 @@ const RECV_HELP: &str = "\
 Format (docs/receiving.md):
   %s payload   %S size   %k key   %o offset   %c channel   %t time   %e event time
   %h all headers   %h{NAME} one header   %j{PATH} JSON field   %% percent sign
-  Encodings:  %s{base64}, {hex}, {json}, {csv}
+  Encodings:  %s{base64}, {hex}, {json}, {csv} (for spreadsheets), {raw-csv}
   Times:      UTC by default; %t{ms} since 1970; %t{%H:%M:%S} local
 
 Filter (docs/filters.md):

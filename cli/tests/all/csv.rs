@@ -445,3 +445,23 @@ fn an_export_in_a_directory_that_is_sent_as_csv_is_not_sent_as_lines_by_mistake(
     assert!(dir.run("send x exports/b.csv --resume").code(1).stderr.contains("give that here too"));
     dir.run("send y exports/b.csv --resume").success();
 }
+
+#[test]
+fn the_lines_of_a_long_quoted_field_never_become_records() {
+    let dir = TestDir::new();
+    let field = |mebibytes: usize| format!("9,{}\n", "x".repeat(1021)).repeat(mebibytes << 10);
+    std::fs::write(
+        dir.path("in.csv"),
+        format!("id,text\n1,\"{}\"\n2,b\n3,\"{}\"\n4,d\n", field(2), field(17)),
+    )
+    .unwrap();
+    for (channel, option) in [("plain", ""), ("resumed", "--resume")] {
+        let sent =
+            dir.run(&format!("send {channel} in.csv --csv --key-field id --skip-invalid {option}")).code(1);
+        assert!(sent.stderr.contains("row 4") && sent.stderr.contains("16777216"), "{}", sent.stderr);
+        assert_eq!(
+            dir.run(&format!("recv {channel} --from earliest --no-follow --format %k")).success().lines(),
+            ["1", "2"]
+        );
+    }
+}

@@ -440,3 +440,27 @@ fn a_stop_says_that_a_slow_command_may_run_again() {
     std::fs::write(dir.path("end"), "").unwrap();
     receiver.wait();
 }
+
+#[test]
+fn csv_has_no_formula_and_keeps_numbers_and_raw_csv_keeps_all() {
+    let cases = [
+        ("=1+1", "'=1+1", "=1+1"),
+        ("@SUM(1)", "'@SUM(1)", "@SUM(1)"),
+        ("-2+3", "'-2+3", "-2+3"),
+        ("+49 30 1", "'+49 30 1", "+49 30 1"),
+        ("-inf", "'-inf", "-inf"),
+        (" ＝A1", "' ＝A1", " ＝A1"),
+        ("\t=F(\"a\")", "\"'\t=F(\"\"a\"\")\"", "\"\t=F(\"\"a\"\")\""),
+        ("a\t=1", "\"a\t=1\"", "\"a\t=1\""),
+        ("-3.5", "-3.5", "-3.5"),
+        ("+1e-3", "+1e-3", "+1e-3"),
+        ("-1.234,5", "\"-1.234,5\"", "\"-1.234,5\""),
+        ("-", "-", "-"),
+    ];
+    let dir = TestDir::new();
+    let input = cases.map(|(text, ..)| format!("{}\n", serde_json::json!({ "v": text }))).concat();
+    dir.run_with_stdin("send x --key-field v", input.as_bytes()).success();
+    let written =
+        dir.run("recv x --from earliest --no-follow --format %j{v}{csv}|%k{csv}|%j{v}{raw-csv}").success();
+    assert_eq!(written.lines(), cases.map(|(_, csv, raw)| format!("{csv}|{csv}|{raw}")));
+}

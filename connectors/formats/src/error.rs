@@ -21,6 +21,8 @@ pub enum ErrorKind {
     },
     /// The input is JSON Lines, and not CSV.
     NotCsv,
+    /// A row has more fields than [`MAX_COLUMNS`](crate::csv::MAX_COLUMNS).
+    TooManyFields,
     /// The names of the columns lack that of the key.
     NoKeyColumn,
     /// A row comes before the header.

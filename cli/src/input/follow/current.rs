@@ -627,7 +627,7 @@ pub(super) fn rows_before(
 fn records(splitter: Splitter<impl Read>) -> impl Iterator<Item = Result<Chunk, InputError>> {
     splitter.skipping(true).filter_map(|found| match found {
         Ok(Found::Records(chunk)) => Some(Ok(chunk)),
-        Ok(Found::Excess(_)) | Err(InputError::TooLong { .. }) => None,
+        Ok(Found::Excess(_)) | Err(InputError::TooLong { .. } | InputError::QuotedTooLong { .. }) => None,
         Err(error) => Some(Err(error)),
     })
 }

@@ -1,5 +1,6 @@
 //! Finds the header of a table, and reads its names.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{SEPARATORS, clean, fields, is_empty};
@@ -205,7 +206,10 @@ impl Columns {
         let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator, false)));
         // With one column, a comma in a row is a mistake.
         let count = |(separator, names): &(u8, Result<Vec<String>, Error>)| {
-            let count = names.as_ref().map_or(0, Vec::len);
+            let count = match names {
+                Err(error) if *error.kind() == ErrorKind::TooManyFields => usize::MAX,
+                names => names.as_ref().map_or(0, Vec::len),
+            };
             // A comma in a name has a space after it, and another separator comes first then.
             let is_prose = *separator == b','
                 && matches!(names.as_deref(), Ok([first, rest @ ..]) if first.contains([';', '\t']) && rest.iter().all(|name| name.starts_with(' ')));
@@ -221,15 +225,17 @@ impl Columns {
         };
         let best = splits.max_by_key(count);
         let (separator, given) = best.unwrap_or((b',', Ok(Vec::new())));
-        let mut names: Vec<String> = Vec::new();
+        let (mut names, mut taken) = (Vec::new(), HashSet::new());
         let given = given?;
         let is_padded = given.len() > 1 && given[1..].iter().all(|name| name.starts_with(' '));
         let given = if is_padded { fields(header, separator, true).unwrap_or(given) } else { given };
         for (name, number) in given.iter().map(|name| name.trim()).zip(1..) {
             // A byte-order mark that was converted as if it were text.
             let name = name.trim_start_matches("ï»¿");
-            let is_free = !name.is_empty() && !names.iter().any(|other| other == name);
-            names.push(if is_free { name.to_owned() } else { format!("{name}_{number}") });
+            let is_free = !name.is_empty() && !taken.contains(name);
+            let name = if is_free { name.to_owned() } else { format!("{name}_{number}") };
+            taken.insert(name.clone());
+            names.push(name);
         }
         Ok(Columns { separator, names, is_padded, key: None })
     }
@@ -379,7 +385,8 @@ impl Columns {
         if !self.names.first().is_some_and(has) {
             return false;
         }
-        let found = self.names.iter().filter(|name| has(name)).count();
+        let in_row: HashSet<_> = fields.iter().map(|field| field.trim().to_ascii_lowercase()).collect();
+        let found = self.names.iter().filter(|name| in_row.contains(&name.to_ascii_lowercase())).count();
         let is_reordered = found == fields.len() && (found == self.names.len() || !are_given);
         let is_changed = || {
             (found == self.names.len()

@@ -3,8 +3,10 @@
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
 mod header;
+mod write;
 
 use self::header::{Columns, KeyColumn, has_digits_as, is_remark, is_value};
+pub(crate) use self::write::{quoted, without_formula};
 use crate::encoding::{after_nuls, not_utf8, trim};
 use crate::error::{Error, ErrorKind};
 use crate::warning::Warning;
@@ -14,12 +16,13 @@ const MAX_SHOWN: usize = 80;
 /// If the header has as many of two, the later one counts. The first counts only if there is no other: names may have it.
 const SEPARATORS: [u8; 4] = *b"|,;\t";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// Bytes of a row with newlines. In a longer one, the opening quote counts as a stray one.
-const MAX_QUOTED: usize = 1 << 20;
+/// The most fields of a row.
+pub const MAX_COLUMNS: usize = 32_768;
 
 /// Where in a field a byte is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Quoting {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Quoting {
+    #[default]
     Start,
     Plain,
     Quoted,
@@ -48,6 +51,15 @@ impl Quoting {
             Quoting::Plain | Quoting::Quoted => None,
         }
     }
+}
+
+/// How far the search for the end of a row has come, so that no byte is looked at again when more arrive.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Search {
+    at: usize,
+    quoting: Quoting,
+    /// The first newline within quotes.
+    line_end: Option<usize>,
 }
 
 /// Finds the ends of the rows of one file.
@@ -79,8 +91,9 @@ impl RowEnds {
 
     /// The newline after the first row of `bytes`. A row with a stray quote ends with its first line, so that it takes no others along.
     /// `is_all` if no more bytes follow.
-    pub(super) fn find(&mut self, bytes: &[u8], is_all: bool) -> Option<usize> {
-        let end = self.end(bytes, is_all)?;
+    pub(super) fn find(&mut self, bytes: &[u8], search: &mut Search, is_all: bool) -> Option<usize> {
+        let end = self.end(bytes, search, is_all)?;
+        *search = Search::default();
         if self.separator.is_none() && self.is_header(&bytes[..end]) {
             *self = self.clone().after(Some(&bytes[..end]));
         }
@@ -90,7 +103,12 @@ impl RowEnds {
     /// Returns whether an unfinished row ends within quotes.
     #[doc(hidden)]
     pub fn is_in_quotes(&self, row: &[u8]) -> bool {
-        row.iter().fold(Quoting::Start, |quoting, byte| self.next(quoting, *byte)) == Quoting::Quoted
+        self.pass(Quoting::Start, row) == Quoting::Quoted
+    }
+
+    /// The state after the next bytes of a row.
+    pub(crate) fn pass(&self, quoting: Quoting, bytes: &[u8]) -> Quoting {
+        bytes.iter().fold(quoting, |quoting, byte| self.next(quoting, *byte))
     }
 
     fn next(&self, quoting: Quoting, byte: u8) -> Quoting {
@@ -99,14 +117,16 @@ impl RowEnds {
         padding.unwrap_or_else(|| quoting.after(byte, is_separator))
     }
 
-    fn end(&self, bytes: &[u8], is_all: bool) -> Option<usize> {
-        let (mut quoting, mut line_end) = (Quoting::Start, None);
-        let start = if bytes.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
+    fn end(&self, bytes: &[u8], search: &mut Search, is_all: bool) -> Option<usize> {
+        if search.at < BYTE_ORDER_MARK.len() && bytes.starts_with(BYTE_ORDER_MARK) {
+            *search = Search { at: BYTE_ORDER_MARK.len(), ..Search::default() };
+        }
+        let Search { at: start, mut quoting, mut line_end } = *search;
         for (at, &byte) in bytes.iter().enumerate().skip(start) {
             let next = self.next(quoting, byte);
             let is_stray = matches!((quoting, next), (Quoting::Closed | Quoting::Padding, Quoting::Plain))
                 && byte != b'\r';
-            if line_end.is_some() && (is_stray || at > MAX_QUOTED) {
+            if line_end.is_some() && is_stray {
                 return line_end;
             }
             match (byte, next) {
@@ -116,6 +136,7 @@ impl RowEnds {
             }
             quoting = next;
         }
+        *search = Search { at: bytes.len(), quoting, line_end };
         line_end.filter(|_| is_all && quoting == Quoting::Quoted)
     }
 }
@@ -410,6 +431,12 @@ fn fields(row: &[u8], separator: u8, is_padded: bool) -> Result<Vec<String>, Err
             }
             (_, Quoting::Start) if byte == b'\n' => {
                 return Err(format!("field {} has a stray quote", fields.len() + 1).into());
+            }
+            (_, Quoting::Start) if fields.len() + 1 == MAX_COLUMNS => {
+                return Err(Error::new(
+                    ErrorKind::TooManyFields,
+                    format!("it has more than {MAX_COLUMNS} fields, the most that a row can have"),
+                ));
             }
             (_, Quoting::Start) => fields.push(finish(std::mem::take(&mut field), quoting)),
             (Quoting::Start, Quoting::Quoted) | (_, Quoting::Closed) => {}

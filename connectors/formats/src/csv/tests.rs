@@ -25,10 +25,40 @@ fn read(input: impl Read) -> String {
 }
 
 #[test]
-fn a_quote_that_stays_open_for_too_long_ends_with_its_line() {
-    let row = |len| [&b"\"a\n"[..], &vec![b'x'; len]].concat();
-    assert_eq!(RowEnds::default().find(&row(MAX_QUOTED - 2), false), None);
-    assert_eq!(RowEnds::default().find(&row(MAX_QUOTED), false), Some(2));
+fn a_row_of_several_lines_may_reach_the_limit_and_a_longer_one_ends_the_input() {
+    const LIMIT: usize = 2 << 20;
+    let rows = |first_line: usize, len: usize| {
+        let field = "x".repeat(first_line) + &"\n1".repeat(len)[..len - first_line - 2];
+        let input = format!("a\n\"{field}\"\nb\n");
+        let (mut rest, mut found) = (input.as_bytes(), Vec::new());
+        for item in Splitter::new(&mut rest, Split::Rows(RowEnds::default()), LIMIT).skipping(true) {
+            match item {
+                Ok(Found::Records(chunk)) => found.extend(chunk.pieces().map(|row| Ok(row.payload.len()))),
+                Ok(Found::Excess(_)) => {}
+                Err(error) => found.push(Err(error.can_be_skipped())),
+            }
+        }
+        assert!(input.len() - rest.len() < LIMIT + LIMIT / 2);
+        found
+    };
+    assert_eq!(rows(1, LIMIT), [Ok(1), Ok(LIMIT), Ok(1)]);
+    for (first_line, len) in [(1, LIMIT + 1), (1, 4 * LIMIT), (LIMIT + LIMIT / 4, 4 * LIMIT)] {
+        assert_eq!(rows(first_line, len), [Ok(1), Err(false)]);
+    }
+    assert_eq!(rows(LIMIT, LIMIT + 2), [Ok(1), Err(true), Ok(1)], "a single line can be skipped");
+}
+
+#[test]
+fn a_table_may_have_the_most_columns_and_no_more() {
+    let names: Vec<_> = (0..=MAX_COLUMNS).map(|number| format!("c{number}")).collect();
+    let mut table = Table::default();
+    assert_eq!(table.read(names[1..].join(";").as_bytes()), Ok(None));
+    // It has the first name, so it is compared with the header.
+    let object = table.read(vec!["c1"; MAX_COLUMNS].join(";").as_bytes()).unwrap().unwrap();
+    assert_eq!(serde_json::from_slice::<serde_json::Map<_, _>>(&object).unwrap().len(), MAX_COLUMNS);
+    for mut table in [table, Table::default()] {
+        assert_eq!(table.read(names.join(";").as_bytes()).unwrap_err().kind(), &ErrorKind::TooManyFields);
+    }
 }
 
 #[test]

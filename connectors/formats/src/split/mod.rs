@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use memchr::memmem::Finder;
 use regex::bytes::Regex;
 
-use crate::csv::RowEnds;
+use crate::csv::{Quoting, RowEnds, Search};
 use crate::encoding::after_nuls;
 use crate::warning::Warning;
 
@@ -283,6 +283,11 @@ pub enum InputError {
         if *.at_least { "at least " } else { "" }
     )]
     TooLong { word: &'static str, number: u64, size: u64, at_least: bool, limit: usize },
+    /// The row with this `number` has several lines, and more bytes than the `limit`. The input ends here, since the next lines may be rows or not.
+    #[error(
+        "row {number}: with the lines in its quotes it has more than {limit} bytes, the most a row can have. If a quote is a stray one, correct it"
+    )]
+    QuotedTooLong { number: u64, limit: usize },
     /// Reading has failed `after` so many records.
     #[error("the input cannot be read after {word} {after}")]
     Read { word: &'static str, after: u64, source: io::Error },
@@ -308,6 +313,10 @@ pub struct Splitter<R> {
     /// Where the first line begins in `buffer` that was not compared with the pattern of first lines.
     line: usize,
     rows: RowEnds,
+    /// For the end of the row that begins at `scanned`.
+    search: Search,
+    /// After the bytes of a row that were returned as too long.
+    quoting: Quoting,
     /// Records returned so far, and those that were too long.
     records: u64,
     failed: Option<InputError>,
@@ -333,6 +342,8 @@ impl<R: Read> Splitter<R> {
         let buffer = BytesMut::with_capacity(BUFFER);
         Splitter {
             rows: split.row_ends(None),
+            search: Search::default(),
+            quoting: Quoting::Start,
             input,
             split,
             finder,
@@ -396,8 +407,7 @@ impl<R: Read> Splitter<R> {
         let mut ends = Vec::new();
         let from = self.scanned;
         if self.split.is_rows() && self.excess.is_none() {
-            // Each row is searched from its start.
-            while let Some(end) = self.rows.find(&self.buffer[self.scanned..], false) {
+            while let Some(end) = self.rows.find(&self.buffer[self.scanned..], &mut self.search, false) {
                 ends.push(index(self.scanned + end));
                 self.scanned += end + 1;
             }
@@ -441,7 +451,7 @@ impl<R: Read> Splitter<R> {
 
     /// Searches the buffer from its start again.
     fn rescan(&mut self) {
-        (self.scanned, self.line) = (0, 0);
+        (self.scanned, self.line, self.search) = (0, 0, Search::default());
     }
 
     /// Takes the records that end at `ends` from the buffer, up to the first that is too long.
@@ -479,6 +489,14 @@ impl<R: Read> Splitter<R> {
         // Without an end, what may be the beginning of a delimiter is kept.
         let len =
             end.unwrap_or_else(|| self.buffer.len() - self.buffer.len().min(delimiter_len.saturating_sub(1)));
+        if self.split.is_rows() {
+            self.quoting = self.rows.pass(self.quoting, &self.buffer[..len]);
+            if end.is_some() && self.quoting == Quoting::Quoted {
+                self.failed = Some(InputError::QuotedTooLong { number: self.records + 1, limit: self.limit });
+                (self.excess, self.is_done) = (None, true);
+                return None;
+            }
+        }
         if len > 0 {
             self.excess = Some(before + len as u64);
             self.rescan();
@@ -523,7 +541,7 @@ impl<R: Read> Splitter<R> {
         let (word, number) =
             if self.split.is_multiline() { ("line", self.lines) } else { (self.split.word(), self.records) };
         self.failed = Some(InputError::TooLong { word, number, size, at_least, limit: self.limit });
-        (self.excess, self.has_more) = (None, true);
+        (self.excess, self.has_more, self.quoting) = (None, true, Quoting::Start);
         self.rescan();
         self.is_done |= at_least;
     }
@@ -552,7 +570,7 @@ impl<R: Read> Splitter<R> {
     fn last_chunk(&mut self) -> Option<Chunk> {
         if self.split.is_rows()
             && !self.grows
-            && let Some(end) = self.rows.find(&self.buffer, true)
+            && let Some(end) = self.rows.find(&self.buffer, &mut self.search, true)
         {
             self.has_more = true;
             return self.cut(vec![index(end)], false);

@@ -17,7 +17,7 @@ use crate::time;
 ///
 /// | escape | part | braces after it |
 /// |---|---|---|
-/// | `%s`, `%k`, `%c`, `%o`, `%S` | payload, key, channel, offset, size | `{base64}`, `{hex}`, `{json}`, `{csv}` |
+/// | `%s`, `%k`, `%c`, `%o`, `%S` | payload, key, channel, offset, size | `{base64}`, `{hex}`, `{json}`, `{csv}` (with `'` before a formula), `{raw-csv}` |
 /// | `%h{NAME}`, `%j{PATH}` | a header, a JSON field | the same |
 /// | `%t`, `%e` | time, event time | `{s}`, `{ms}`, `{us}`, `{ns}`, or a format of `strftime` |
 /// | `%h`, `%%` | all headers, a percent sign | |
@@ -53,7 +53,9 @@ pub(crate) enum Encoding {
     Base64,
     Hex,
     Json,
+    /// A field of CSV that no spreadsheet runs as a formula.
     Csv,
+    RawCsv,
 }
 
 /// Which of a record's two times.
@@ -182,9 +184,10 @@ fn encoding(rest: &mut &str) -> Result<Encoding, String> {
         Some("hex") => Ok(Encoding::Hex),
         Some("json") => Ok(Encoding::Json),
         Some("csv") => Ok(Encoding::Csv),
-        Some(other) => {
-            Err(format!("unknown encoding {{{other}}}; there are {{base64}}, {{hex}}, {{json}} and {{csv}}"))
-        }
+        Some("raw-csv") => Ok(Encoding::RawCsv),
+        Some(other) => Err(format!(
+            "unknown encoding {{{other}}}; there are {{base64}}, {{hex}}, {{json}}, {{csv}} and {{raw-csv}}"
+        )),
     }
 }
 
@@ -201,7 +204,7 @@ fn time_format(rest: &mut &str) -> Result<TimeFormat, String> {
     }
     Ok(match format {
         // It needs no quotes.
-        None | Some("csv") => TimeFormat::Rfc3339,
+        None | Some("csv" | "raw-csv") => TimeFormat::Rfc3339,
         Some("s") => TimeFormat::Unix(1),
         Some("ms") => TimeFormat::Unix(1_000),
         Some("us") => TimeFormat::Unix(1_000_000),

@@ -11,6 +11,7 @@ use netchan_proto::limits::MAX_MATCHES;
 use netchan_proto::{ChannelName, Record, Timestamp};
 
 use super::{Encoding, Field, Part, Template, TimeFormat, TimeOf};
+use crate::csv::{quoted, without_formula};
 use crate::escape::Escape;
 use crate::json;
 use crate::spelling::similar;
@@ -137,11 +138,9 @@ fn push_field(encoding: Encoding, out: &mut Vec<u8>, bytes: Option<&[u8]>, escap
     match (encoding, bytes) {
         (Encoding::Json, None) => out.extend_from_slice(b"null"),
         (_, None) => {}
-        (Encoding::Csv, Some(bytes)) if bytes.iter().any(|byte| b",;\"\r\n".contains(byte)) => {
-            let doubled = bytes.split(|byte| *byte == b'"').collect::<Vec<_>>().join(&b"\"\""[..]);
-            escape.push(out, &[b"\"", &doubled[..], b"\""].concat());
-        }
-        (Encoding::Plain | Encoding::Csv, Some(bytes)) => escape.push(out, bytes),
+        (Encoding::Plain, Some(bytes)) => escape.push(out, bytes),
+        (Encoding::Csv, Some(bytes)) => escape.push(out, &quoted(&without_formula(bytes))),
+        (Encoding::RawCsv, Some(bytes)) => escape.push(out, &quoted(bytes)),
         (Encoding::Base64, Some(bytes)) => {
             drop(write!(out, "{}", Base64Display::new(bytes, &BASE64_STANDARD)));
         }
