@@ -139,6 +139,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Repair(args) => commands::repair::run(&args, status),
             Command::Top(args) => commands::top::run(args).await,
             Command::Demo(args) => commands::demo::run(args).await,
+            #[cfg(feature = "bench")]
             Command::Bench(args) => commands::bench::run(args, status).await,
             Command::Doctor(args) => commands::doctor::run(args, settled).await,
             Command::Config(args) => settings::show(&args, settled),

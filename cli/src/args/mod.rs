@@ -2,6 +2,7 @@
 //!
 //! `options` has the options that several commands share, `help` arranges the help texts, and `filter` and `units` parse values.
 
+#[cfg(feature = "bench")]
 mod bench;
 mod channel_settings;
 mod channels;
@@ -32,6 +33,7 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 
+#[cfg(feature = "bench")]
 pub(crate) use self::bench::{Bench, Case, Mode, Runtime, Soak};
 pub(crate) use self::channel_settings::{Before, Create, Set, Truncate};
 pub(crate) use self::channels::{Info, Ls, Rm, Seal};
@@ -151,6 +153,7 @@ pub(crate) enum Command {
     Repair(Repair),
     Top(Top),
     Demo(Demo),
+    #[cfg(feature = "bench")]
     Bench(Bench),
     Doctor(Doctor),
     Config(Config),
@@ -225,6 +228,7 @@ impl Command {
             Command::Truncate(args) => &mut args.target,
             Command::Top(args) => &mut args.place,
             Command::Verify(args) => return args.targets.first_mut(),
+            #[cfg(feature = "bench")]
             Command::Bench(args) => return args.connect.as_mut(),
             _ => return None,
         })

@@ -1,5 +1,6 @@
 //! The program's subcommands, one module each.
 
+#[cfg(feature = "bench")]
 pub(crate) mod bench;
 pub(crate) mod call;
 pub(crate) mod channel_settings;
