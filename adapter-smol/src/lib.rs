@@ -62,3 +62,15 @@ pub type ReceiverBuilder = netchan_node::ReceiverBuilder<Smol>;
 pub type Receiver = netchan_node::api::Receiver<Smol>;
 
 netchan_node::common_handles!(Smol);
+
+/// Never called. An unoptimised build reuses the generic code that its dependencies have instantiated, so a node is compiled
+/// once, here, and not with each program and test.
+#[cfg(debug_assertions)]
+static _INSTANCES: fn() -> Box<dyn Future<Output = Result<(), Error>>> = || {
+    Box::new(async {
+        let node = Node::builder().start().await?;
+        node.sender("").open().await?;
+        node.receiver("").open().await?.recv().await?;
+        Ok(())
+    })
+};

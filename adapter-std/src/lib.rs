@@ -90,3 +90,13 @@ pub type Sent = netchan_node::api::blocking::Sent<Std>;
 pub type Receiver = netchan_node::api::blocking::Receiver<Std>;
 
 netchan_node::common_handles!(Std);
+
+/// Never called. An unoptimised build reuses the generic code that its dependencies have instantiated, so a node is compiled
+/// once, here, and not with each program and test.
+#[cfg(debug_assertions)]
+static _INSTANCES: fn() -> Result<(), Error> = || {
+    let node = Node::builder().start()?;
+    node.sender("").open()?;
+    node.receiver("").open()?.recv()?;
+    Ok(())
+};
