@@ -78,14 +78,19 @@ fn key(arg: &Arg) -> Option<String> {
 }
 
 /// The settings of all commands: their variables by their keys.
-fn known() -> BTreeMap<String, String> {
+fn known(plain: &clap::Command) -> BTreeMap<String, String> {
     fn gather(command: &clap::Command, known: &mut BTreeMap<String, String>) {
         known.extend(command.get_arguments().filter_map(|arg| key(arg).zip(variable(arg))));
         command.get_subcommands().for_each(|command| gather(command, known));
     }
     let mut all = BTreeMap::new();
-    gather(&Cli::command(), &mut all);
+    gather(plain, &mut all);
     all
+}
+
+/// Keeps clap from reading the environment, which is one of the [`Layers`].
+fn without_variables(command: clap::Command) -> clap::Command {
+    command.mut_args(|arg| arg.env(None)).mut_subcommands(without_variables)
 }
 
 /// Parses a command line, which begins with the program's name. `variable` reads the environment.
@@ -96,7 +101,11 @@ pub(crate) fn settle(
     words: &[OsString],
     variable: impl Fn(&str) -> Option<OsString>,
 ) -> Result<Settled, clap::Error> {
-    let given = command().try_get_matches_from(words)?;
+    let plain = Cli::command();
+    let parser = without_variables(plain.clone());
+    // Laying out the help takes longer than many commands run, and only an error shows it.
+    let given =
+        parser.clone().try_get_matches_from(words).or_else(|_| command().try_get_matches_from(words))?;
     let mut cli = Cli::from_arg_matches(&given)?;
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
     let alone = |cli, trouble| {
@@ -116,10 +125,10 @@ pub(crate) fn settle(
     };
     let target = cli.command.target().cloned();
     let mut layers =
-        Layers { known: known(), variable: &variable, config: &config, place: None, used: Vec::new() };
+        Layers { known: known(&plain), variable: &variable, config: &config, place: None, used: Vec::new() };
     let settled = layers.check_file().and_then(|()| {
         layers.place = target.as_deref().map(|target| config.place(target)).transpose()?.flatten();
-        let settled = layers.on(command(), &Cli::command(), &given)?;
+        let settled = layers.on(parser, &plain, &given)?;
         if let args::Command::Config(_) = &cli.command {
             layers.on_all()?;
         }
@@ -321,7 +330,8 @@ pub(crate) fn show(args: &args::Config, settled: &Settled) -> Result<Exit> {
     if args.example {
         return print(&[EXAMPLE.trim_end().to_owned()]);
     }
-    let mut values = known().into_iter().map(|(key, variable)| (key, variable, None)).collect::<Vec<_>>();
+    let mut values =
+        known(&Cli::command()).into_iter().map(|(key, variable)| (key, variable, None)).collect::<Vec<_>>();
     for setting in &settled.settings {
         if let Some((_, _, value)) = values.iter_mut().find(|(key, ..)| *key == setting.key) {
             let text = match &*setting.key {
@@ -430,7 +440,7 @@ mod tests {
 
     #[test]
     fn every_setting_has_the_variable_that_its_flag_names() {
-        let known = known();
+        let known = known(&Cli::command());
         for (key, variable) in &known {
             assert_eq!(*variable, format!("NETCHAN_{}", key.to_uppercase()));
         }
