@@ -1,5 +1,5 @@
 //! One sender and ten receivers. The sender waits until all are connected, and until all have received everything:
-//! `cargo run -p netchan-smol --example fan_out`.
+//! `cargo run -p netchan-smol --example smol_fan_out`.
 
 use netchan_smol::{Durability, Node, Start};
 

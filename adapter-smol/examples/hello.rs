@@ -1,4 +1,4 @@
-//! A channel from one node to another, in one program on smol: `cargo run -p netchan-smol --example hello`.
+//! A channel from one node to another, in one program on smol: `cargo run -p netchan-smol --example smol_hello`.
 
 use netchan_smol::{Node, Start};
 

@@ -1,4 +1,4 @@
-//! Reads a channel from several positions, and continues where another receiver stopped: `cargo run -p netchan-smol --example rewind`.
+//! Reads a channel from several positions, and continues where another receiver stopped: `cargo run -p netchan-smol --example smol_rewind`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Values from one node to another, encrypted on the way and where they are stored, in one program on smol: `cargo run -p netchan-smol --example typed`.
+//! Values from one node to another, encrypted on the way and where they are stored, in one program on smol: `cargo run -p netchan-smol --example smol_typed`.
 
 use netchan_smol::{EncryptionKey, ErrorKind, Node, Start};
 use serde::{Deserialize, Serialize};

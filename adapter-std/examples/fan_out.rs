@@ -1,5 +1,5 @@
 //! One sender and ten receivers. The sender waits until all are connected, and until all have received everything:
-//! `cargo run -p netchan-std --example fan_out`.
+//! `cargo run -p netchan-std --example std_fan_out`.
 
 use std::thread;
 

@@ -1,4 +1,4 @@
-//! A channel from one node to another, in one program of plain threads: `cargo run -p netchan-std --example hello`.
+//! A channel from one node to another, in one program of plain threads: `cargo run -p netchan-std --example std_hello`.
 
 use netchan_std::{Node, Start};
 

@@ -1,5 +1,5 @@
 //! A sensor that stores its readings, and forwards each one exactly once when there is a network:
-//! `cargo run -p netchan-std --example sensor`.
+//! `cargo run -p netchan-std --example std_sensor`.
 
 use std::error::Error;
 use std::path::Path;

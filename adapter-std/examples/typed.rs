@@ -1,4 +1,4 @@
-//! Values from one node to another, encrypted on the way and where they are stored, in one program of plain threads: `cargo run -p netchan-std --example typed`.
+//! Values from one node to another, encrypted on the way and where they are stored, in one program of plain threads: `cargo run -p netchan-std --example std_typed`.
 
 use netchan_std::{EncryptionKey, ErrorKind, Node, Start};
 use serde::{Deserialize, Serialize};

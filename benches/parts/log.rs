@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Criterion, Throughput, criterion_group};
 use netchan_proto::{AsRecord, ChannelName, Durability, Offset, Start, Timestamp};
 use netchan_store::disk::{Disk, RealDisk};
 use netchan_store::{AppendError, Log, LogOptions, Store, StoreOptions};
@@ -75,4 +75,3 @@ fn seek(criterion: &mut Criterion) {
 }
 
 criterion_group!(benches, append, seek);
-criterion_main!(benches);

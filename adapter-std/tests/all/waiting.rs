@@ -1,12 +1,4 @@
 //! How a thread waits, and how background threads end.
-#![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
-
-#[path = "../src/os.rs"]
-mod os;
-#[path = "../src/threads.rs"]
-mod threads;
-#[path = "../src/wait.rs"]
-mod wait;
 
 use std::future::{Future, poll_fn};
 use std::io::{Read, Write};
@@ -20,8 +12,9 @@ use std::time::{Duration, Instant};
 use netchan_node::driver::TaskHandle;
 use rustix::event::PollFlags;
 use socket2::Socket;
-use threads::{Spawned, spawn_blocking};
-use wait::{block_until, ready_for, until};
+
+use crate::threads::{Spawned, spawn_blocking};
+use crate::wait::{block_until, ready_for, until};
 
 fn socket(stream: UnixStream) -> Arc<Socket> {
     Arc::new(Socket::from(std::os::fd::OwnedFd::from(stream)))

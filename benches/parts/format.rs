@@ -3,7 +3,7 @@
 use std::hint::black_box;
 
 use bytes::Bytes;
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Criterion, Throughput, criterion_group};
 use netchan_proto::batch::{Batch, BatchBuilder, Stamp};
 use netchan_proto::crc::crc32c;
 use netchan_proto::wire::{FRAME_HEADER_LEN, FrameHeader, Message, Open, StreamId};
@@ -71,4 +71,3 @@ fn frames(criterion: &mut Criterion) {
 }
 
 criterion_group!(benches, batches, checksums, frames);
-criterion_main!(benches);

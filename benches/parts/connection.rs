@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use criterion::{Criterion, Throughput, criterion_group};
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Side};
 use netchan_proto::limits::PEER_TIMEOUT;
 use netchan_proto::wire::{Open, Opened, Roles};
@@ -90,4 +90,3 @@ fn data(criterion: &mut Criterion) {
 }
 
 criterion_group!(benches, data);
-criterion_main!(benches);

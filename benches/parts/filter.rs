@@ -2,7 +2,7 @@
 
 use std::hint::black_box;
 
-use criterion::{Criterion, criterion_group, criterion_main};
+use criterion::{Criterion, criterion_group};
 use netchan_proto::filter::{Filter, View};
 
 fn filters(criterion: &mut Criterion) {
@@ -18,4 +18,3 @@ fn filters(criterion: &mut Criterion) {
 }
 
 criterion_group!(benches, filters);
-criterion_main!(benches);

@@ -1,5 +1,4 @@
 //! Waiting for receivers with a timeout, and batches of typed values.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

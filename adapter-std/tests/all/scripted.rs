@@ -1,5 +1,4 @@
 //! A receiver connected to a peer that sends scripted frames.
-#![allow(clippy::unwrap_used)]
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
