@@ -77,7 +77,8 @@ fn rounds<A: TestRuntime>() {
             step.take("what is left");
             match round {
                 // Resources that a runtime and a thread allocate once.
-                0 | 1 => before = Resources::settled::<A>(limit),
+                0 => {}
+                1 => before = Resources::settled::<A>(limit),
                 _ => Resources::is_within::<A>(&before, limit, round % FEW == 0 || round == rounds + 1),
             }
         }

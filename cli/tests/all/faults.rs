@@ -260,8 +260,8 @@ fn a_data_directory_open_in_a_hanging_program_is_reported() {
     dir.run_with_stdin("send x --listen none", &numbers(100)).success();
     let lock = fs::File::options().write(true).open(dir.path("data/LOCK")).unwrap();
     lock.try_lock().unwrap();
-    for line in ["recv x --no-follow --last 1", "ls", "info x"] {
-        let done = dir.run(line).code(1);
+    for command in ["recv x --no-follow --last 1", "ls", "info x"].map(|line| dir.spawn(line)) {
+        let done = command.wait().code(1);
         let error = done.stderr.lines().last().unwrap();
         assert!(
             error.contains("the program that has the data directory open") && error.contains("--data-dir"),

@@ -9,8 +9,8 @@ use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// Fails a test that hangs. Nothing here takes as long.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// Fails a test that hangs. Nothing here takes as long, even on a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A temporary directory, with the data directory `data` in it.
 pub(crate) struct TestDir {
@@ -225,11 +225,14 @@ pub(crate) fn needs_missing_tool(example: &str) -> bool {
 pub(crate) fn wait_until<T>(what: &str, mut ready: impl FnMut() -> Option<T>) -> T {
     let since = Instant::now();
     loop {
+        let polled = Instant::now();
         if let Some(value) = ready() {
             return value;
         }
         assert!(since.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(2));
+        // Long waits, and polls that start a process, leave the processor to what they wait for.
+        let pause = (since.elapsed() / 50).max(polled.elapsed());
+        std::thread::sleep(pause.clamp(Duration::from_millis(2), Duration::from_millis(50)));
     }
 }
 

@@ -211,7 +211,7 @@ async fn idle(target: SocketAddr, seen: Arc<Seen>) {
         let Some(mut stream) = connect(target, 1).await else { return };
         let _ = stream.write_all(&hello()).await;
         // A socket that discards never answers, and a busy node answers late.
-        let _ = timeout(TIMEOUT / 60, stream.readable()).await;
+        let _ = timeout(Duration::from_secs(1), stream.readable()).await;
         seen.idle_now.fetch_add(1, Ordering::Relaxed);
         read_out(&mut stream).await;
         seen.idle_now.fetch_sub(1, Ordering::Relaxed);
@@ -279,7 +279,7 @@ async fn half(target: SocketAddr, number: usize, seen: Arc<Seen>) {
             }
             let _ = stream.write_all(&unsent(&mut connection)).await;
             let mut bytes = [0; 4096];
-            let count = match timeout(TIMEOUT / 60, stream.read(&mut bytes)).await {
+            let count = match timeout(Duration::from_secs(1), stream.read(&mut bytes)).await {
                 Ok(Ok(count @ 1..)) => count,
                 Ok(_) => return,
                 // Without an answer there is no credit: send everything.

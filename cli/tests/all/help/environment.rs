@@ -9,6 +9,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use crate::program::{Output, Process, TestDir, wait_until};
+use crate::sigkill::free_port;
 
 /// Examples that run until they are interrupted: a text in them, and the output that shows that they work.
 pub(crate) const ENDLESS: &[(&str, &str)] = &[
@@ -133,7 +134,7 @@ impl ExampleHost {
         self.dir.spawn_command(command)
     }
 
-    /// Replaces the addresses in an example by free ones.
+    /// Replaces the addresses in an example by free ones on loopback.
     fn with_free_addresses(&mut self, example: &str) -> String {
         if example.contains("build7:4747") || example.contains("@prod") {
             let address = self.node(example);
@@ -159,7 +160,7 @@ impl ExampleHost {
                 .collect();
             for port in ports {
                 let free = *self.ports.entry(port).or_insert_with(free_port);
-                let (said, meant) = (format!("{host}{port}"), format!("{host}{free}"));
+                let (said, meant) = (format!("{host}{port}"), format!("127.0.0.1:{free}"));
                 if said != build7 {
                     line = line.replace(&said, &meant);
                 }
@@ -167,11 +168,6 @@ impl ExampleHost {
         }
         line
     }
-}
-
-/// A free port.
-fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Waits for the expected output, and then interrupts the whole pipeline, as Ctrl-C does.
@@ -223,9 +219,11 @@ fn made(seal: &str) -> TestDir {
     for name in ["home", "tmp"] {
         fs::create_dir(dir.path(name)).unwrap();
     }
-    for name in ["app app.log", "orders orders.csv", "files app.log", "jobs orders.csv", "logs/web app.log"] {
+    for name in ["app app.log", "orders orders.csv", "files app.log", "logs/web app.log"] {
         dir.run(&format!("send {name} {seal} --listen none")).success();
     }
+    // Examples start a process for each job.
+    dir.run_with_stdin(&format!("send jobs {seal} --listen none"), "a job\n".repeat(12).as_bytes()).success();
     dir.run(&format!("send shops orders.csv --key-delimiter , --partitions 4 {seal} --listen none"))
         .success();
     let sale = br#"{"id":1,"user":{"id":7},"shop":"Berlin"}"#;

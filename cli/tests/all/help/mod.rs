@@ -6,7 +6,7 @@
 mod environment;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 
 use environment::{Channels, ExampleHost};
 
@@ -22,6 +22,9 @@ fn depends_on_speed(example: &str) -> bool {
 
 /// This example would send to all machines of the network. A test in network namespaces runs a similar one.
 const REACHES_OTHERS: &str = "--lan";
+
+/// `demo.rs` runs this example, and checks its output.
+const DEMO: &str = "netchan demo --keep";
 
 /// A command, parsed from its help.
 #[derive(Debug)]
@@ -41,7 +44,12 @@ struct Flag {
 }
 
 /// The help of the program, its commands and their subcommands.
-fn everything() -> Vec<Help> {
+fn everything() -> &'static [Help] {
+    static ALL: LazyLock<Vec<Help>> = LazyLock::new(read_everything);
+    &ALL
+}
+
+fn read_everything() -> Vec<Help> {
     let dir = TestDir::new();
     let mut all = Vec::new();
     let mut open = vec![String::new()];
@@ -129,7 +137,7 @@ fn every_command_and_every_flag_has_an_example() {
         examples.iter().flat_map(|example| given(example, command)).collect()
     };
     let mut shown: BTreeMap<Flag, bool> = BTreeMap::new();
-    for help in &all {
+    for help in all {
         let words = words_for(&help.command);
         if words.is_empty() {
             missing.insert(format!("netchan {} has no example", help.command));
@@ -148,7 +156,7 @@ fn every_command_and_every_flag_has_an_example() {
 
 #[test]
 fn examples_fit_into_100_columns() {
-    for help in &everything() {
+    for help in everything() {
         for example in &help.examples {
             // A longer line would be wrapped, and its rest has no `netchan`.
             assert!(example.contains("netchan"), "{}: this line was too long: ... {example}", help.command);
@@ -163,7 +171,7 @@ fn every_example_runs() {
         all.iter().flat_map(|help| help.examples.clone()).filter(|example| !depends_on_speed(example));
     let examples =
         examples.filter(|example| !example.contains(REACHES_OTHERS) && !needs_missing_tool(example));
-    let examples: BTreeSet<String> = examples.collect();
+    let examples: BTreeSet<String> = examples.filter(|example| example != DEMO).collect();
     assert!(examples.len() > 30, "examples were not found: {examples:?}");
     let left = Mutex::new(examples.into_iter().collect::<Vec<_>>());
     let failed = Mutex::new(Vec::new());
@@ -235,7 +243,7 @@ fn an_option_has_at_most_four_lines_besides_its_values() {
 
 #[test]
 fn the_pages_that_the_help_names_exist() {
-    let text: String = everything().into_iter().map(|help| help.text).collect();
+    let text: String = everything().iter().map(|help| &*help.text).collect();
     let page = regex::Regex::new(r"docs/\S+\.md").unwrap();
     assert!(page.is_match(&text));
     for name in page.find_iter(&text).map(|found| found.as_str()) {
