@@ -12,12 +12,11 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use netchan_proto::limits::{MAX_ANSWERS, MAX_LISTED_MEMBERS};
 use netchan_proto::members::{
-    Event, Members, MessageId, SendError, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
+    Event, Members, MessageId, Routes, SendError, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
 };
 use netchan_proto::wire::{ListMembers, MemberInfo, MemberState, MembersReply};
 use netchan_proto::{ChannelName, Instant, NodeId, Timestamp};
 
-use crate::core::routes::Routes;
 use crate::error::{Error, ErrorKind};
 use crate::reply::{ReplyFuture, ReplySender, oneshot};
 use crate::sync::{AtomicBool, Mutex};

@@ -13,7 +13,6 @@ pub mod location;
 pub mod node;
 mod random;
 pub(crate) mod receivers;
-pub(crate) mod routes;
 pub(crate) mod spare_port;
 pub(crate) mod stats;
 pub(crate) mod tokens;

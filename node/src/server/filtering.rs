@@ -6,15 +6,15 @@
 
 use bytes::{Buf, Bytes};
 use netchan_proto::batch::compression::CompressionError;
-use netchan_proto::batch::{BatchError, BatchHeader};
+use netchan_proto::batch::{BatchError, BatchHeader, BatchSpan};
 use netchan_proto::filter::apply::{FilterBatchesError, Filtered, Skip, filter_batches};
 use netchan_proto::limits::{FILTER_JOB, FILTER_TURN, PROGRESS_INTERVAL};
 use netchan_proto::wire::{ErrorFrame, GapReason};
 use netchan_proto::{ErrorCode, Filter, Instant, LogId, Offset};
 use netchan_store::{Batches, Log, LogError, Part};
 
-use super::batch_span::{BatchSpan, BytePosition};
 use super::error_frame::error_frame;
+use super::run::BytePosition;
 use crate::core::budget::{Budget, Reservation};
 use crate::core::stats::SentBatches;
 

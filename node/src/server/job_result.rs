@@ -6,10 +6,10 @@ use netchan_proto::Offset;
 use netchan_proto::wire::{ErrorFrame, Gap, Opened, PublishOpened, Reply, Truncated};
 use netchan_store::{Claim, Log};
 
-use super::batch_span::BytePosition;
 use super::call_finder::FoundCalls;
 use super::filtering::{LoadError, Loaded};
 use super::read_memory::ReadPermit;
+use super::run::BytePosition;
 use super::work::Worked;
 use crate::core::groups::JobGroup;
 

@@ -13,19 +13,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use netchan_proto::batch::BatchHeader;
+use netchan_proto::batch::{BatchHeader, BatchSpan};
 use netchan_proto::filter::apply::Filtered;
 use netchan_proto::limits::{FILTER_TURN, MAX_DATA, MAX_OUTBOUND_BYTES, PROGRESS_INTERVAL};
 use netchan_proto::wire::{End, ErrorFrame, Gap, GapReason, Progress, StreamId};
 use netchan_proto::{Compression, ErrorCode, Instant, Offset};
 use netchan_store::{Log, LogError, Part, TailRead, Watermark};
 
-use super::batch_span::{BatchSpan, BytePosition};
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded, filter_part, filter_tail_batch};
 use super::job_result::JobResult;
 use super::read_memory::ReadPermit;
-use super::run::{Room, Run};
+use super::run::{BytePosition, Room, Run};
 use super::shared::{Shared, Step};
 use crate::core::stats::{SentBatches, StreamProgress};
 use crate::wake::Ready;
@@ -502,7 +501,7 @@ impl LogSender {
                 let (batch, next) = if end < len {
                     (BatchSpan::default(), BytePosition { offset: self.next.offset, skip: end })
                 } else {
-                    let batch = BatchSpan { len: batch_left, records: records.into(), next: Some(next) };
+                    let batch = BatchSpan::new(batch_left, records.into(), next);
                     (batch, BytePosition::start_of(next))
                 };
                 Run { sent: at, batch_left, batch, ..Run::new(permit, bytes, next) }

@@ -15,14 +15,13 @@
 //! | `job_streams`: `work_stream`, `call_stream` | streams of workers, and of those who call them |
 //! | `work`, `call_finder`, `outcomes` | what workers and callers need from the disk |
 //! | `requests`, `cursors` | handlers of requests with one reply |
-//! | `rights`, `visible` | what the peer may do and see; lists of what it sees |
+//! | `visible` | lists of what the peer may see |
 //! | `connection_budget`, `read_memory` | the connection's part of the node's memory, and of that the part for reading logs |
 //! | `job_queue`, `job_result` | jobs that may block, and their results |
-//! | `run`, `batch_span` | log data that is being sent, and positions in it |
+//! | `run` | log data that is being sent, and positions in it |
 //! | `error_frame`, `log` | errors as the peer gets them; what is logged |
 //! | `dial_out` | a node that connects to its peers, instead of being connected to |
 
-mod batch_span;
 mod call_finder;
 mod call_stream;
 mod connection_budget;
@@ -40,7 +39,6 @@ mod publish_stream;
 mod read_memory;
 mod read_stream;
 mod requests;
-mod rights;
 mod run;
 mod served;
 mod shared;

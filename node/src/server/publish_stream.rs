@@ -23,7 +23,6 @@ use netchan_store::{AppendError, Claim, Log, LogError, Watermark};
 
 use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult};
-use super::rights::refusal;
 use super::shared::{Shared, Step};
 use crate::core::channels::{check_compression, merge};
 use crate::core::node::{NodeCore, agree, note_key};
@@ -44,7 +43,7 @@ fn claim(node: &NodeCore, open: &PublishOpen, window: u64, rights: &Rights) -> R
         ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
     };
     let store = node.store().ok_or_else(no_channel)?;
-    let cannot_create = refusal(rights, Permissions::CREATE, Some(&open.name));
+    let cannot_create = rights.refusal(Permissions::CREATE, Some(&open.name));
     let mut options = merge(&open.settings, &node.defaults());
     options.durability = open.durability.unwrap_or(options.durability);
     options.partitions = open.partitions.and_then(|count| NonZeroU16::new(count.get()));

@@ -16,12 +16,12 @@ use netchan_proto::wire::{
 use netchan_proto::{ChannelName, Compression, ErrorCode, Filter, Instant, Offset, Roles, Start, Timestamp};
 use netchan_store::{Log, LogError, Store};
 
-use super::batch_span::BytePosition;
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded};
 use super::job_result::{JobResult, Resolved};
 use super::log_sender::LogSender;
 use super::read_memory::ReadPermit;
+use super::run::BytePosition;
 use super::shared::{Shared, Step};
 use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;

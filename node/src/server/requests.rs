@@ -15,7 +15,6 @@ use netchan_proto::{ChannelName, ErrorCode, Permissions, Rights};
 use super::cursors;
 use super::error_frame::stopping;
 use super::job_result::JobResult;
-use super::rights::{sees, sees_all};
 use super::shared::Shared;
 use super::visible;
 use crate::core::node::NodeCore;
@@ -39,7 +38,7 @@ fn keeps_port() -> ErrorFrame {
 /// Carries out a request of the peer at this address, which has the right to it. Lists have what it sees. May block on the disk.
 fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Result<Reply, ErrorFrame> {
     let store = || node.store().ok_or_else(stopping);
-    let reads = |name: &ChannelName| sees(rights, Permissions::READ, name);
+    let reads = |name: &ChannelName| rights.sees(Permissions::READ, name);
     Ok(match request {
         Request::Stat(name) => Reply::Stat(node.info(&name)?),
         Request::List(list) => {
@@ -63,7 +62,7 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
         Request::Status => {
             let status = node.status();
             // They count all channels.
-            let is_shown = sees_all(rights, Permissions::STATUS);
+            let is_shown = rights.sees_all(Permissions::STATUS);
             Reply::Status(if is_shown {
                 status
             } else {
@@ -73,7 +72,7 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
         Request::Readers(Readers { after, channel }) => {
             let (readers, more) = visible::page(
                 MAX_READERS,
-                |reader: &ReaderInfo| sees(rights, Permissions::STATUS, &reader.channel),
+                |reader: &ReaderInfo| rights.sees(Permissions::STATUS, &reader.channel),
                 |last| {
                     let after = last.map_or(after, |last| last.id);
                     let page = node.readers(&Readers { after, channel: channel.clone() });

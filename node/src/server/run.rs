@@ -2,15 +2,27 @@
 
 use bytes::{Buf, Bytes};
 use netchan_proto::Offset;
-use netchan_proto::batch::BatchHeader;
+use netchan_proto::batch::{BatchHeader, BatchSpan};
 use netchan_proto::conn::Connection;
 use netchan_proto::limits::MAX_DATA;
 use netchan_proto::wire::StreamId;
 
-use super::batch_span::{BatchSpan, BytePosition};
 use super::read_memory::ReadPermit;
 use crate::core::budget::Reservation;
 use crate::core::stats::SentBatches;
+
+/// A byte in a log: `skip` bytes after the start of the batch that contains `offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BytePosition {
+    pub(super) offset: Offset,
+    pub(super) skip: usize,
+}
+
+impl BytePosition {
+    pub(super) fn start_of(offset: Offset) -> BytePosition {
+        BytePosition { offset, skip: 0 }
+    }
+}
 
 /// How much can be sent now.
 #[derive(Clone, Copy, Debug)]

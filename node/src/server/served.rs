@@ -5,7 +5,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Buf;
-use netchan_proto::conn::{Connection, ConnectionConfig, Event, Traffic};
+use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
 use netchan_proto::limits::{CLOSE_TIMEOUT, SERVED_TIMEOUT, WATCH_SCANS};
 use netchan_proto::wire::{End, ErrorFrame, StreamId};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
@@ -19,7 +19,6 @@ use super::job_streams::{JobStream, JobStreams};
 use super::publish_stream::PublishStream;
 use super::read_memory::ReadMemory;
 use super::read_stream::ReadStream;
-use super::rights::{self, Opening};
 use super::shared::{Shared, Step};
 use super::watch_stream::WatchStream;
 use super::work_stream::WorkStream;
@@ -320,7 +319,7 @@ impl Served {
 
     /// The error for an event that opens a stream the peer may not open, or that the node has no room for.
     fn refusal_of(&self, event: &Event) -> Option<(StreamId, ErrorFrame)> {
-        let Opening { stream, access, channel } = rights::opening(event)?;
+        let Opening { stream, access, channel, .. } = event.opening()?;
         let opens = matches!(
             event,
             Event::OpenRequest(..)
@@ -333,7 +332,7 @@ impl Served {
         let has_stream = self.readers.len() + self.publishers.len() + self.job_streams.len() > 0;
         let is_further = (opens && has_stream) || (watches && !self.watchers.is_empty());
         let peer = self.shared.connection.peer();
-        let error = if let Some(error) = rights::refusal(self.shared.rights(), access.right, channel) {
+        let error = if let Some(error) = self.shared.rights().refusal(access.right, channel) {
             error
         } else if self.drain_until.is_some() {
             ErrorFrame::new(ErrorCode::GOING_AWAY, "the node is stopping")

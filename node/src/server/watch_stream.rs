@@ -11,7 +11,6 @@ use netchan_proto::wire::{StreamId, Watch, Watched, WatchedChannel};
 use netchan_proto::{ChannelName, Permissions};
 use netchan_store::{CreationTicket, Store};
 
-use super::rights::sees;
 use super::shared::{Shared, Step};
 use crate::wake::Ready;
 
@@ -60,8 +59,7 @@ impl WatchStream {
             return Step::Idle;
         }
         let rights = shared.rights();
-        let matches =
-            |name: &ChannelName| self.matcher.matches(name) && sees(rights, Permissions::READ, name);
+        let matches = |name: &ChannelName| self.matcher.matches(name) && rights.sees(Permissions::READ, name);
         let created = store.created_after(self.after, MAX_LIST, matches, &mut self.ticket, &self.waker);
         self.after = created.after;
         if created.more {

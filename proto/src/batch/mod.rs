@@ -19,6 +19,7 @@ pub mod digest;
 mod header;
 pub mod known_headers;
 pub mod record;
+mod span;
 mod stream;
 
 pub use self::builder::{BatchBuilder, Stamp, seal_batch};
@@ -27,4 +28,5 @@ pub use self::decode::{Batch, RecordView, Records};
 pub use self::header::{
     BatchError, BatchHeader, BatchKind, HEADER_LEN, MAGIC, PRODUCER_PREFIX, RECORD_PREFIX, header_crc,
 };
+pub use self::span::BatchSpan;
 pub use self::stream::BatchStream;

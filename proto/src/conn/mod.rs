@@ -13,6 +13,7 @@
 //! Every method may be called at any time. A receiver passes the events of its stream to a
 //! [`Subscription`](crate::subscription::Subscription).
 
+mod access;
 pub mod auth;
 mod event;
 mod handshake;
@@ -32,6 +33,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 
+pub use self::access::Opening;
 pub use self::event::{ConnectionError, Event, Full, Peer};
 use self::input::Input;
 pub use self::outbound::Outbound;

@@ -57,6 +57,7 @@
 //! | `mail`, `directory` | unconfirmed messages; which nodes have which channels |
 //! | `receive`, `send`, `upkeep` | datagrams in and out, and what happens from time to time |
 //! | `address`, `reach` | this node's addresses; those at which members answer |
+//! | `routes` | addresses that only a connection reaches |
 //! | `changes` | members that join, change and go |
 //! | `sync`, `messages`, `look_up`, `leave` | the other conversations between members |
 
@@ -78,6 +79,7 @@ mod packet;
 mod peers;
 mod reach;
 mod receive;
+mod routes;
 mod seeds;
 mod send;
 mod swim;
@@ -99,6 +101,7 @@ pub use event::{Event, Message, MessageId, SendError, Stats, TooManyLookUps, Tra
 pub use identity::{Member, Standing};
 pub use inspect::inspect;
 pub use key::{Key, Opened};
+pub use routes::Routes;
 
 use address::Observed;
 use checks::Checks;

@@ -6,11 +6,13 @@
 
 pub mod awaited;
 pub mod backoff;
+mod end_time;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+pub use self::end_time::EndTime;
 use crate::batch::BatchStream;
 use crate::batch::digest::Digest;
 use crate::batch::{Batch, BatchError, BatchKind};

@@ -10,7 +10,6 @@
 
 mod cursor;
 mod cursor_state;
-mod end_time;
 mod frames;
 mod late_start;
 mod pause;
@@ -21,14 +20,13 @@ use netchan_proto::batch::compression::CompressionError;
 use netchan_proto::batch::{Batch, BatchError, RecordView, Records};
 use netchan_proto::limits::MAX_DATA;
 use netchan_proto::subscription::awaited::Awaited;
-use netchan_proto::subscription::{Delivery, Subscription, SubscriptionError};
+use netchan_proto::subscription::{Delivery, EndTime, Subscription, SubscriptionError};
 use netchan_proto::wire::{GapReason, Seek, StreamId};
 use netchan_proto::{
     ChannelName, Epoch, Instant, LogId, Offset, Partitions, Position, Record, Start, Timestamp,
 };
 
 use self::cursor_state::CursorState;
-use self::end_time::EndTime;
 use super::options::{Next, ReceiverOptions, Wanted};
 use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
@@ -257,7 +255,7 @@ impl ChannelSubscription {
             if record.offset < batch.from || record.timestamp < self.start_time {
                 continue;
             }
-            let is_late = record.timestamp >= self.end_time.time;
+            let is_late = record.timestamp >= self.end_time.time();
             if record.offset >= self.end_offset || is_late {
                 if is_late {
                     self.end_time.set_over();
@@ -280,7 +278,7 @@ impl ChannelSubscription {
     pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
         let batch =
             self.batch.as_mut().filter(|batch| batch.end < self.next_awaited && !self.has_confirmed)?;
-        let (offsets, times) = (batch.from..self.end_offset, self.start_time..self.end_time.time);
+        let (offsets, times) = (batch.from..self.end_offset, self.start_time..self.end_time.time());
         let view =
             batch.records.next_if(|offset, time| offsets.contains(&offset) && times.contains(&time))?;
         (self.position.offset, self.position.epoch) = (view.offset.plus(1), batch.epoch);
@@ -384,7 +382,7 @@ impl ChannelSubscription {
         self.position.offset = self.position.offset.max(batch.end);
         self.position.epoch = batch.epoch;
         self.incoming.consumed(batch.bytes);
-        if batch.last_time >= self.end_time.time {
+        if batch.last_time >= self.end_time.time() {
             // The filter removed the record at which reading would have ended.
             self.end_time.set_over();
             self.end_offset = self.end_offset.min(self.position.offset);

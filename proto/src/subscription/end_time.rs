@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use netchan_proto::{Instant, Timestamp};
+use crate::types::{Instant, Timestamp};
 
 /// How long after the end time records before it may still become visible. Only for senders that do not take account of these in
 /// the clock that they report.
@@ -13,11 +13,10 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 /// The shortest time between two questions for the sender's clock.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The time at which reading ends.
+/// The time at which reading ends, and an estimate of the sender's clock, which decides when that is.
 #[derive(Debug)]
-pub(super) struct EndTime {
-    /// The first time that is not wanted.
-    pub(super) time: Timestamp,
+pub struct EndTime {
+    time: Timestamp,
     /// The sender's clock, and when it was that.
     clock: Option<(Timestamp, Instant)>,
     /// When to ask the sender for its clock.
@@ -27,12 +26,18 @@ pub(super) struct EndTime {
 
 impl EndTime {
     /// `None`: reading does not end by time.
-    pub(super) fn new(until: Option<Timestamp>) -> EndTime {
+    pub fn new(until: Option<Timestamp>) -> EndTime {
         EndTime { time: until.unwrap_or(Timestamp(i64::MAX)), clock: None, ask_at: None, is_over: false }
     }
 
+    /// The first time that is not wanted.
+    #[inline]
+    pub fn time(&self) -> Timestamp {
+        self.time
+    }
+
     /// The sender has opened a stream, or sought in it, and reported its clock.
-    pub(super) fn see_opened(&mut self, clock: Timestamp, now: Instant) {
+    pub fn see_opened(&mut self, clock: Timestamp, now: Instant) {
         if self.time < Timestamp(i64::MAX) {
             self.see_clock(clock, now);
             self.ask_later(now);
@@ -41,7 +46,7 @@ impl EndTime {
 
     /// The sender has sent everything. It reports that no record at or after the channel's end has a time before `clock`. Says
     /// whether none of those is wanted.
-    pub(super) fn see_end(&mut self, clock: Timestamp, now: Instant) -> bool {
+    pub fn see_end(&mut self, clock: Timestamp, now: Instant) -> bool {
         if self.time == Timestamp(i64::MAX) {
             return false;
         }
@@ -61,28 +66,28 @@ impl EndTime {
     }
 
     /// A record at or after the time has come.
-    pub(super) fn set_over(&mut self) {
+    pub fn set_over(&mut self) {
         self.is_over = true;
     }
 
     /// Whether the sender's clock has passed the time.
-    pub(super) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.is_over
     }
 
     /// When to ask the sender for its clock, by a seek to the current position.
-    pub(super) fn ask_at(&self) -> Option<Instant> {
+    pub fn ask_at(&self) -> Option<Instant> {
         self.ask_at
     }
 
     /// Asks again after a while, unless the sender replies before.
-    pub(super) fn ask_later(&mut self, now: Instant) {
+    pub fn ask_later(&mut self, now: Instant) {
         let clock = self.clock.map_or(self.time, |last| at(last, now));
         self.ask_at = Some(now.plus(self.settled().since(clock).max(MIN_INTERVAL)));
     }
 
     fn settled(&self) -> Timestamp {
-        self.time.plus_nanos(SETTLE_TIME.as_nanos() as i64)
+        self.time.plus_nanos(i64::try_from(SETTLE_TIME.as_nanos()).unwrap_or(i64::MAX))
     }
 }
 

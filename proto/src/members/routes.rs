@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::Instant;
-use netchan_proto::limits::{MAX_CARRIED, MAX_MEMBERS};
+
+use crate::limits::{MAX_CARRIED, MAX_MEMBERS};
+use crate::types::Instant;
 
 /// Unanswered questions in a row after which an address is taken to be out of reach.
 const UNANSWERED: u32 = 3;
@@ -15,9 +16,9 @@ const TEST_PAUSE: Duration = Duration::from_secs(1);
 /// How long a test that has succeeded counts more than that the other node carries its datagrams.
 const TEST_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The addresses to which something was sent and not answered.
+/// The addresses to which something was sent and not answered, and the datagrams to carry there over a connection.
 #[derive(Debug, Default)]
-pub(crate) struct Routes(BTreeMap<SocketAddr, Route>);
+pub struct Routes(BTreeMap<SocketAddr, Route>);
 
 #[derive(Debug, Default)]
 struct Route {
@@ -39,13 +40,13 @@ impl Route {
 
 impl Routes {
     /// Whether datagrams do not reach the address.
-    pub(crate) fn is_blocked(&self, address: SocketAddr) -> bool {
+    pub fn is_blocked(&self, address: SocketAddr) -> bool {
         self.0.get(&address).is_some_and(Route::is_blocked)
     }
 
     /// A member's datagram came from this address over UDP. That does not say that UDP passes in the other direction. Returns
     /// whether to test that.
-    pub(crate) fn heard(&mut self, from: SocketAddr, now: Instant) -> bool {
+    pub fn heard(&mut self, from: SocketAddr, now: Instant) -> bool {
         let Some(route) = self.0.get_mut(&from) else { return false };
         if route.is_blocked() {
             let is_due = route.tested.is_none_or(|at| now.since(at) >= TEST_PAUSE);
@@ -60,13 +61,13 @@ impl Routes {
     }
 
     /// A test has shown that UDP reaches this address.
-    pub(crate) fn reached(&mut self, address: SocketAddr, now: Instant) {
+    pub fn reached(&mut self, address: SocketAddr, now: Instant) {
         let route = self.entry(address);
         (route.unanswered, route.reached) = (0, Some(now));
     }
 
     /// A datagram from this address was carried here, so others may be needed in the other direction.
-    pub(crate) fn carried(&mut self, from: SocketAddr, now: Instant) {
+    pub fn carried(&mut self, from: SocketAddr, now: Instant) {
         let route = self.entry(from);
         if route.reached.is_none_or(|at| now.since(at) >= TEST_LIFETIME) {
             route.unanswered = UNANSWERED;
@@ -74,7 +75,7 @@ impl Routes {
     }
 
     /// A datagram was sent to this address. Returns whether a task is needed that carries it too.
-    pub(crate) fn sent(&mut self, to: SocketAddr, datagram: &Bytes, is_question: bool) -> bool {
+    pub fn sent(&mut self, to: SocketAddr, datagram: &Bytes, is_question: bool) -> bool {
         if !is_question && !self.0.contains_key(&to) {
             return false;
         }
@@ -91,7 +92,7 @@ impl Routes {
     }
 
     /// What is to be carried to this address next. Without anything the task ends.
-    pub(crate) fn take(&mut self, to: SocketAddr) -> Vec<Bytes> {
+    pub fn take(&mut self, to: SocketAddr) -> Vec<Bytes> {
         let Some(route) = self.0.get_mut(&to) else { return Vec::new() };
         let waiting: Vec<Bytes> = route.waiting.drain(..).collect();
         route.is_carrying = !waiting.is_empty();
