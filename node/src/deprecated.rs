@@ -1,6 +1,11 @@
 //! Old public names of this crate, each forwarding to the one that replaced it.
 #![allow(missing_docs, clippy::missing_errors_doc)] // the notes name what is documented
 
+#[deprecated(note = "use `PendingRequest`, with `Request` and `Reply` of netchan-proto")]
+pub mod question;
+
+#[allow(deprecated)]
+pub use self::question::{Answer, Ask, Question};
 pub use crate::driver::Runtime as Adapter;
 pub use crate::machine::ConnectingMachine as Dialling;
 #[allow(deprecated)]
@@ -27,6 +32,19 @@ impl crate::ReceiverCore {
     #[deprecated(note = "use `take_confirmed`")]
     pub fn has_told(&mut self) -> bool {
         self.take_confirmed()
+    }
+}
+
+#[allow(non_snake_case)]
+impl crate::core::location::Location {
+    #[deprecated(note = "use `Owned`")]
+    pub fn Own(store: netchan_store::Store) -> Self {
+        Self::Owned(store)
+    }
+
+    #[deprecated(note = "use `Socket`")]
+    pub fn Guest(socket: std::path::PathBuf) -> Self {
+        Self::Socket(socket)
     }
 }
 

@@ -56,7 +56,13 @@ pub trait Machine: Send {
 /// [`disconnected`](Machine::disconnected).
 pub trait ConnectingMachine: Machine {
     /// Whether to connect a byte stream now. If not, ask again at the [`deadline`](Machine::deadline) or when woken.
-    fn wants_connect(&self, now: Instant) -> bool;
+    ///
+    /// Every implementation must define it. The default only serves those that define it by its old name, `wants_dial`: the two
+    /// defaults call each other.
+    fn wants_connect(&self, now: Instant) -> bool {
+        #[allow(deprecated)]
+        self.wants_dial(now)
+    }
 
     #[doc(hidden)]
     #[deprecated(note = "use `wants_connect`")]

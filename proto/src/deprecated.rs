@@ -1,6 +1,8 @@
 //! Old public names of this crate, each forwarding to the one that replaced it.
 #![allow(missing_docs, clippy::missing_errors_doc, clippy::must_use_candidate)] // the notes name what is documented
 
+mod requests;
+
 use crate::conn::Connection;
 use crate::filter::{Filter, TooCostly, View};
 use crate::settings::{LogOptions, Setting, Settings};

@@ -138,3 +138,11 @@ impl crate::TailRead {
     #[allow(non_upper_case_globals)]
     pub const Cold: Self = Self::NotCached;
 }
+
+impl crate::Part {
+    #[deprecated(note = "use `Batches`")]
+    #[allow(non_snake_case)]
+    pub fn Run(batches: Batches) -> Self {
+        Self::Batches(batches)
+    }
+}

@@ -5,6 +5,7 @@
 #![cfg(all(feature = "tokio", feature = "postcard", feature = "encryption"))]
 #![allow(deprecated, dead_code, clippy::never_loop, clippy::unwrap_used)]
 
+mod adapter;
 mod names;
 
 /// The examples of the crates `netchan`, `netchan-smol` and `netchan-std`. Each has its own test.

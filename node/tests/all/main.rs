@@ -4,6 +4,7 @@
 mod client;
 mod compression;
 mod data_dir;
+mod earlier_names;
 mod publishing;
 mod scripted_node;
 mod served_node;
