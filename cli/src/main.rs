@@ -74,6 +74,7 @@ fn main() -> ExitCode {
         if let Some(warning) = cli.command.limits().and_then(Limits::missing_unit) {
             status.warn(warning);
         }
+        settled.warnings.iter().for_each(|warning| status.warn(warning));
         hints::token_as_file(&words).inspect(|warning| status.warn(warning));
         if let Command::Send(send) = &cli.command {
             hints::misplaced_value(&words, &send.files)?.inspect(|warning| status.warn(warning));

@@ -13,6 +13,7 @@ mod doctor;
 pub(crate) mod filter;
 mod grant;
 pub(crate) mod help;
+pub(crate) mod ineffective;
 mod load;
 mod members;
 mod options;
@@ -275,7 +276,6 @@ mod tests {
             "netchan recv x --json -0",
             "netchan recv x --cursor a --position f",
             "netchan recv x --commit-every 1s",
-            "netchan recv x --commit-every 1s --position f",
             "netchan recv x --cursor a/b",
             "netchan cursor",
             "netchan cursor rm x",
@@ -289,10 +289,6 @@ mod tests {
             "netchan work x --timeout 0s -- wc",
             "netchan call x --whole -0",
             "netchan send x --rate 0",
-            "netchan send x --seal --unsealable",
-            "netchan send x --via a --lan",
-            "netchan recv x --via a --join b:1",
-            "netchan recv x --output a --files --null",
             "netchan -q -v ls",
         ] {
             assert!(parse(line).is_err(), "{line}");
@@ -319,7 +315,7 @@ mod tests {
 
     /// clap does not ask for a required option if another one conflicts with that.
     #[test]
-    fn an_option_that_needs_another_is_refused_without_it_whatever_else_is_given() {
+    fn an_option_that_needs_another_is_refused_without_it_or_gets_a_warning() {
         for (line, option, needed) in [
             ("netchan recv x", "epoch", "json"),
             ("netchan recv x", "files", "output"),
@@ -340,7 +336,8 @@ mod tests {
             };
             let options: BTreeMap<String, String> = command.get_arguments().filter_map(given).collect();
             let others = options.iter().filter(|(long, _)| *long != option && !needed.contains(&***long));
-            for (_, other) in others {
+            let warns = |other: &str| ineffective::is_beside(line[1], &option.replace('-', "_"), other);
+            for (_, other) in others.filter(|(long, _)| !warns(long)) {
                 let words = line.iter().copied().chain([&*options[option], other]);
                 let error = Cli::try_parse_from(words).expect_err(&format!("{line:?} --{option} {other}"));
                 let kinds = [ErrorKind::ArgumentConflict, ErrorKind::MissingRequiredArgument];

@@ -141,8 +141,7 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = OUTPUT, conflicts_with_all = ["null", "delimiter"])]
     pub(crate) json: bool,
     /// With --json: add the epoch, and a position for --from. See docs/receiving.md
-    // clap does not ask for --json beside an option that conflicts with it, so these are repeated here. The same holds below.
-    #[arg(long, help_heading = OUTPUT, requires = "json", conflicts_with_all = ["format", "time", "null", "delimiter"], hide_short_help = true)]
+    #[arg(long, help_heading = OUTPUT, requires = "json", hide_short_help = true)]
     pub(crate) epoch: bool,
     /// Print the time before each record, as --format '%t %s' does
     #[arg(short, long, help_heading = OUTPUT, conflicts_with_all = ["json", "format"])]
@@ -158,7 +157,7 @@ pub(crate) struct Recv {
     #[arg(short, long, help_heading = OUTPUT, value_name = "FILE|DIR/")]
     pub(crate) output: Option<PathBuf>,
     /// With --output DIR/: write each record to its own file, named by the record's offset
-    #[arg(long, help_heading = OUTPUT, requires = "output", conflicts_with_all = ["exec", "batch", "on_failure", "null", "delimiter"], hide_short_help = true)]
+    #[arg(long, help_heading = OUTPUT, requires = "output", hide_short_help = true)]
     pub(crate) files: bool,
     /// Run this shell command for each record, with the record on its stdin
     ///
@@ -167,10 +166,11 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = OUTPUT, value_name = "COMMAND", conflicts_with_all = ["output", "null", "delimiter", "raw"])]
     pub(crate) exec: Option<String>,
     /// Give each command of --exec up to this many records, as recv would print them
+    // clap does not ask for --exec beside an option that conflicts with it, so these are repeated here.
     #[arg(long, help_heading = OUTPUT, value_name = "RECORDS", requires = "exec", conflicts_with_all = ["output", "null", "delimiter", "raw"], hide_short_help = true)]
     pub(crate) batch: Option<NonZeroU32>,
     /// Next step after a command of --exec failed [default: stop]
-    #[arg(long, help_heading = OUTPUT, value_name = "ACTION", value_enum, requires = "exec", conflicts_with_all = ["output", "null", "delimiter", "raw"], hide_short_help = true)]
+    #[arg(long, help_heading = OUTPUT, value_name = "ACTION", value_enum, requires = "exec", hide_short_help = true)]
     pub(crate) on_failure: Option<OnFailure>,
     /// Save the position in this file, and continue there, whatever start is given
     ///
@@ -184,7 +184,7 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
     pub(crate) cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end; 0s after each write
-    #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "cursor", conflicts_with = "position", default_value = "1s", hide_short_help = true)]
+    #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "cursor", default_value = "1s", hide_short_help = true)]
     pub(crate) commit_every: Duration,
     /// Order the records of all matching channels by their time of sending
     ///
@@ -203,7 +203,7 @@ pub(crate) struct Recv {
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
-    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["join", "lan", "token", "token_file", "data_dir"], hide_short_help = true)]
+    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", hide_short_help = true)]
     pub(crate) via: Option<String>,
     #[command(flatten)]
     pub(crate) cluster: Cluster,

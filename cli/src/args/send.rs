@@ -91,7 +91,7 @@ pub(crate) struct Send {
     #[arg(long, value_name = "NAME", requires = "continued", hide_short_help = true)]
     pub(crate) source: Option<Box<str>>,
     /// Seal the channel at the end: receivers end, later sends are refused
-    #[arg(long, conflicts_with = "unsealable")]
+    #[arg(long)]
     pub(crate) seal: bool,
     /// Keep running after the end of the input, so that others can read
     #[arg(long)]
@@ -177,7 +177,7 @@ pub(crate) struct Send {
     #[arg(long, help_heading = CONNECTION, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
     pub(crate) wait: Option<Duration>,
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
-    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "grant", "serve", "join", "lan", "token", "token_file"], hide_short_help = true)]
+    #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "grant", "serve"], hide_short_help = true)]
     pub(crate) via: Option<String>,
     #[command(flatten, next_help_heading = NODE)]
     pub(crate) listen: Listen,

@@ -42,6 +42,8 @@ pub(crate) struct Settled {
     pub(crate) settings: Vec<Setting>,
     /// The address and the name of the place that the target names.
     pub(crate) place: Option<(String, String)>,
+    /// Warnings of options that have no effect.
+    pub(crate) warnings: Vec<String>,
     /// Why a variable or the file is invalid. Then `cli` has only the command line, and most commands must not run.
     pub(crate) trouble: Option<anyhow::Error>,
 }
@@ -114,6 +116,7 @@ pub(crate) fn settle(
             config: Config::default(),
             settings: Vec::new(),
             place: None,
+            warnings: Vec::new(),
             trouble: Some(trouble),
         })
     };
@@ -138,7 +141,8 @@ pub(crate) fn settle(
         Ok(with) => with,
         Err(error) => return alone(cli, error),
     };
-    let mut cli = Cli::from_arg_matches(&with.try_get_matches_from(words)?)?;
+    let matches = with.try_get_matches_from(words)?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
     if let (args::Command::Send(send), Some((_, given))) = (&mut cli.command, given.subcommand()) {
         let is_node = send.serve || send.cluster.is_given();
         send.listen.is_shared = !is_node && given.value_source("listen") != Some(ValueSource::CommandLine);
@@ -155,6 +159,7 @@ pub(crate) fn settle(
         let options = options.get_arguments().filter(is_given).filter_map(Arg::get_long);
         keeping.given = options.map(|long| format!("--{long}")).collect();
     }
+    let warnings = args::ineffective::remove(&mut cli.command, &matches);
     if let (Some(place), Some(target)) = (&layers.place, cli.command.target()) {
         *target = place.target();
     }
@@ -162,7 +167,7 @@ pub(crate) fn settle(
         layers.place.as_ref().and_then(|named| Some((named.place.address.clone()?, named.name.to_owned())));
     let settings = layers.used;
     let config = config.clone();
-    Ok(Settled { cli, config, settings, place, trouble: None })
+    Ok(Settled { cli, config, settings, place, warnings, trouble: None })
 }
 
 /// The sources of settings besides the command line.
@@ -249,6 +254,9 @@ impl Layers<'_> {
             command.get_arg_conflicts_with(one).contains(&other)
                 || command.get_arg_conflicts_with(other).contains(&one)
         };
+        let is_ineffective = |one: &Arg, other: &Arg| {
+            args::ineffective::is_beside(command.get_name(), one.get_id().as_str(), other.get_id().as_str())
+        };
         let mut strong: Vec<&Arg> = command
             .get_arguments()
             .filter(|arg| given.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine))
@@ -262,7 +270,9 @@ impl Layers<'_> {
                 if !matches!(origin, Origin::Place(_)) && !is_setting(arg) {
                     continue;
                 }
-                if let Some(other) = strong.iter().find(|other| contradicts(arg, other)) {
+                if let Some(other) =
+                    strong.iter().find(|other| contradicts(arg, other) || is_ineffective(arg, other))
+                {
                     if let (Origin::Place(name), "via") = (&origin, &*key) {
                         let other = other.get_long().unwrap_or_default();
                         bail!("--{other} cannot be used with @{name}, which is reached by a command (via)");
