@@ -35,6 +35,8 @@ const FULL_WINDOWS: usize = 8;
 /// How often a log is synced for a publisher, in a mode that acknowledges records before they are durable. A sender may wait for
 /// the second acknowledgement, that they are.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the refusal of a batch may wait for the acknowledgements of those before it.
+const REFUSAL_DELAY: Duration = Duration::from_secs(5);
 
 /// Opens a publisher's log, or creates it, and claims it for the producer. Blocks.
 fn claim(node: &NodeCore, open: &PublishOpen, window: u64, rights: &Rights) -> Result<Claimed, ErrorFrame> {
@@ -143,6 +145,8 @@ struct Appender {
     batches: BatchStream,
     /// A batch for which the log had no room.
     postponed: Option<Batch>,
+    /// Set while the log refuses the postponed batch: when the stream ends, even if earlier batches are not acknowledged.
+    refuse_at: Option<Instant>,
     /// A job stores a note; what came after it waits.
     is_noting: bool,
     /// The sequence of the next batch; `None` before the first.
@@ -249,7 +253,7 @@ impl PublishStream {
 
     /// When it needs a turn, if it is not woken before.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.appender.as_ref().and_then(Appender::sync_deadline)
+        self.appender.as_ref().and_then(Appender::deadline)
     }
 
     /// Whether everything that came is in the log and acknowledged.
@@ -273,7 +277,7 @@ impl PublishStream {
     /// Appends what it can, and acknowledges what the log has.
     pub(super) fn turn(&mut self, shared: &mut Shared) -> Step {
         let Some(appender) = &mut self.appender else { return Step::Idle };
-        let is_due = appender.sync_deadline().is_some_and(|at| at <= shared.now);
+        let is_due = appender.deadline().is_some_and(|at| at <= shared.now);
         if !self.ready.take() && !is_due {
             return Step::Idle;
         }
@@ -283,6 +287,9 @@ impl PublishStream {
             .and_then(|()| appender.acknowledge(self.id, &mut context, shared));
         if let Err(error) = done {
             return self.fail(error, shared);
+        }
+        if appender.refuse_at.is_some() && appender.undurable.is_empty() {
+            self.waker.wake_by_ref();
         }
         if let Some(error) = appender.poll_deleted(&mut context) {
             return self.fail(error, shared);
@@ -329,6 +336,7 @@ impl Appender {
             notes: 0,
             batches: BatchStream::new(claim.producer.0),
             postponed: None,
+            refuse_at: None,
             is_noting: false,
             next_sequence: None,
             window,
@@ -379,7 +387,7 @@ impl Appender {
                 })?,
             };
             if let Some(batch) = batch {
-                if !self.append(batch, progress, context, &shared.stats)? {
+                if !self.append(batch, progress, context, &shared.stats, shared.now)? {
                     return Ok(());
                 }
                 continue;
@@ -402,6 +410,7 @@ impl Appender {
         progress: &StreamProgress,
         context: &mut Context<'_>,
         stats: &ConnectionStats,
+        now: Instant,
     ) -> Result<bool, ErrorFrame> {
         let header = *batch.header();
         let first = header.base_offset.0;
@@ -410,11 +419,20 @@ impl Appender {
             return Err(ErrorFrame::new(ErrorCode::PROTOCOL, text));
         }
         self.check_repeats(first)?;
+        let refuse_at = self.refuse_at.take();
         let appended = match self.log.append_batch(&self.claim, &batch) {
             Ok(appended) => appended,
             Err(AppendError::Full) => {
                 self.postponed = Some(batch);
                 return Ok(self.log.poll_capacity(context).is_ready());
+            }
+            // The error ends the stream. Without the acknowledgements, the publisher could not tell which records the log has.
+            Err(AppendError::AtCeiling { .. } | AppendError::NoSpace { .. } | AppendError::Sealed { .. })
+                if !self.undurable.is_empty() && refuse_at.is_none_or(|at| now < at) =>
+            {
+                (self.postponed, self.next_sync) = (Some(batch), now);
+                self.refuse_at = refuse_at.or(Some(now.plus(REFUSAL_DELAY)));
+                return Ok(false);
             }
             Err(error) => return Err(error_frame(error)),
         };
@@ -539,6 +557,10 @@ impl Appender {
     fn sync_deadline(&self) -> Option<Instant> {
         let needs_sync = self.durability != Durability::Sync && !self.undurable.is_empty();
         needs_sync.then_some(self.next_sync)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.sync_deadline().into_iter().chain(self.refuse_at).min()
     }
 
     /// Whether everything that came is in the log, and acknowledged at the level of the channel's mode.

@@ -80,6 +80,10 @@ const DRAIN_TIME: Duration = Duration::from_millis(250);
 /// How long a stopped guest waits for its node, which may have got the same signal. Without the last place, the next run begins earlier.
 const LAST_PLACE: Duration = Duration::from_millis(500);
 
+/// How long `--acks` waits for records that are under way when sending fails. An older node that is full reports them only on the
+/// next connection.
+const LAST_ACKS: Duration = Duration::from_secs(1);
+
 /// The program is to run again with the same arguments: only a start asks the channel how far each file is.
 #[derive(Debug, thiserror::Error)]
 #[error("the command cannot start again by itself: run it again")]
@@ -182,6 +186,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             bail!(StartAgain);
         }
     }
+    if end.is_err() {
+        sending.finish_acks(LAST_ACKS).await;
+    }
     let end = end.map_err(|error| with_outcome(error, sending.unconfirmed()))?;
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
@@ -223,6 +230,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
             Ok(exit)
         }
         Ok(End::Unconfirmed(exit)) => {
+            sending.finish_acks(Duration::ZERO).await;
             // A shutdown would wait for these records again.
             status.warn(format_args!("stopped: {}", sending.unconfirmed()));
             return Ok(exit);
@@ -239,6 +247,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     // The node's own end is no lost connection.
     drop(lost);
     let stopped = (node.shutdown(deadline).await, stand_in.finish().await);
+    // The shutdown may have delivered further records.
+    sending.finish_acks(Duration::ZERO).await;
     // An error of the shutdown would hide why sending failed.
     let exit = done?;
     stopped.0?;

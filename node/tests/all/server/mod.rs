@@ -9,6 +9,7 @@ mod limits;
 mod partitions;
 mod publishing;
 mod reading;
+mod refused_batches;
 mod rights;
 mod sharing;
 mod status;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use netchan::{AckFuture, AsRecord, Error, ErrorKind, Note, Sent};
+use netchan::{AsRecord, Error, ErrorKind, Note, Sent};
 use netchan_formats::csv::{Doubt, Table};
 use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
 use tokio::sync::oneshot;
@@ -494,7 +494,6 @@ impl Sending {
             source.skip -= skipped;
             source.lines += skipped;
         }
-        let mut last = None;
         let mut shown = 0;
         for (piece, index) in chunk.pieces().zip(0..) {
             let source = &mut self.sources[at];
@@ -558,25 +557,27 @@ impl Sending {
             source.has_moved = true;
             source.loss.end();
             self.sent += 1;
+            if let Some(acks) = &mut self.acks {
+                acks.add(sent.clone());
+            }
             if let Some(rate) = &mut self.rate {
                 rate.wait(self.sent).await;
             }
             if let Some(receiver) = self.first_record.take() {
-                let _ = receiver.send(sent.clone());
+                let _ = receiver.send(sent);
             }
-            last = Some(sent);
             if self.sent.is_multiple_of(STRIDE) {
                 let passed = chunk.bytes().len() as u64 * (index + 1) / chunk.count();
                 self.progress.add(passed - shown);
                 shown = passed;
-                if let (Some(acks), Some(sent)) = (&self.acks, last.take()) {
-                    acks.push(self.sent, self.sources[at].durable(&sent)).await;
+                if let Some(acks) = &mut self.acks {
+                    acks.end_group(self.sources[at].sender.durable()).await;
                 }
             }
         }
         self.end_invalid(at).await?;
-        if let (Some(sent), Some(acks)) = (last, &self.acks) {
-            acks.push(self.sent, self.sources[at].durable(&sent)).await;
+        if let Some(acks) = &mut self.acks {
+            acks.end_group(self.sources[at].sender.durable()).await;
         }
         self.progress.add(chunk.bytes().len() as u64 - shown);
         if self.has_tails
@@ -603,10 +604,18 @@ impl Sending {
             })?;
         }
         self.files.save();
-        if let Some(acks) = self.acks.take() {
+        if let Some(acks) = &mut self.acks {
             self.acks_error = acks.finish().await.err();
+            self.acks = None;
         }
         Ok(())
+    }
+
+    /// Writes the last acknowledgement, unless [`finish`](Self::finish) has. Records have the time `wait` to become durable.
+    pub(super) async fn finish_acks(&mut self, wait: Duration) {
+        if let Some(acks) = self.acks.take() {
+            acks.finish_within(wait).await;
+        }
     }
 
     /// Saves what is acknowledged, after an error. If the node was restored, this tells the next run what that has lost.
@@ -655,11 +664,6 @@ impl Sending {
 }
 
 impl Source {
-    /// Ready when the record is durable, which was the last one. It fails if one before was lost; in partitions it cannot tell.
-    fn durable(&self, sent: &Sent) -> AckFuture {
-        self.sender.durable().unwrap_or_else(|| sent.durable())
-    }
-
     /// Sends a piece that needs more than its payload. `None` if it is no record, or in the channel already.
     ///
     /// # Errors
