@@ -1,6 +1,7 @@
 //! Tests of the program `netchan`, as its users run it: command lines in, output and exit codes out.
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+mod acks;
 mod addresses;
 mod advice;
 mod batches;
@@ -27,6 +28,7 @@ mod followed_directories;
 mod followed_files;
 mod followed_rotations;
 mod help;
+mod ineffective_options;
 mod inputs;
 mod listening;
 mod load;
