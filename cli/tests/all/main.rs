@@ -48,6 +48,7 @@ mod ranges;
 mod receiver_first;
 mod receiving;
 mod record_formats;
+mod released;
 mod repair;
 mod resumed_files;
 mod resumed_receivers;
