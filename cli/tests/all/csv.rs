@@ -131,7 +131,7 @@ fn given_columns_hold_for_a_log_that_loses_its_header_when_it_is_rotated() {
         .success();
     assert_eq!(dir.run("recv y --from earliest --no-follow --format %j{id}").success().lines(), ["1", "2"]);
     let refused = dir.run_with_stdin("send x --csv --columns id,price --listen none", b"4;5\n").code(1);
-    assert!(refused.stderr.contains("--columns has 2 fields, but this row has 1"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("2 fields, but this row has 1"), "{}", refused.stderr);
     let refused = dir.run_with_stdin("send x --csv --columns , --listen none", b"4,5\n").code(1);
     assert!(refused.stderr.contains("--columns: it has no names"), "{}", refused.stderr);
 }

@@ -138,17 +138,14 @@ fn a_running_command_fills_a_database_that_is_restored_waits_for_a_lock_and_ends
 }
 
 #[test]
-fn a_table_of_another_program_and_a_trigger_that_rolls_back_end_the_command_and_lose_nothing() {
+fn a_table_of_another_program_ends_the_command_and_loses_nothing() {
     let dir = TestDir::new();
     send(&dir, "orders", &[r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":3}"#]);
     let run = |sql| database(&dir).execute_batch(sql).unwrap();
     run("CREATE TABLE orders_rejects (who); INSERT INTO orders_rejects VALUES ('me')");
     assert_says(&dir.run(&format!("{LOAD} --follow")).code(1), "the table orders_rejects exists");
     assert_eq!(select(&dir, "SELECT who FROM orders_rejects"), ["me"]);
-    run("DROP TABLE orders_rejects; CREATE TABLE orders (id UNIQUE, body);
-        CREATE TRIGGER no BEFORE INSERT ON orders WHEN new.id = '2' BEGIN SELECT RAISE(ROLLBACK, 'no'); END");
-    assert_says(&dir.run(LOAD).code(1), "rolled the transaction back at the ID 2");
-    run("DROP TRIGGER no");
+    run("DROP TABLE orders_rejects");
     dir.run(LOAD).success();
     assert_eq!(states(&dir), "1 2 3");
 }

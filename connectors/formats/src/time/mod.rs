@@ -352,7 +352,7 @@ mod tests {
             ("1767225600123456789", 1_000, "ts{ns}"),
         ] {
             let error = TimeUnit(unit).read("ts", text.as_bytes()).unwrap_err();
-            assert!(error.to_string().contains(hint), "{error}");
+            assert_eq!(error.kind(), &ErrorKind::BadTime { meant: Some(hint.into()) });
         }
     }
 
