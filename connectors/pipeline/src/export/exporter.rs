@@ -112,35 +112,44 @@ impl Exporter {
     /// # Cancel safety
     /// All records that were taken from the source are written.
     pub async fn run(&mut self, source: &mut Source) -> Result<()> {
+        // Until the node has answered, an empty list of positions would say that it has no channels, and that all later ones are new.
+        let mut is_reached = false;
         loop {
             let next = match poll_fn(|cx| Poll::Ready(source.poll_recv(cx))).await {
-                Poll::Ready(next) => next,
+                Poll::Ready(next) => Next::Record(next),
                 Poll::Pending => {
-                    self.flush(source.positions())?;
+                    self.flush(source.positions(), is_reached)?;
                     let due = self.save_due().unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
-                    let Ok(Some(next)) = timeout_at(due, next_unless_event(source)).await else { continue };
+                    let Ok(next) = timeout_at(due, next(source)).await else { continue };
                     next
                 }
             };
-            let Ok(Some(record)) = next else {
-                if next.as_ref().is_err_and(|error| error.kind() == ErrorKind::NoChannel) {
-                    source.set_absent();
+            match next {
+                Next::Event(netchan::Event::Lost { .. }) => {}
+                Next::Event(netchan::Event::Waiting) => source.set_absent(),
+                Next::Event(_) => is_reached = true,
+                Next::Record(Ok(Some(record))) => {
+                    if !self.has_room_for(&record) || self.file.is_some() && self.saved.is_none() {
+                        self.flush(source.positions_at(record.offset), true)?;
+                    }
+                    self.push(source, &record)?;
                 }
-                self.flush(source.positions())?;
-                self.close()?;
-                return Ok(next.map(drop)?);
-            };
-            if !self.has_room_for(&record) || self.file.is_some() && self.saved.is_none() {
-                self.flush(source.positions_at(record.offset))?;
+                Next::Record(end) => {
+                    if end.as_ref().is_err_and(|error| error.kind() == ErrorKind::NoChannel) {
+                        source.set_absent();
+                        is_reached = true;
+                    }
+                    self.flush(source.positions(), is_reached)?;
+                    self.close()?;
+                    return Ok(end.map(drop)?);
+                }
             }
-            self.push(source, &record)?;
         }
     }
 
-    fn flush(&mut self, positions: ChannelPositions) -> Result<()> {
+    fn flush(&mut self, positions: ChannelPositions, is_reached: bool) -> Result<()> {
         self.write(|| positions.clone())?;
-        // The node may not have answered yet, and an empty list would say that it has no channels.
-        if positions.is_empty() { Ok(()) } else { self.save(|| positions) }
+        if is_reached || !positions.is_empty() { self.save(|| positions) } else { self.save_now() }
     }
 
     /// Saves the lengths of the output files with the last position, unless they are saved: a file is new, or others have changed it. After a kill at the first write
@@ -375,14 +384,15 @@ impl Exporter {
     }
 }
 
-/// Waits for a record. `None` after an event, which may have changed the positions.
-async fn next_unless_event(source: &mut Source) -> Option<Result<Option<Record>, netchan::Error>> {
-    poll_fn(|cx| {
-        let Poll::Ready(Some(event)) = source.poll_event(cx) else { return source.poll_recv(cx).map(Some) };
-        if matches!(event, netchan::Event::Waiting) {
-            source.set_absent();
-        }
-        Poll::Ready(None)
+enum Next {
+    Event(netchan::Event),
+    Record(Result<Option<Record>, netchan::Error>),
+}
+
+async fn next(source: &mut Source) -> Next {
+    poll_fn(|cx| match source.poll_event(cx) {
+        Poll::Ready(Some(event)) => Poll::Ready(Next::Event(event)),
+        _ => source.poll_recv(cx).map(Next::Record),
     })
     .await
 }

@@ -44,3 +44,6 @@ pub use self::exporter::Exporter;
 pub use self::file::is_cut_off;
 pub use self::options::{Options, Output};
 pub use self::position::{first_run_began, has_positions_in_partitions};
+
+#[cfg(test)]
+mod tests;
