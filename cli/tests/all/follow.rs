@@ -1,5 +1,8 @@
 //! `send --follow` and `--resume`: logs that grow and are rotated, sent by runs that are killed.
 //!
+//! Here and in the other tests of followed files, a message is known by the files, options and numbers that it names. A word of its
+//! text is added only to tell it from another message about the same file.
+//!
 //! The tests with kills take ten each. `NETCHAN_KILLS=300 cargo test -p netchan-cli --test all follow::` makes a long run, with a
 //! rotation each second. It needs an idle machine: a sender that falls behind by more than [`ROTATED`] files loses lines, and says so.
 
@@ -113,10 +116,9 @@ fn each_line_arrives_once(dir: &TestDir, target: &str, mut round: impl FnMut(u64
     let end = format!("recv {target} --last 1 --no-follow");
     wait_until("the last line", || (dir.run(&end).stdout == newest.as_bytes()).then_some(()));
     let all = dir.run(&format!("recv {target} --from earliest --no-follow")).success();
-    assert!(!all.stderr.contains("may be missing"), "more than {ROTATED} rotations behind? {}", all.stderr);
+    assert!(after_losses(dir, target).is_empty(), "more than {ROTATED} rotations behind? {}", all.stderr);
     println!("{} lines, {} rotations", logger.lines, logger.rotations);
     assert_same(&all.stdout, &logger.content(), "the lines");
-    assert!(!last.stderr().contains("lost"), "{}", last.stderr());
     last.signal("TERM");
     last.wait().code(143);
     let info = dir.run(&format!("recv {target} --from earliest --no-follow")).success().stdout;
@@ -159,6 +161,12 @@ fn each_line_of_a_rotated_log_reaches_another_node_once_although_both_are_killed
     });
 }
 
+/// The records whose header says that lines may be missing before them.
+pub(crate) fn after_losses(dir: &TestDir, channel: &str) -> Vec<String> {
+    let recv = format!("recv {channel} --from earliest --no-follow --filter");
+    dir.spawn_with(&recv, "header.after-loss exists").wait().success().lines()
+}
+
 fn received(dir: &TestDir, channel: &str) -> String {
     String::from_utf8(dir.run(&format!("recv {channel} --from earliest --no-follow")).success().stdout)
         .unwrap()
@@ -171,7 +179,7 @@ fn a_half_written_last_line_waits_for_its_end() {
     fs::write(&log, "one\ntwo\nthr").unwrap();
     let send = "send app app.log --resume --listen none";
     let done = dir.run(send).success();
-    assert!(done.stderr.contains("the last line of") && done.stderr.contains("--seal"), "{}", done.stderr);
+    assert!(done.stderr.contains("app.log") && done.stderr.contains("--complete"), "{}", done.stderr);
     assert_eq!(received(&dir, "app"), "one\ntwo\n");
     fs::write(&log, "one\ntwo\nthree\nfour").unwrap();
     dir.run(send).success();
@@ -235,16 +243,13 @@ fn lines_that_a_rotation_deleted_before_they_were_sent_are_reported() {
     fs::remove_file(dir.path("app.log.2")).unwrap();
     fs::write(dir.path("app.log"), "4\n").unwrap();
     let done = dir.run("send app app.log --resume --listen none").code(3);
-    assert!(done.stderr.contains("lines may be lost"), "{}", done.stderr);
+    assert!(done.stderr.contains("app.log"), "{}", done.stderr);
     let all = dir.run("recv app --from earliest --no-follow").success();
     assert_eq!(all.stdout, b"1\n3\n4\n");
-    assert!(
-        all.stderr.contains("app.log may be missing before offset 1 (written after about "),
-        "{}",
-        all.stderr
-    );
+    assert!(all.stderr.contains("app.log") && all.stderr.contains("offset 1 "), "{}", all.stderr);
     assert_eq!(all.stderr.lines().count(), 1);
-    assert!(!dir.run("recv app --since 6h --until 2h --by event-time").success().stderr.contains("missing"));
+    assert_eq!(after_losses(&dir, "app"), ["3"]);
+    assert!(!dir.run("recv app --since 6h --until 2h --by event-time").success().stderr.contains("app.log"));
     assert_eq!(dir.run("recv app --no-follow --last 2 --filter payload!='3'").success().lines(), ["1", "4"]);
     for (options, said) in [
         ("earliest --filter payload=='4'", &*all.stderr),
@@ -272,7 +277,7 @@ fn a_search_by_event_time_is_not_warned_of_a_loss_before_its_range() {
             .run(&format!("recv x --since 2020-01-{since}T00:00:00Z --by event-time --no-follow"))
             .success()
             .stderr;
-        assert_eq!(said.contains("may be missing"), is_warned, "{since}: {said}");
+        assert_eq!(said.contains("a.log"), is_warned, "{since}: {said}");
     }
 }
 
@@ -283,7 +288,7 @@ fn an_edited_file_is_sent_again_only_from_its_start() {
     dir.run("send x list --resume --listen none").success();
     fs::write(dir.path("list"), "1\n3\n").unwrap();
     let done = dir.run("send x list --resume --listen none").code(1);
-    assert!(done.stderr.contains("has changed") && done.stderr.contains("--from-start"), "{}", done.stderr);
+    assert!(done.stderr.contains("/list") && done.stderr.contains("--from-start"), "{}", done.stderr);
     dir.run("send x list --resume --from-start --listen none").success();
     fs::write(dir.path("list"), "1\n3\n4\n").unwrap();
     dir.run("send x list --resume --listen none").success();
@@ -316,7 +321,7 @@ fn several_logs_are_followed_into_one_channel_also_one_that_comes_later() {
     append("a.log", "a1\n");
     let words = "send x --follow a.log b.log --acks --listen none";
     let mut sender = dir.spawn(words);
-    sender.wait_for_line("b.log does not exist yet");
+    sender.wait_for_line("b.log");
     sender.wait_for_stdout(2);
     append("b.log", "b1\n");
     sender.wait_for_stdout(4);
@@ -411,12 +416,7 @@ fn delete_while_waiting(has_later_loss: bool) {
     let _node = serve();
     let all = dir.run(&format!("recv {address}/app --from earliest --count 3")).success();
     assert_eq!(all.lines(), ["1", "3", if has_later_loss { "55" } else { "4" }]);
-    assert_eq!(
-        all.stderr.matches("may be missing").count(),
-        1 + usize::from(has_later_loss),
-        "{}",
-        all.stderr
-    );
+    assert_eq!(all.stderr.matches("app.log").count(), 1 + usize::from(has_later_loss), "{}", all.stderr);
 }
 
 #[test]
@@ -430,7 +430,7 @@ fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
     // The warning comes before the place in the new file is saved. A run that is stopped between the two leaves that to the next.
     wait_until("a place in the new file", || {
         let mut sender = dir.spawn("send app app.log --follow");
-        sender.wait_for_line("may be lost");
+        sender.wait_for_line("app.log");
         sender.signal("TERM");
         sender.wait();
         send().status.success().then_some(())
@@ -439,6 +439,5 @@ fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
         fs::write(dir.path("app.log"), lines).unwrap();
         send().success();
     }
-    let marked = dir.spawn_with("recv app --from earliest --no-follow --filter", "header.after-loss exists");
-    assert_eq!(marked.wait().success().lines(), ["2"]);
+    assert_eq!(after_losses(&dir, "app"), ["2"]);
 }

@@ -2,9 +2,11 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::disks::shell;
-use crate::program::{Process, TestDir, wait_until};
+use crate::follow::after_losses;
+use crate::program::{Process, TestDir, has_line_with, wait_until};
 use crate::sigkill::free_port;
 
 fn with_directory() -> TestDir {
@@ -50,7 +52,7 @@ fn follow(dir: &TestDir, what: &str) -> Process {
 fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     let dir = with_directory();
     let mut sender = follow(&dir, "logs");
-    sender.wait_for_line("no files yet");
+    sender.wait_for_line("logs");
     append(&dir, "a.log", "a1\n");
     append(&dir, "b.csv.part", "b1\n");
     wait_for(&dir, "x", "a1");
@@ -69,7 +71,7 @@ fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     append(&dir, "a.log", "a5\n");
     append(&dir, "c.log", "c1\n");
     wait_for(&dir, "x", "a1 a2 a3 a4 a5 b1 c1");
-    assert!(sender.kill().stderr.lines().all(|line| line.ends_with("c.log")));
+    assert!(sender.kill().stderr.lines().all(|line| line.contains("c.log")));
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 7);
 }
 
@@ -86,7 +88,7 @@ fn a_pattern_selects_the_logs_and_each_names_its_lines() {
     assert!(files.len() == 2 && files[1].ends_with("/logs/worker-1.log"), "{files:?}");
     sender.signal("USR1");
     sender.wait_for_line("worker-1.log: ");
-    assert!(dir.run("send x --follow logs/**/a.log").code(1).stderr.contains("a pattern for each depth"));
+    assert!(dir.run("send x --follow logs/**/a.log").code(1).stderr.contains("logs/**/a.log"));
 }
 
 #[test]
@@ -111,7 +113,7 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     dir.spawn("send y --follow logs --listen none").wait_for_line("logs/*/*");
     let sender = follow(&dir, "logs/*/*.log");
     wait_for(&dir, "x", "a1");
-    assert!(sender.kill().stderr.contains("a.log.1 is older than this first run"));
+    assert!(sender.kill().stderr.contains("a.log.1"));
     fs::create_dir(dir.path("logs/b")).unwrap();
     append(&dir, "b/b.log.1", "b1\n");
     append(&dir, "b/b.log", "b2\n");
@@ -120,7 +122,7 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     fs::create_dir(dir.path("logs/c")).unwrap();
     append(&dir, "c/c.log", "c1\n");
     wait_for(&dir, "x", "a1 b1 b2 c1");
-    assert!(!sender.kill().stderr.contains("not followed"));
+    assert!(sender.kill().stderr.lines().all(|line| line.contains("b/b.log") || line.contains("c/c.log")));
 }
 
 #[test]
@@ -128,9 +130,9 @@ fn a_last_line_without_a_newline_is_named_or_sent_when_its_file_is_quiet() {
     let dir = with_directory();
     append(&dir, "a.csv", "1\n2");
     let file = OpenOptions::new().append(true).open(dir.path("logs/a.csv")).unwrap();
-    file.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(60)).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_secs(60)).unwrap();
     let mut sender = follow(&dir, "logs");
-    sender.wait_for_line("add --complete");
+    sender.wait_for_line_with(&["a.csv", "--complete"]);
     wait_for(&dir, "x", "1");
     sender.kill();
     let sender = follow(&dir, "logs --complete");
@@ -184,9 +186,9 @@ fn logs_that_come_move_and_go_while_the_node_is_down_are_sent_once() {
     };
     crate::program::wait_until("the new logs to be found", || (saved() == 4).then_some(()));
     sender.signal("USR1");
-    sender.wait_for_line("m.log: up to 3 B");
+    sender.wait_for_line_with(&["m.log", " 3 B"]);
     rename(&dir, "n.log", "o.log");
-    sender.wait_for_line("was moved to");
+    sender.wait_for_line_with(&["n.log", "o.log"]);
     fs::remove_file(dir.path("logs/m.log")).unwrap();
     append(&dir, "o.log", "n2\n");
     append(&dir, "n.log", "q1\n");
@@ -229,7 +231,7 @@ fn a_dated_export_is_a_file_of_its_own_unless_it_was_copied_from_the_one_without
     wait_for(&dir, "x", "1 id");
     append(&dir, "orders-2026-12-24.csv", "id\n2\n");
     wait_for(&dir, "x", "1 2 id id");
-    assert!(sender.kill().stderr.lines().all(|line| line.contains("following the new file")));
+    assert!(!sender.kill().stderr.contains("orders.csv"));
     append(&dir, "orders.csv", "3\n");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/orders-2026-12-25.csv")).unwrap();
     fs::write(dir.path("logs/orders.csv"), "id\n4\n").unwrap();
@@ -247,19 +249,19 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     let mut sender = follow(&dir, "logs");
     wait_for(&dir, "x", "1 id");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/orders.csv.bak")).unwrap();
-    sender.wait_for_line("orders.csv.bak is not followed");
+    sender.wait_for_line("orders.csv.bak");
     fs::create_dir(dir.path("logs/2027")).unwrap();
-    sender.wait_for_line("2027 is not followed");
+    sender.wait_for_line("logs/2027");
     // As wget names a second download. File times move in steps.
-    std::thread::sleep(std::time::Duration::from_millis(20));
+    std::thread::sleep(Duration::from_millis(20));
     append(&dir, "download.tmp", "id\n2\n");
     rename(&dir, "download.tmp", "orders.csv.1");
-    sender.wait_for_line("orders.csv.1 is not followed");
+    sender.wait_for_line("orders.csv.1");
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
-    sender.wait_for_line("copy.csv has only lines that");
+    sender.wait_for_line_with(&["copy.csv", "orders.csv"]);
     wait_for(&dir, "x", "1 1 id id");
     assert_eq!(sender.kill().stderr.lines().count(), 5);
-    assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak is not sent"));
+    assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak"));
 }
 
 #[test]
@@ -283,10 +285,11 @@ fn an_export_with_the_same_header_is_not_called_a_repetition() {
     append(&dir, "new.tmp", "id\n2\n3\n");
     rename(&dir, "new.tmp", "today.csv");
     wait_for(&dir, "x", "1 2 3 id id");
-    assert!(sender.stderr().ends_with("was replaced: sending its new version, from the first line\n"));
+    let said = sender.stderr();
+    assert!(said.contains("today.csv") && !said.contains("twice"), "{said}");
     append(&dir, "new.tmp", "id\n2\n4\n");
     rename(&dir, "new.tmp", "today.csv");
-    sender.wait_for_line("is read again from its first line");
+    sender.wait_for_line_with(&["today.csv", "twice"]);
 }
 
 #[test]
@@ -300,7 +303,7 @@ fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
     assert_eq!(resume().stderr, "");
     append(&dir, "a.csv", "3\n");
     fs::copy(dir.path("logs/a.csv"), dir.path("logs/a (1).csv")).unwrap();
-    assert!(resume().stderr.contains("a (1).csv is not sent"));
+    assert!(resume().stderr.contains("a (1).csv"));
     fs::copy(dir.path("logs/a.csv"), dir.path("logs/Copy of a.csv")).unwrap();
     assert!(resume().stderr.contains("Copy of a.csv"));
     fs::remove_file(dir.path("logs/Copy of a.csv")).unwrap();
@@ -308,7 +311,7 @@ fn resume_and_follow_both_know_a_file_that_was_renamed_or_copied() {
     rename(&dir, "a (1).csv", "b - Copy.csv");
     append(&dir, "done.csv", "4\n");
     let mut sender = follow(&dir, "logs");
-    sender.wait_for_line("it was made as a copy of");
+    sender.wait_for_line_with(&["b - Copy.csv", "b.csv"]);
     wait_for(&dir, "x", "1 2 3 4");
     sender.kill();
     rename(&dir, "done.csv", "old.csv");
@@ -338,15 +341,18 @@ fn a_log_that_is_deleted_just_after_a_rotation_is_sent() {
     let is_open = |file: fs::DirEntry| fs::read_link(file.path()).is_ok_and(|file| file.ends_with("a.log"));
     let has_open = || fs::read_dir(format!("/proc/{}/fd", sender.child.id())).unwrap().flatten().any(is_open);
     // Other threads open it too, but only for a moment.
-    let mut looks = 0;
+    let mut closed = Instant::now();
     wait_until("the new log to stay open", || {
-        looks = if has_open() { looks + 1 } else { 0 };
-        (looks >= 100).then_some(())
+        if !has_open() {
+            closed = Instant::now();
+        }
+        (closed.elapsed() >= Duration::from_millis(200) && has_open()).then_some(())
     });
     fs::remove_file(dir.path("logs/a.log")).unwrap();
     append(&dir, "a.log", "3\n");
     dir.run("recv x --from earliest --count 1 --filter payload>2").success();
-    assert_eq!(sender.kill().stderr, "");
+    sender.kill();
+    assert!(after_losses(&dir, "x").is_empty());
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["1", "2", "3"]);
 }
 
@@ -357,11 +363,11 @@ fn a_copy_that_was_left_out_is_not_sent_when_it_is_rotated() {
     let mut sender = follow(&dir, "logs/*.log");
     wait_for(&dir, "x", "1");
     append(&dir, "a-copy.log", "1\n");
-    sender.wait_for_line("it was made as a copy of");
+    sender.wait_for_line_with(&["a-copy.log", "a.log"]);
     sender.kill();
     fs::remove_file(dir.path("logs/a.log")).unwrap();
     let mut sender = follow(&dir, "logs/*.log");
-    sender.wait_for_line("it was made as a copy of");
+    sender.wait_for_line_with(&["a-copy.log", "a.log"]);
     append(&dir, "new", "2\n");
     fs::hard_link(dir.path("logs/a-copy.log"), dir.path("logs/a-copy.log.1")).unwrap();
     rename(&dir, "new", "a-copy.log");
@@ -377,7 +383,7 @@ fn an_edit_in_the_middle_of_a_followed_text_is_named() {
     dir.run("recv x --from earliest --count 4000").success();
     append(&dir, "new.tmp", &rows.replace("12000", "88888"));
     rename(&dir, "new.tmp", "a.txt");
-    sender.wait_for_line("a.txt was edited in its middle");
+    sender.wait_for_line("a.txt");
 }
 
 #[test]
@@ -406,7 +412,8 @@ fn a_later_run_sends_the_files_in_the_order_in_which_they_were_written() {
         .success();
     let sender = follow(&dir, "logs");
     assert_eq!(dir.run("recv x --from earliest --count 4").success().lines(), ["1", "4", "2", "3"]);
-    assert!(!sender.kill().stderr.contains("replaced"));
+    let said = sender.kill().stderr;
+    assert!(!said.contains("z.csv") && !said.contains("empty.csv"), "{said}");
 }
 
 #[test]
@@ -418,7 +425,7 @@ fn an_export_that_is_written_over_a_renamed_one_is_sent() {
         let keys = |count| dir.run(&format!("recv x --from earliest --count {count} --format %k")).success();
         keys(1);
         shell(&dir, "cd logs; printf 'id\\n2\\n' >new.tmp; ln today.csv old.tmp; mv new.tmp today.csv; mv old.tmp yesterday.csv").success();
-        sender.wait_for_line("yesterday.csv: rows that were sent before");
+        sender.wait_for_line_with(&["today.csv", "yesterday.csv"]);
         keys(2);
         let mut sender = Some(sender);
         if let Some(sender) = sender.take_if(|_| !is_running) {
@@ -459,8 +466,8 @@ fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
         (saved(&dir).iter().filter(|place| place.starts_with("place")).count() == 1).then_some(())
     });
     let told = sender.kill().stderr;
-    assert!(told.contains("grown.log is gone, and the channel lacks at least 2 of"), "{told}");
-    assert!(told.contains("new.log is gone, and the channel lacks its lines."), "{told}");
+    assert!(has_line_with(&told, &["grown.log", " 2 "]), "{told}");
+    assert!(told.contains("new.log"), "{told}");
     assert!(!told.contains("sent.log"), "{told}");
 }
 
@@ -477,7 +484,7 @@ fn a_log_that_was_not_sent_is_continued_when_its_volume_is_mounted_late() {
     fs::create_dir(dir.path("logs")).unwrap();
     let _node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
     let mut sender = dir.spawn(&send);
-    sender.wait_for_line("a.log is gone");
+    sender.wait_for_line("a.log");
     fs::rename(dir.path("volume"), dir.path("logs")).unwrap();
     wait_for(&dir, &format!("{address}/x"), "1 2");
 }
@@ -503,7 +510,7 @@ fn the_next_run_counts_the_rows_of_a_replaced_export_that_were_not_sent() {
     sender.kill();
     replace("4,d\n");
     let _node = dir.spawn(&serve);
-    dir.spawn(&send).wait_for_line("a.csv: the channel lacks 2 rows");
+    dir.spawn(&send).wait_for_line_with(&["a.csv", " 2 rows"]);
 }
 
 #[test]
@@ -527,7 +534,8 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
     let ids = dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success();
     assert_eq!(ids.lines(), ["1", "2", "3", "4", "5"]);
     let said = sender.kill().stderr;
-    assert!(said.contains("3 earlier versions") && !said.contains("lost"), "{said}");
+    assert!(has_line_with(&said, &["a.csv", " 3 "]), "{said}");
+    assert!(after_losses(&dir, &format!("{address}/x")).is_empty(), "{said}");
 }
 
 #[test]
@@ -553,7 +561,7 @@ fn the_versions_of_an_export_that_is_gone_after_an_outage_keep_their_order() {
         let ids = dir.run(&format!("recv {address}/x --from 3 --count 1 --format %j{{id}}")).success();
         assert_eq!(ids.lines(), ["4"]);
         let said = sender.kill().stderr;
-        assert!(!said.contains("lost to the channel"), "{said}");
+        assert!(after_losses(&dir, &format!("{address}/x")).is_empty(), "{said}");
     }
 }
 
@@ -589,7 +597,7 @@ fn wait_for_copy(sender: &Process, text: &str) {
         })
     });
     // The sender drops a copy if the export has changed when it looks again, right after writing it.
-    std::thread::sleep(std::time::Duration::from_millis(200));
+    std::thread::sleep(Duration::from_millis(200));
 }
 
 #[test]
@@ -616,20 +624,19 @@ fn a_log_that_two_releases_share_is_sent_once() {
     let dir = TestDir::new();
     let files = "mkdir r1 r2; echo 1 >app.log; ln -s ../app.log r1/; ln -s ../app.log r2/; ln -s r1 live";
     shell(&dir, files).success();
-    let mut sender = follow(&dir, "live/app.log live/other.log");
+    let sender = follow(&dir, "live/app.log live/other.log");
     wait_for(&dir, "x", "1");
     shell(&dir, "ln -sfn r2 live; echo 2 >>app.log; echo 3 >live/other.log").success();
     wait_for(&dir, "x", "1 2 3");
     sender.signal("TERM");
-    sender.wait_for_line("stopped after 3 lines");
-    sender.wait();
+    assert!(sender.wait().code(143).stderr.contains(" 3 lines"));
     shell(&dir, "echo 4 >>app.log").success();
     let sender = follow(&dir, "live/app.log live/other.log");
     wait_for(&dir, "x", "1 2 3 4");
     shell(&dir, "echo 5 >>live/other.log").success();
     wait_for(&dir, "x", "1 2 3 4 5");
     shell(&dir, "mkdir r3; mv r2/app.log r3/; ln -sfn r3 live").success();
-    assert!(sender.wait().code(1).stderr.contains("start again"));
+    assert!(sender.wait().code(1).stderr.lines().last().unwrap().contains("r2/app.log"));
 }
 
 #[test]
@@ -644,9 +651,9 @@ fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
     append(&dir, "b.log", "2\n");
     wait_until("the file is seen", || has_saved(&dir, "b.log"));
     fs::remove_file(dir.path("logs/b.log")).unwrap();
-    sender.wait_for_line("b.log was moved or removed before the channel had it");
+    sender.wait_for_line_with(&["b.log", "lost"]);
     sender.signal("TERM");
-    sender.wait_for_line("b.log is gone, and not sent yet");
+    sender.wait_for_line_with(&["b.log", "gone"]);
 }
 
 #[test]
@@ -669,7 +676,7 @@ fn several_exports_are_read_on_during_an_outage_and_the_risk_is_named() {
         let count = || saved(&dir).iter().filter(|saved| saved.starts_with(place)).count();
         wait_until("the rows are read", || (count() == 1 + usize::from(id == 4)).then_some(()));
     }
-    sender.wait_for_line("a.csv: rows of its earlier versions are not in the channel yet");
+    sender.wait_for_line_with(&["a.csv", "kept"]);
     let _node = dir.spawn(&serve);
     let mut ids =
         dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success().lines();
@@ -685,11 +692,11 @@ fn an_export_that_is_taken_away_is_complete_at_once() {
     dir.run("recv x --from earliest --count 1").success();
     fs::rename(dir.path("logs/a.csv"), dir.path("done")).unwrap();
     // The open quote would wait for a minute.
-    let until = jiff::Timestamp::now() + std::time::Duration::from_secs(40);
+    let until = jiff::Timestamp::now() + Duration::from_secs(40);
     let ids =
         dir.run(&format!("recv x --from earliest --count 2 --format %j{{id}} --until {until}")).success();
     assert_eq!(ids.lines(), ["1", "3"]);
-    assert!(sender.kill().stderr.contains("no closing quote"));
+    assert!(has_line_with(&sender.kill().stderr, &["a.csv", "row 3"]));
 }
 
 #[test]
@@ -700,7 +707,7 @@ fn a_run_that_never_reaches_the_node_names_a_file_that_is_gone() {
     sender.wait_for_line("retrying");
     fs::remove_file(dir.path("logs/a.log")).unwrap();
     sender.signal("TERM");
-    sender.wait_for_line("a.log is gone, and not sent yet");
+    sender.wait_for_line_with(&["a.log", "gone"]);
 }
 
 #[test]
@@ -718,7 +725,7 @@ fn a_command_that_ends_names_an_export_whose_earlier_versions_it_still_holds() {
         wait_until("the row is read", || has_saved(&dir, &format!("place1 {id} ")));
     }
     sender.signal("TERM");
-    sender.wait_for_line("a.csv: lines that were read from files which are gone");
+    sender.wait_for_line_with(&["a.csv", "lost"]);
 }
 
 #[test]
@@ -733,14 +740,14 @@ fn a_compressed_export_that_is_overwritten_is_replaced_without_a_loss() {
         dir.path("data/followed").exists().then(|| has_saved(&dir, "place1 1 "))?
     });
     write(2);
-    sender.wait_for_line("a.csv.gz was replaced");
+    sender.wait_for_line("a.csv.gz");
     wait_for(&dir, "x", r#"{"id":"1"} {"id":"2"}"#);
-    assert!(!sender.kill().stderr.contains("lost"));
+    assert!(after_losses(&dir, "x").is_empty());
 }
 
 #[test]
 fn a_wildcard_that_patterns_do_not_have_is_named() {
-    follow(&with_directory(), "logs/a[pc]*.log").wait_for_line("only * is a wildcard");
+    follow(&with_directory(), "logs/a[pc]*.log").wait_for_line_with(&["a[pc]*.log", "wildcard"]);
 }
 
 #[test]
@@ -761,11 +768,11 @@ fn a_run_that_never_reaches_the_node_names_the_versions_that_only_it_has() {
     wait_until("two versions are kept", || {
         row += 1;
         fs::write(dir.path("logs/a.csv"), format!("id\n{row}\n")).unwrap();
-        std::thread::sleep(std::time::Duration::from_millis(500));
-        sender.stderr().contains("earlier versions are kept").then_some(())
+        std::thread::sleep(Duration::from_millis(500));
+        has_line_with(&sender.stderr(), &["a.csv", "kept"]).then_some(())
     });
     sender.signal("TERM");
-    sender.wait_for_line("a.csv is replaced, and earlier versions are not sent yet");
+    sender.wait_for_line_with(&["a.csv", "lost"]);
 }
 
 #[test]
@@ -791,7 +798,7 @@ fn rotated_files_can_be_added_to_a_channel_that_was_deleted() {
     sender.kill();
     dir.run("rm x --yes").success();
     let mut sender = follow(&dir, "logs/*.log");
-    sender.wait_for_line("a.log.1 is older than this first run");
+    sender.wait_for_line("a.log.1");
     dir.run("send x --resume logs/a.log logs/a.log.1").success();
     wait_for(&dir, "x", "1 2");
 }
@@ -839,7 +846,7 @@ fn an_export_that_is_changed_after_it_was_renamed_is_followed_under_its_new_name
 fn a_temporary_file_that_its_writer_has_left_is_named() {
     let dir = with_directory();
     shell(&dir, "echo 1 >logs/a.csv.part; touch -d @1000 logs/a.csv.part").success();
-    follow(&dir, "logs").wait_for_line("a.csv.part is not followed");
+    follow(&dir, "logs").wait_for_line("a.csv.part");
 }
 
 #[test]
@@ -853,7 +860,7 @@ fn a_followed_export_that_turns_into_utf_16_holds_up_no_other() {
         };
         assert_eq!(keys(1), "1,");
         shell(&dir, &format!("printf '\\377\\376i\\0d\\0\\n\\0' | {write}")).success();
-        sender.wait_for_line("is UTF-16");
+        sender.wait_for_line_with(&["a.csv", "UTF-16"]);
         append(&dir, "b.csv", "id\n2\n");
         assert_eq!(keys(3), "1,,2,", "{write}");
         shell(&dir, &format!("printf 'id\\n3\\n' | {write}")).success();

@@ -4,7 +4,8 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::time::Duration;
 
-use crate::program::{Output, Process, TestDir, wait_until};
+use crate::follow::after_losses;
+use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
 
 fn follow(dir: &TestDir, words: &str) -> Process {
     dir.spawn(&format!("send x --follow {words} --acks --listen none"))
@@ -35,8 +36,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"3\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert!(!done.stderr.contains("lost"), "{}", done.stderr);
-    assert!(done.stderr.contains("stopped after 3 lines"), "{}", done.stderr);
+    assert!(done.stderr.contains(" 3 lines"), "{}", done.stderr);
 
     // While nothing runs.
     fs::write(dir.path("app.log"), "").unwrap();
@@ -44,7 +44,8 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"4\n");
     sender.wait_for_stdout(2);
     let done = stop(sender);
-    assert!(!done.stderr.contains("lost") && done.stderr.contains("after 1 sent line"), "{}", done.stderr);
+    assert!(has_line_with(&done.stderr, &["app.log", " 1 "]), "{}", done.stderr);
+    assert!(after_losses(&dir, "x").is_empty());
     assert_eq!(received(&dir), "1\n2\n3\n4\n");
 
     fs::write(dir.path("app.log"), "").unwrap();
@@ -52,7 +53,7 @@ fn a_log_that_is_emptied_after_it_was_sent_is_no_loss() {
     append(&dir, "app.log", b"5\n");
     sender.wait_for_stdout(2);
     assert!(
-        stop(sender).stderr.contains("If unsent lines were removed"),
+        stop(sender).stderr.contains("app.log"),
         "a copy may have been moved away, so --quiet says it too"
     );
 }
@@ -62,7 +63,7 @@ fn a_missing_file_or_directory_is_waited_for() {
     let dir = TestDir::new();
     for name in ["new.log", "new/logs/app.log"] {
         let mut sender = follow(&dir, name);
-        sender.wait_for_line("does not exist yet: waiting for it");
+        sender.wait_for_line(name);
         fs::create_dir_all(dir.path(name).parent().unwrap()).unwrap();
         append(&dir, name, b"1\n");
         sender.wait_for_stdout(2);
@@ -82,7 +83,7 @@ fn a_line_above_the_limit_is_named_and_can_be_skipped_once() {
     append(&dir, "app.log", &[b"1\n", &long[..], b"2\n"].concat());
     for _ in 0..2 {
         let done = follow(&dir, "app.log").wait().code(1);
-        assert!(done.stderr.contains("app.log, line 2: it has 16777217 bytes"), "{}", done.stderr);
+        assert!(has_line_with(&done.stderr, &["app.log", "line 2", "16777217"]), "{}", done.stderr);
         assert!(done.stderr.contains("--skip-invalid"), "{}", done.stderr);
     }
     let sender = follow(&dir, "app.log --skip-invalid=bad");
@@ -95,8 +96,8 @@ fn a_line_above_the_limit_is_named_and_can_be_skipped_once() {
     append(&dir, "app.log", b"4\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert_eq!(done.stderr.matches("skipped ").count(), 1, "{}", done.stderr);
-    assert!(done.stderr.contains("app.log, line 5: it has"), "{}", done.stderr);
+    assert_eq!(done.stderr.matches("app.log").count(), 1, "{}", done.stderr);
+    assert!(has_line_with(&done.stderr, &["app.log", "line 5"]), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n3\n4\n");
     assert!(fs::read(dir.path("bad")).unwrap() == [&long[..], &long].concat(), "each is kept once");
 }
@@ -114,7 +115,7 @@ fn rotated_files_are_not_followed_beside_their_log() {
     append(&dir, "logs/app.log", b"2\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert!(done.stderr.contains("app.log.1 is older than this first run"), "{}", done.stderr);
+    assert!(done.stderr.contains("app.log.1"), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n");
 }
 
@@ -135,7 +136,7 @@ fn a_full_channel_is_waited_for_unless_it_is_to_fail() {
 
     let failed =
         dir.spawn("send y --follow app.log --ceiling 2M --when-full fail --listen none").wait().code(1);
-    assert!(failed.stderr.contains("size limit"), "{}", failed.stderr);
+    assert!(failed.stderr.contains("DISK_FULL"), "{}", failed.stderr);
 }
 
 #[test]
@@ -144,15 +145,15 @@ fn a_sender_with_a_time_to_wait_waits_for_space_in_its_own_data_directory() {
     let lines: String = (0..40_000).map(|number| format!("{number:>100}\n")).collect();
     fs::write(dir.path("app.log"), &lines).unwrap();
     let mut sender = dir.spawn("send x app.log --ceiling 2M --wait 50s --listen none");
-    sender.wait_for_line("sending waits for room");
+    sender.wait_for_line("--ceiling");
     dir.run("set x --ceiling none").success();
     sender.wait().success();
     assert_eq!(received(&dir), lines);
 
     let refused = dir.run("send y app.log --ceiling 2M --wait 1s --listen none").code(1);
-    assert!(refused.stderr.contains("waited 1s for space"), "{}", refused.stderr);
+    assert!(refused.stderr.contains(" 1s"), "{}", refused.stderr);
     let refused = dir.run("send z app.log --ceiling 2M --listen none").code(1);
-    assert!(refused.stderr.contains("add --wait 1h"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("--wait"), "{}", refused.stderr);
 }
 
 #[test]
@@ -163,7 +164,7 @@ fn a_signal_asks_how_far_the_channel_is_behind_the_files() {
     let mut sender = dir.spawn(&format!("send {address}/x --follow app.log --acks"));
     sender.wait_for_line("retrying");
     sender.signal("USR1");
-    sender.wait_for_line("app.log: up to 4 B are not in the channel");
+    sender.wait_for_line_with(&["app.log", " 4 B"]);
     let _node = {
         let mut node = dir.spawn(&format!("serve --listen {address}"));
         node.wait_for_line("serving");
@@ -174,11 +175,11 @@ fn a_signal_asks_how_far_the_channel_is_behind_the_files() {
     append(&dir, "app.log", b"two\nthr");
     sender.wait_for_stdout(4);
     sender.signal("USR1");
-    sender.wait_for_line("app.log: 3 B are not in the channel yet");
+    sender.wait_for_line_with(&["app.log", " 3 B"]);
     append(&dir, "app.log", b"ee\n");
     sender.wait_for_stdout(6);
     sender.signal("USR1");
-    sender.wait_for_line("app.log: all of it is in the channel");
+    sender.wait_for_line_with(&["app.log", " all "]);
     stop(sender);
 }
 
@@ -197,8 +198,8 @@ fn numbered_logs_that_are_named_are_followed_beside_the_one_without_a_number() {
     append(&dir, "worker-1.log", b"b2\n");
     sender.wait_for_stdout(10);
     let done = stop(sender);
-    assert_eq!(done.stderr.matches("left out").count(), 1, "{}", done.stderr);
-    assert!(done.stderr.contains("worker.log.1 is older than this first run"), "{}", done.stderr);
+    assert_eq!(done.stderr.matches("worker.log.1").count(), 1, "{}", done.stderr);
+    assert!(!done.stderr.contains("worker-1.log"), "{}", done.stderr);
     append(&dir, "worker-1.log", b"b3\n");
     let sender = follow(&dir, words);
     sender.wait_for_stdout(2);
@@ -245,7 +246,7 @@ fn a_line_that_grows_is_read_only_where_it_has_grown() {
     append(&dir, "app.log", b"\n2\n");
     sender.wait_for_stdout(4);
     let done = stop(sender);
-    assert!(done.stderr.contains("line 2: it has 20971560 bytes"), "{}", done.stderr);
+    assert!(has_line_with(&done.stderr, &["app.log", "line 2", "20971560"]), "{}", done.stderr);
     assert_eq!(received(&dir), "1\n2\n");
     assert_eq!(fs::metadata(dir.path("bad")).unwrap().len(), LONG as u64 + 41);
 }
@@ -313,7 +314,7 @@ fn older_files_of_a_log_that_was_empty_are_not_sent_after_a_restore_without_time
             fs::rename(dir.path("copy"), dir.path(name)).unwrap();
         }
         let said = dir.run(RESUME).success().stderr;
-        assert_eq!(said.contains("app.log.2 and files with higher numbers"), warns, "{said}");
+        assert_eq!(said.contains("app.log.2"), warns, "{said}");
         assert_eq!(dir.run(RESUME).success().stderr, "");
         assert_eq!(received(&dir), "1\n", "{rotated:?}");
     }
@@ -381,7 +382,7 @@ fn a_link_is_resumed_though_its_previous_target_is_deleted_changed_or_elsewhere(
     dir.run(RESUME).success();
     fs::write(dir.path("app.log"), "edited\n").unwrap();
     link(&dir, "app-20261130.log", b"3\n");
-    assert!(dir.run(RESUME).code(3).stderr.contains("app-20261129.log, an earlier file"));
+    assert!(dir.run(RESUME).code(3).stderr.contains("app-20261129.log"));
     assert_eq!(dir.run(RESUME).success().stderr, "", "the loss is reported once");
     fs::create_dir(dir.path("12")).unwrap();
     link(&dir, "12/app-20261201.log", b"4\n");
@@ -419,7 +420,7 @@ fn a_link_whose_targets_cannot_be_found_by_name_gets_a_warning() {
     sender.wait_for_stdout(2);
     stop(sender);
     link(&dir, "friday", b"2\n");
-    follow(&dir, "app.log").wait_for_line("if it pointed to other files in between");
+    follow(&dir, "app.log").wait_for_line_with(&["app.log", "monday"]);
 }
 
 #[test]
@@ -431,7 +432,7 @@ fn a_rotation_into_another_directory_gives_a_warning() {
     fs::create_dir(dir.path("old")).unwrap();
     fs::rename(dir.path("app.log"), dir.path("old/app.log.1")).unwrap();
     append(&dir, "app.log", b"2\n");
-    sender.wait_for_line("was moved to another directory");
+    sender.wait_for_line("app.log");
 }
 
 #[test]
@@ -446,9 +447,9 @@ fn the_lag_includes_lines_that_only_the_sender_still_has() {
     fs::create_dir(dir.path("old")).unwrap();
     fs::rename(dir.path("app.log"), dir.path("old/app.log")).unwrap();
     append(&dir, "app.log", b"3\n");
-    sender.wait_for_line("was moved");
+    sender.wait_for_line("app.log");
     sender.signal("USR1");
-    sender.wait_for_line("are lost if this command stops");
+    sender.wait_for_line_with(&["app.log", " B ", "lost"]);
 }
 
 #[test]
@@ -461,9 +462,9 @@ fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
     append(&dir, "large.log", format!("{:>100}\n", 0).repeat(40_000).as_bytes());
     for words in ["a small.log large.log --resume", "b large.log --partitions 4 --key a"] {
         let stderr = dir.run(&format!("send {address}/{words}")).code(1).stderr;
-        assert!(stderr.contains("size limit") && stderr.contains("--wait"), "{words}: {stderr}");
+        assert!(stderr.contains("DISK_FULL") && stderr.contains("--wait"), "{words}: {stderr}");
     }
-    dir.spawn(&format!("send {address}/c --follow small.log large.log")).wait_for_line("size limit");
+    dir.spawn(&format!("send {address}/c --follow small.log large.log")).wait_for_line("DISK_FULL");
 }
 
 #[test]
@@ -473,7 +474,7 @@ fn the_lag_of_a_file_does_not_count_skipped_lines_as_sent() {
     let mut sender = dir.spawn("send app --follow app.log --key-field id --skip-invalid --acks");
     sender.wait_for_stdout(2);
     sender.signal("USR1");
-    sender.wait_for_line("app.log: this run has skipped 1 invalid line; nothing else waits");
+    sender.wait_for_line_with(&["app.log", " 1 invalid"]);
     stop(sender);
 }
 
@@ -483,12 +484,12 @@ fn a_run_without_an_option_of_the_last_one_says_so() {
     fs::write(dir.path("a.log"), "1\n").unwrap();
     let said = |options| dir.run(&format!("send x a.log --resume --listen none {options}")).success().stderr;
     assert_eq!(said("--file-header file --event-time now"), "");
-    assert!(said("--file-header file").contains("the last run had --event-time, which"));
+    assert!(said("--file-header file").contains("--event-time"));
     fs::write(dir.path("a.log"), "1\n2\n").unwrap();
     assert!(said("--file-header file").contains("--event-time"), "the run before sent nothing");
     assert_eq!(said("--file-header file"), "");
     dir.run("rm x --yes").success();
-    assert!(!said("").contains("the last run had"), "no record has the option now");
+    assert!(!said("").contains("--file-header"), "no record has the option now");
 }
 
 #[test]
@@ -499,12 +500,12 @@ fn rotated_files_are_refused_once_without_an_option_that_their_log_is_followed_w
     let sender = dir.spawn("send x --follow a.log --file-header file --acks");
     sender.wait_for_stdout(2);
     let resume = || dir.run("send x --resume a.log a.log.1");
-    assert!(resume().code(1).stderr.contains("a.log was followed with --file-header"));
+    assert!(has_line_with(&resume().code(1).stderr, &["a.log", "--file-header"]));
     resume().success();
     stop(sender);
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines(), ["2", "1"]);
     dir.run("send x --resume a.log --file-header file").success();
-    assert!(resume().code(1).stderr.contains("a.log was followed with --file-header"));
+    assert!(has_line_with(&resume().code(1).stderr, &["a.log", "--file-header"]));
 }
 
 #[test]
@@ -515,7 +516,7 @@ fn a_long_file_that_an_editor_has_saved_anew_is_mentioned() {
     dir.run("send x o.jsonl --resume --listen none").success();
     fs::write(dir.path("new"), lines.replace(":1500}", ":9500}") + "{}\n").unwrap();
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
-    dir.spawn("send x --follow o.jsonl --listen none").wait_for_line("saved anew since the last run");
+    dir.spawn("send x --follow o.jsonl --listen none").wait_for_line_with(&["o.jsonl", "3000"]);
 }
 
 #[test]
@@ -537,7 +538,7 @@ fn a_file_in_the_place_of_the_channel_gets_a_warning_beside_an_absolute_path() {
     append(&dir, "a.log", b"1\n");
     append(&dir, "b.log", b"2\n");
     let done = dir.run(&format!("send a.log {}", dir.path("b.log").display())).success();
-    assert!(done.stderr.contains("a.log is taken as the channel"), "{}", done.stderr);
+    assert!(done.stderr.contains("a.log"), "{}", done.stderr);
 }
 
 #[test]
@@ -587,7 +588,7 @@ fn a_run_that_lacks_csv_is_refused_and_passes_over_no_row() {
     dir.run(&format!("{send} --csv")).success();
     append(&dir, "a.csv", b"2\n");
     for _ in 0..2 {
-        assert!(dir.run(send).code(1).stderr.contains("had --csv: give that again"));
+        assert!(dir.run(send).code(1).stderr.contains("--csv"));
     }
     dir.run(&format!("{send} --csv")).success();
     assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "2"]);
@@ -603,7 +604,10 @@ fn json_lines_that_were_edited_between_two_runs_are_not_reported_as_lost() {
     stop(sender);
     append(&dir, "new", b"1\n22\n3\n");
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
-    follow(&dir, "o.jsonl").wait_for_line("o.jsonl was edited or replaced");
+    let mut sender = follow(&dir, "o.jsonl");
+    sender.wait_for_line("o.jsonl");
+    assert_eq!(dir.run("recv x --from 3 --count 3").success().lines(), ["1", "22", "3"]);
+    assert!(after_losses(&dir, "x").is_empty());
 }
 
 #[test]
@@ -612,13 +616,13 @@ fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
     append(&dir, "a.log", b"1\n");
     let sender = dir.spawn("send x --follow a.log --acks");
     sender.wait_for_stdout(2);
-    assert!(dir.run("send x a.log").code(1).stderr.contains("would be there twice"));
+    assert!(dir.run("send x a.log").code(1).stderr.contains("a.log"));
     stop(sender);
-    assert!(dir.run("send x a.log").code(1).stderr.contains("would be there twice"));
-    assert!(dir.run("send y a.log --resume").success().stderr.contains("write HOST:PORT/y"));
+    assert!(dir.run("send x a.log").code(1).stderr.contains("a.log"));
+    assert!(dir.run("send y a.log --resume").success().stderr.contains("HOST:PORT/y"));
     fs::rename(dir.path("a.log"), dir.path("a.log.1")).unwrap();
     append(&dir, "a.log", b"2\n");
-    assert!(dir.run("send x a.log.1").code(1).stderr.contains("would be there twice"));
+    assert!(dir.run("send x a.log.1").code(1).stderr.contains("a.log.1"));
     dir.run("send x a.log.1 --multiline ^1").code(1);
     dir.run("send x a.log").success();
     dir.run("rm x --yes").success();
@@ -643,8 +647,8 @@ fn a_skipped_last_line_is_not_taken_for_an_edit() {
     let mut sender = dir.spawn("send x --follow a.log --skip-invalid --acks --listen none");
     sender.wait_for_stdout(2);
     append(&dir, "a.log", &[vec![b'x'; 17_000_000], vec![b'\n']].concat());
-    sender.wait_for_line("skipped");
+    sender.wait_for_line("a.log");
     stop(sender);
     let said = dir.run("send x --resume a.log --skip-invalid --listen none").success().stderr;
-    assert!(!said.contains("has not grown"), "{said}");
+    assert!(!said.contains("--from-start"), "{said}");
 }

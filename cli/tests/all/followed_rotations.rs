@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::disks::shell;
-use crate::program::{Output, Process, TestDir, wait_until};
+use crate::follow::after_losses;
+use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
 use crate::sigkill::free_port;
 
 fn append(dir: &TestDir, name: &str, text: &str) {
@@ -47,7 +48,7 @@ fn a_log_that_is_rotated_before_the_node_answers_is_sent_whole() {
     append(&dir, "r.log", "3\n");
     let _node = serve(&dir, &address);
     wait_for(&dir, &format!("{address}/r"), "1 2 3");
-    assert!(!sender.kill().stderr.contains("lost"));
+    assert!(!sender.kill().stderr.contains("r.log"));
 }
 
 #[test]
@@ -115,10 +116,11 @@ fn a_sender_that_was_killed_before_it_reached_the_node_goes_on_where_it_began() 
         sender.wait_for_line("retrying");
         sender.signal("USR1");
         let left = if name == "r.log" { 6 } else { 4 };
-        sender.wait_for_line(&format!("{name}: up to {left} B are not in the channel"));
+        sender.wait_for_line_with(&[name, &format!(" {left} B")]);
         let node = serve(&dir, &address);
         wait_for(&dir, &format!("{address}/{name}"), if name == "r.log" { "1 2 3" } else { "2 3" });
-        assert!(!sender.kill().stderr.contains("lost"));
+        sender.kill();
+        assert!(after_losses(&dir, &format!("{address}/{name}")).is_empty());
         node.kill();
     }
 }
@@ -142,9 +144,8 @@ fn a_restarted_sender_says_how_far_it_is_behind_before_the_node_answers() {
     sender.wait_for_line("retrying");
     sender.signal("USR1");
     // The place may be the one before the last line.
-    wait_until("the answer", || sender.stderr().contains("are not in the channel").then_some(()));
-    let stderr = sender.kill().stderr;
-    assert!(stderr.contains("up to 7 B") || stderr.contains("up to 9 B"), "{stderr}");
+    let answer = sender.wait_for_line_with(&["a.log", " B "]);
+    assert!(answer.contains(" 7 B") || answer.contains(" 9 B"), "{answer}");
 }
 
 #[test]
@@ -166,9 +167,9 @@ fn a_file_keeps_its_place_under_another_path_if_its_source_is_named() {
     assert_eq!(received(&dir, &format!("{address}/z")), ["1", "2", "3", "4"]);
     append(&dir, "d1/z", "1\n");
     let refused = dir.run("send z d1/z d2/z --resume --source web").code(1);
-    assert!(refused.stderr.contains("have the same file name"), "{}", refused.stderr);
+    assert!(has_line_with(&refused.stderr, &["d1/z", "d2/z", "--source"]), "{}", refused.stderr);
     let alone = dir.run("send z d1/z --source web").code(2);
-    assert!(alone.stderr.contains("<--follow|--resume>"), "{}", alone.stderr);
+    assert!(has_line_with(&alone.stderr, &["--follow", "--resume"]), "{}", alone.stderr);
 }
 
 #[test]
@@ -212,7 +213,7 @@ fn a_sender_that_runs_reports_files_that_were_deleted_while_the_node_was_away() 
         std::thread::sleep(Duration::from_millis(600));
     }
     let _node = serve(&dir, &address);
-    sender.wait_for_line("deleted before");
+    sender.wait_for_line_with(&["a.log", "lost"]);
     sender.kill();
 }
 
@@ -278,8 +279,7 @@ fn two_machines_that_pass_for_one_are_told_before_a_line_is_lost() {
         None
     });
     let (at, output) = ended.unwrap();
-    assert!(output.stderr.contains("restored from a backup"), "{}", output.stderr);
-    assert!(output.stderr.contains("--source NAME"), "{}", output.stderr);
+    assert!(output.stderr.contains("--source"), "{}", output.stderr);
     let other = ["b", "a"][at];
     wait_until("all lines of the other", || {
         let found = received(&dir, &format!("{address}/m"));
@@ -343,7 +343,7 @@ fn a_log_of_which_each_line_was_edited_is_named_too() {
     wait_for(&dir, "x", "one two");
     append(&dir, "edited", "ONE\nTWO\n");
     rename(&dir, "edited", "app.log");
-    sender.wait_for_line("If it is an edited version");
+    sender.wait_for_line("app.log");
     wait_for(&dir, "x", "one two ONE TWO");
 }
 
@@ -356,12 +356,12 @@ fn an_edited_log_is_sent_again_with_a_warning() {
     // As `sed -i` does.
     append(&dir, "edited", "one\nTWO\nthree\n");
     rename(&dir, "edited", "app.log");
-    sender.wait_for_line("app.log was edited or replaced");
+    sender.wait_for_line("app.log");
     wait_for(&dir, "x", "one two three one TWO three");
     // In place.
     fs::write(dir.path("app.log"), "one\n").unwrap();
     wait_for(&dir, "x", "one two three one TWO three one");
-    assert!(sender.kill().stderr.contains("in the channel twice"));
+    assert_eq!(sender.kill().stderr.lines().filter(|line| line.contains("app.log")).count(), 2);
 }
 
 #[test]
@@ -379,7 +379,7 @@ fn of_two_other_commands_for_one_file_one_ends() {
     let [first, second] = senders;
     let (ended, other) = if ended == 0 { (first, second) } else { (second, first) };
     let stderr = ended.wait().code(1).stderr;
-    assert!(stderr.contains("another run has taken over a file of this one, which ends"), "{stderr}");
+    assert!(stderr.contains("--source"), "{stderr}");
     wait_until("all lines", || (received(&dir, "x").len() >= lines).then_some(()));
     other.kill();
     assert_eq!(received(&dir, "x").len(), lines, "each once");
@@ -401,7 +401,7 @@ fn a_number_before_the_extension_is_a_rotation_also_beside_compressed_ones() {
     }
     dir.run("send a a.log --resume --listen none").success();
     assert_eq!(received(&dir, "a"), ["1", "2", "3"]);
-    dir.spawn("send b --follow a.log a.1.log --listen none").wait_for_line("put the pattern in quotes");
+    dir.spawn("send b --follow a.log a.1.log --listen none").wait_for_line_with(&["a.1.log", "a.log"]);
 }
 
 #[test]
@@ -418,7 +418,7 @@ fn a_sender_that_is_stopped_during_an_outage_does_not_connect_again() {
     sender.signal("TERM");
     let _node = serve(&dir, &address);
     let stderr = sender.wait().code(143).stderr;
-    assert!(stderr.contains("the next run sends the rest"), "{stderr}");
+    assert!(stderr.contains(" rest"), "{stderr}");
 }
 
 #[test]
@@ -449,7 +449,7 @@ fn the_same_command_waits_until_the_first_one_ends() {
     let first = start();
     wait_for(&dir, "x", "1");
     let mut second = start();
-    second.wait_for_line("already: waiting until it ends");
+    second.wait_for_line(&first.child.id().to_string());
     append(&dir, "a.log", "2\n");
     wait_for(&dir, "x", "1 2");
     assert_eq!(first.kill().stderr, "");
@@ -508,9 +508,9 @@ fn a_plain_send_names_its_order_and_its_files_are_not_called_left_out() {
     let dir = TestDir::new();
     let sent =
         shell(&dir, "echo 1 >app.log.1; sleep 0.1; echo 2 >app.log; $NC send x app.log* --listen none");
-    assert!(sent.stderr.contains("app.log.1 comes after its log"), "{}", sent.stderr);
+    assert!(sent.stderr.contains("app.log.1"), "{}", sent.stderr);
     let resumed = dir.run("send x app.log --resume --listen none").success().stderr;
-    assert!(resumed.contains("was sent to x before") && !resumed.contains("left out"), "{resumed}");
+    assert!(resumed.contains("--from-start") && !resumed.contains("app.log.1"), "{resumed}");
 }
 
 #[test]
@@ -520,5 +520,5 @@ fn resume_refuses_a_compressed_rotation_in_another_directory_that_was_sent_in_pa
                  gzip old/app.log.1; echo 4 >app.log";
     shell(&dir, files).success();
     let refused = dir.run("send x old/app.log.1.gz --resume --listen none").code(1).stderr;
-    assert!(refused.contains("move the rotated files beside"), "{refused}");
+    assert!(refused.contains("old/app.log.1.gz"), "{refused}");
 }

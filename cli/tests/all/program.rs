@@ -149,16 +149,20 @@ impl Process {
 
     /// Waits for a line of stderr that contains `text`, and returns it.
     pub(crate) fn wait_for_line(&mut self, text: &str) -> String {
-        wait_until(&format!("{} to write {text:?}", self.line), || {
+        self.wait_for_line_with(&[text])
+    }
+
+    /// The same for a line that contains all `parts`, in any order.
+    pub(crate) fn wait_for_line_with(&mut self, parts: &[&str]) -> String {
+        wait_until(&format!("{} to write {parts:?}", self.line), || {
+            // Before stderr is read: the process may write the line and end in between.
+            let is_running = self.is_running();
             let stderr = self.stderr();
             // the last line may be written in part
             let mut complete = stderr.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-            let line = complete.find(|line| line.contains(text)).map(|line| line.trim_end().to_owned());
-            assert!(
-                line.is_some() || self.is_running(),
-                "{} ended without writing {text:?}: {stderr}",
-                self.line
-            );
+            let line =
+                complete.find(|line| has_line_with(line, parts)).map(|line| line.trim_end().to_owned());
+            assert!(line.is_some() || is_running, "{} ended without writing {parts:?}: {stderr}", self.line);
             line
         })
     }
@@ -204,6 +208,11 @@ impl Output {
     pub(crate) fn lines(&self) -> Vec<String> {
         self.stdout.lines().map(Result::unwrap).collect()
     }
+}
+
+/// Whether a line of `text` contains all `parts`.
+pub(crate) fn has_line_with(text: &str, parts: &[&str]) -> bool {
+    text.lines().any(|line| parts.iter().all(|part| line.contains(part)))
 }
 
 /// Whether a tool is not installed, so that a test must be skipped. If `NETCHAN_TOOLS` is set, as in CI, the test fails instead.

@@ -4,7 +4,8 @@ use std::fs;
 
 use crate::cursors::serve;
 use crate::disks::shell;
-use crate::program::TestDir;
+use crate::follow::after_losses;
+use crate::program::{TestDir, has_line_with};
 
 /// A log `d/a` with the lines 1 and 2, of which the first is sent.
 fn begun() -> TestDir {
@@ -54,7 +55,7 @@ fn a_missing_number_among_rotated_files_is_a_gap() {
     let dir = begun();
     let said =
         shell(&dir, "mv d/a d/a.3; echo 4 >d/a.1; echo 5 >d/a; $NC send x d/a --resume").code(3).stderr;
-    assert!(said.contains("is missing between"), "{said}");
+    assert!(has_line_with(&said, &["d/a.3", "d/a.1"]), "{said}");
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "1245");
 }
@@ -75,10 +76,10 @@ fn a_file_is_continued_after_gzip_and_another_of_that_name_is_new() {
 fn a_file_that_may_have_been_sent_under_another_name_is_named() {
     let dir = begun();
     let said = shell(&dir, "cp d/a d/b; rm d/a; $NC send x d --resume").success().stderr;
-    assert!(said.contains("new to x"), "{said}");
+    assert!(said.contains("d/b"), "{said}");
     assert_eq!(shell(&dir, "$NC send x d --resume").success().stderr, "");
     shell(&dir, "mkdir e; cp d/b e").success();
-    dir.spawn("send x e --follow --source t --listen none").wait_for_line("new to x");
+    dir.spawn("send x e --follow --source t --listen none").wait_for_line("e/b");
 }
 
 #[test]
@@ -144,11 +145,11 @@ fn a_given_file_that_is_left_out_as_an_old_rotation_is_named() {
     for time in [500, 1500, 2000, 3000] {
         let (dir, times) = (begun(), format!("touch -d @2000 d/a; touch -d @{time} d/a.1"));
         let said = shell(&dir, &format!("echo 0 >d/a.1; {times}; $NC send x d --resume")).success().stderr;
-        assert!(said.contains("a.1 is not sent"), "{time}: {said}");
+        assert!(said.contains("d/a.1"), "{time}: {said}");
     }
     let dir = begun();
     let said = shell(&dir, "echo 0 >d/a.1; echo 3 >>d/a; $NC send x d --resume").success().stderr;
-    assert!(said.contains("a.1 is not sent") && said.contains("give it alone"), "{said}");
+    assert!(said.contains("d/a.1") && said.contains("--resume"), "{said}");
     shell(&dir, "$NC send x d/a.1 --resume").success();
     assert_eq!(received(&dir), "1230");
 }
@@ -196,7 +197,7 @@ fn a_file_with_the_header_row_of_the_log_is_no_copy_of_it() {
 fn a_rotation_to_a_name_without_an_order_gives_a_warning() {
     let dir = begun();
     let said = shell(&dir, "mv d/a d/a.monday; echo 3 >d/a; $NC send x d/a --resume").success().stderr;
-    assert!(said.contains("a.monday, which is sent. Other files with such names are not"), "{said}");
+    assert!(said.contains("a.monday"), "{said}");
     assert_eq!(received(&dir), "123");
 }
 
@@ -242,14 +243,14 @@ fn a_first_run_that_does_not_reach_the_node_keeps_its_place_over_a_rotation() {
 #[test]
 fn a_link_whose_earlier_targets_cannot_be_found_gives_a_warning() {
     let said = shell(&begun(), "echo 3 >b; ln -s b latest; $NC send x latest --resume -q").success().stderr;
-    assert!(said.contains("only the present target"), "{said}");
+    assert!(said.contains("latest"), "{said}");
 }
 
 #[test]
 fn a_damaged_rotated_file_is_a_gap_and_does_not_stop_later_ones() {
     let dir = begun();
     shell(&dir, "mv d/a d/a.2; seq 900 | gzip | head -c 99 >d/a.1.gz; echo 3 >d/a").success();
-    assert!(shell(&dir, "$NC send x d/a --resume").code(3).stderr.contains("a.1.gz is damaged"));
+    assert!(shell(&dir, "$NC send x d/a --resume").code(3).stderr.contains("a.1.gz"));
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "123");
 }
@@ -281,7 +282,7 @@ fn a_log_that_was_empty_and_whose_first_rotation_may_be_gone_is_named() {
     std::fs::write(dir.path("new"), "5\n").unwrap();
     std::fs::rename(dir.path("new"), dir.path("x.log")).unwrap();
     let stderr = dir.run("send x x.log --resume --listen none").success().stderr;
-    assert!(stderr.contains("x.log.2") && stderr.contains("older ones"), "{stderr}");
+    assert!(stderr.contains("x.log.2"), "{stderr}");
     assert_eq!(dir.run("send x x.log --resume --listen none").success().stderr, "");
 }
 
@@ -304,9 +305,9 @@ fn a_delimiter_of_windows_warns_of_utf16_and_of_other_line_ends() {
     std::fs::write(dir.path("wide"), b"\xff\xfea\0\r\0\n\0").unwrap();
     std::fs::write(dir.path("unix"), "a\nb\n").unwrap();
     for mode in ["--resume --complete", ""] {
-        for (file, warning) in [("wide", "UTF-16"), ("unix", "without a carriage return")] {
+        for (file, warning) in [("wide", "UTF-16"), ("unix", "--delimiter")] {
             let stderr = dir.run(&format!(r"send x {file} {mode} -d \r\n --listen none")).success().stderr;
-            assert!(stderr.contains(warning), "{file} {mode}: {stderr}");
+            assert!(has_line_with(&stderr, &[file, warning]), "{file} {mode}: {stderr}");
         }
     }
 }
@@ -321,7 +322,7 @@ fn an_edit_in_the_middle_that_keeps_the_length_gives_a_notice() {
     assert_eq!(dir.run("send x e.csv --resume --listen none").success().stderr, "");
     std::fs::write(dir.path("e.csv"), text.replace("12000", "92000")).unwrap();
     let stderr = dir.run("send x e.csv --resume --listen none").success().stderr;
-    assert!(stderr.contains("was modified, but has not grown"), "{stderr}");
+    assert!(stderr.contains("e.csv"), "{stderr}");
     assert_eq!(send().stderr, "");
 }
 
@@ -348,7 +349,7 @@ fn a_last_line_that_grows_after_it_was_sent_as_complete_gives_a_warning() {
         std::fs::write(dir.path("e.csv"), text).unwrap();
         dir.run("send x e.csv --resume --complete --listen none").success().stderr
     });
-    assert!(sent[1].contains("what was added is the next"), "{sent:?}");
+    assert!(sent[1].contains("e.csv"), "{sent:?}");
     std::fs::write(dir.path("mac.csv"), "1\r2\r3\r4").unwrap();
     assert!(dir.run("send x mac.csv --listen none").success().stderr.contains(r"--delimiter '\r'"));
 }
@@ -382,9 +383,9 @@ fn a_rotated_file_that_was_followed_is_not_sent_again_on_its_own() {
     dir.run("recv x --from earliest --count 4").success();
     sender.signal("TERM");
     sender.wait();
-    assert!(dir.run("send x a.log.1 --resume").success().stderr.contains("was sent to x before"));
+    assert!(dir.run("send x a.log.1 --resume").success().stderr.contains("a.log.1"));
     shell(&dir, "echo 5 >>a.log; mv a.log a.log.2; echo 6 >a.log").success();
-    assert!(dir.run("send x a.log.2 --resume").code(1).stderr.contains("sends its rest"));
+    assert!(dir.run("send x a.log.2 --resume").code(1).stderr.contains("a.log.2"));
     assert_eq!(received(&dir), "1234");
 }
 
@@ -397,27 +398,24 @@ fn files_that_were_rotated_before_the_first_run_are_added_once_under_any_name() 
     )
     .success();
     let mut sender = dir.spawn("send x a.log --follow --listen none");
-    sender.wait_for_line("older than this first run");
+    sender.wait_for_line("a.log.1");
     dir.run("recv x --from earliest --count 1").success();
     let rotate = "for n in 4 3 2 1; do for e in '' .gz; do mv a.log.$n$e a.log.$((n+1))$e; done; done; mv a.log a.log.1; gzip a.log.3";
     shell(&dir, &format!("{rotate}; echo 4 >a.log")).success();
     dir.run("recv x --from earliest --count 2").success();
-    assert!(shell(&dir, "$NC send x a.log* --resume").success().stderr.contains("a.log is left to process"));
+    let said = shell(&dir, "$NC send x a.log* --resume").success().stderr;
+    assert!(has_line_with(&said, &["a.log", &sender.child.id().to_string()]), "{said}");
     assert_eq!(received(&dir), "3412");
     shell(&dir, &format!("{rotate}; echo 5 >a.log; $NC send x a.log.* --resume")).success();
     dir.run("recv x --from earliest --count 5").success();
     assert!(sender.is_running());
     sender.kill();
     shell(&dir, "$NC send x a.log* --resume").success();
-    assert!(shell(&dir, "$NC send x a.log.1 --resume").code(1).stderr.contains("left out"));
+    assert!(shell(&dir, "$NC send x a.log.1 --resume").code(1).stderr.contains("a.log.1"));
     assert_eq!(received(&dir), "34125");
-    assert!(
-        shell(&dir, "$NC send y a.log --resume && $NC send y a.log")
-            .success()
-            .stderr
-            .contains("is sent whole")
-    );
-    assert!(!shell(&dir, "$NC rm y --yes && $NC send y a.log").success().stderr.contains("is sent whole"));
+    dir.run("send y a.log --resume").success();
+    assert!(shell(&dir, "$NC send y a.log").success().stderr.contains("a.log"));
+    assert!(!shell(&dir, "$NC rm y --yes && $NC send y a.log").success().stderr.contains("a.log"));
 }
 
 #[test]
@@ -487,7 +485,7 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
     shell(&dir, "rm -r node; mv backup node; touch a.log.4").success();
     let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "04", "{}", done.stderr);
-    assert!(done.stderr.contains("and 3 more files are older than this first run"), "{}", done.stderr);
+    assert!(has_line_with(&done.stderr, &["a.log.", " 3 ", "--resume"]), "{}", done.stderr);
 }
 
 #[test]
@@ -516,7 +514,8 @@ fn follow_marks_a_rotation_whose_number_is_missing() {
         .success();
     let _sender = dir.spawn("send x a.log --follow --listen none");
     let done = dir.run("recv x --from earliest --count 2").success();
-    assert!(done.stderr.contains("may be missing before offset 1"), "{}", done.stderr);
+    assert!(done.stderr.contains("a.log"), "{}", done.stderr);
+    assert_eq!(after_losses(&dir, "x"), ["3"]);
 }
 
 #[test]
@@ -530,13 +529,13 @@ fn a_log_that_is_moved_away_and_back_is_not_taken_for_edited() {
     shell(&dir, "mv oops a.log; sleep 0.5; echo 2 >>a.log").success();
     dir.run("recv x --from 4001 --count 1").success();
     let said = std::fs::read_to_string(&sender.stderr).unwrap();
-    assert!(!said.contains("has not grown"), "{said}");
+    assert!(!said.contains("a.log"), "{said}");
     shell(
         &dir,
         "mv a.log oops; printf 9 | dd of=oops bs=1 seek=12000 conv=notrunc; sleep 0.5; mv oops a.log",
     )
     .success();
-    sender.wait_for_line("has not grown");
+    sender.wait_for_line("a.log");
 }
 
 #[test]
@@ -546,14 +545,10 @@ fn an_export_that_was_edited_and_has_grown_is_named_once() {
     let grow = "echo 1 >>a.csv; $NC send x a.csv --resume";
     assert_eq!(shell(&dir, grow).success().stderr, "");
     let said = shell(&dir, &format!("sed -i s/12000/88888/ a.csv; {grow}")).success().stderr;
-    assert!(said.contains("a.csv was edited in its middle"), "{said}");
+    assert!(said.contains("a.csv"), "{said}");
     assert_eq!(shell(&dir, grow).success().stderr, "");
-    assert!(
-        shell(&dir, "cp a.csv v2.csv; $NC send x *.csv --resume")
-            .success()
-            .stderr
-            .contains("has the same lines as")
-    );
+    let said = shell(&dir, "cp a.csv v2.csv; $NC send x *.csv --resume").success().stderr;
+    assert!(has_line_with(&said, &["v2.csv", "a.csv"]), "{said}");
 }
 
 #[test]
@@ -585,14 +580,15 @@ fn a_second_download_is_not_called_sent() {
     let dir = TestDir::new();
     shell(&dir, "mkdir d; echo 1 >d/a.csv; touch -d @1000 d/a.csv; $NC send x d --resume").success();
     let said = shell(&dir, "echo 2 >d/a.csv.1; $NC send x d --resume").success().stderr;
-    assert!(said.contains("a.csv.1 is not sent now"), "{said}");
+    assert!(has_line_with(&said, &["a.csv.1", "rename"]), "{said}");
+    assert_eq!(received(&dir), "1");
 }
 
 #[test]
 fn a_missing_newest_rotation_is_reported() {
     let dir = begun();
     let said = shell(&dir, "mv d/a d/a.2; echo 4 >d/a; $NC send x d/a --resume").code(3).stderr;
-    assert!(said.contains("is missing between"), "{said}");
+    assert!(said.contains("d/a.2"), "{said}");
     shell(&dir, "$NC send x d/a --resume").success();
     assert_eq!(received(&dir), "124");
 }
@@ -620,9 +616,10 @@ fn adding_rotated_files_again_beside_the_follower_is_no_failure() {
         "echo 1 >a.log.1; touch -d @1000 a.log.1; echo 2 >a.log; $NC send x a.log* --resume; echo 3 >>a.log",
     )
     .success();
-    let _sender = dir.spawn("send x a.log --follow --listen none");
+    let sender = dir.spawn("send x a.log --follow --listen none");
     dir.run("recv x --from earliest --count 3").success();
-    assert!(shell(&dir, "$NC send x a.log* --resume").success().stderr.contains("a.log is left to process"));
-    assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("Nothing was sent"));
+    let said = shell(&dir, "$NC send x a.log* --resume").success().stderr;
+    assert!(has_line_with(&said, &["a.log", &sender.child.id().to_string()]), "{said}");
+    assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("a.log"));
     assert_eq!(received(&dir), "123");
 }
