@@ -97,7 +97,8 @@ fn each_line_arrives_once(dir: &TestDir, target: &str, mut round: impl FnMut(u64
             while !is_over.load(Ordering::Relaxed) {
                 logger.write(20);
                 std::thread::sleep(Duration::from_millis(2));
-                if rotated.elapsed() > pause {
+                // A short run deletes no file, however far a busy machine lets the sender fall behind.
+                if rotated.elapsed() > pause && (is_long() || logger.rotations < ROTATED as u64) {
                     logger.rotate();
                     rotated = Instant::now();
                 }
