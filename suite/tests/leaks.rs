@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
@@ -19,7 +18,7 @@ use netchan_node::api::prelude::{Durability, ErrorKind, NewRecord, Start};
 use netchan_node::{Node, NodeBuilder};
 use netchan_smol::Smol;
 use netchan_std::Std;
-use netchan_suite::{Pair, TestRuntime, payload};
+use netchan_suite::{TestRuntime, payload};
 use netchan_tokio::Tokio;
 
 /// The default number of rounds.
@@ -30,7 +29,7 @@ const FEW: u64 = 50;
 const LONG: Duration = Duration::from_secs(60);
 /// Tasks of an idle node that listens on its socket and on a port.
 const IDLE_TASKS: usize = 2;
-/// Set in the process that runs the test.
+/// Set in the process that runs the test, to the address on which its nodes listen.
 const ALONE: &str = "NETCHAN_SHUTDOWNS_ALONE";
 
 #[test]
@@ -53,12 +52,12 @@ fn alone(name: &str, test: fn()) {
     if std::env::var_os(ALONE).is_some() {
         return test();
     }
-    // Otherwise a node of another process could get a port that was just freed, and receive the records.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _alone = ONE_AT_A_TIME.lock();
+    // On a shared address, a node of another process could get a port that was just freed, and receive the records.
+    static HOST: AtomicU64 = AtomicU64::new(2);
+    let listen = format!("127.0.0.{}:0", HOST.fetch_add(1, Ordering::Relaxed));
     let status = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture"])
-        .env(ALONE, "yes")
+        .env(ALONE, listen)
         .status()
         .unwrap();
     assert!(status.success(), "{status}");
@@ -115,7 +114,10 @@ impl Step<'_> {
 fn one_round<A: TestRuntime>(step: &Step<'_>) {
     let mut rng = fastrand::Rng::with_seed(step.round);
     step.take("starting");
-    let Pair { server, client, address, dir } = Pair::<A, A>::start();
+    let (dir, listen) = (tempfile::tempdir().unwrap(), std::env::var(ALONE).unwrap());
+    let server = A::wait(|| Node::<A>::builder().data_dir(dir.path()).listen(listen).start()).unwrap();
+    let client = A::wait(|| Node::<A>::builder().start()).unwrap();
+    let address = server.local_addr().unwrap();
     let remote = format!("{address}/load");
     let durability = if rng.bool() { Durability::Os } else { Durability::Sync };
     let local_sender = A::wait(|| server.sender("load").durability(durability).open()).unwrap();
