@@ -151,7 +151,7 @@ mod tests {
             while out.has_remaining() {
                 let mut slices = [IoSlice::new(&[]); 8];
                 let filled = out.chunks_vectored(&mut slices);
-                let flat: Vec<u8> = slices[..filled].iter().flat_map(|s| s.iter().copied()).collect();
+                let flat = slices[..filled].iter().map(|slice| &**slice).collect::<Vec<_>>().concat();
                 assert_eq!(flat.len(), out.remaining());
                 let take = step.min(flat.len());
                 read.extend_from_slice(&flat[..take]);
