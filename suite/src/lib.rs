@@ -12,6 +12,7 @@
 //! | `runtime` | the trait through which scenarios use the handles of any runtime |
 //! | `pair` | two connected nodes, each on its runtime, and helpers to send and receive |
 //! | `scenarios` | the tests, and the table of those that run between two runtimes |
+//! | `network` | a network namespace for a test that listens beyond loopback |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
@@ -21,12 +22,14 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+mod network;
 mod pair;
 mod proxy;
 mod runtime;
 mod runtimes;
 pub mod scenarios;
 
+pub use network::is_in_own_network;
 pub use pair::{Pair, payload};
 pub use runtime::{Output, TestRuntime};
 

@@ -115,16 +115,6 @@ async fn who_asks_for_a_token_is_not_taken_in_by_a_node_without_one() {
 }
 
 #[tokio::test]
-async fn beyond_loopback_nobody_listens_without_a_token_or_an_explicit_word() {
-    let dir = tempfile::tempdir().unwrap();
-    let builder = || Node::builder().data_dir(dir.path()).listen("0.0.0.0:0");
-    let error = builder().start().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Config, "{error}");
-    builder().token("t").start().await.unwrap().shutdown(Duration::ZERO).await.unwrap();
-    builder().insecure(true).start().await.unwrap().shutdown(Duration::ZERO).await.unwrap();
-}
-
-#[tokio::test]
 async fn another_nodes_channels_are_asked_about_sealed_and_deleted() {
     let (_dir, node, address) = node(None).await;
     let other = Node::builder().start().await.unwrap();

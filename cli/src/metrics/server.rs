@@ -194,7 +194,6 @@ mod tests {
             assert!(error.contains("--insecure"), "{address}: {error}");
         }
         assert!(Server::bind("127.0.0.1:0", false).await.is_ok());
-        assert!(Server::bind("0.0.0.0:0", true).await.is_ok());
     }
 
     #[tokio::test]

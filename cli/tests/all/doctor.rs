@@ -67,6 +67,9 @@ fn a_machine_without_problems_gets_a_line_for_each_check() {
 
 #[test]
 fn a_problem_is_reported_with_its_solution_and_exit_code_1() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
     let dir = TestDir::new();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap().to_string();

@@ -332,6 +332,9 @@ fn a_node_that_starts_beside_another_program_joins_its_machine_too() {
 
 #[test]
 fn a_program_beside_the_first_node_of_a_cluster_finds_the_channels_of_later_ones() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
     let [first, second] = [TestDir::new(), TestDir::new()];
     let token = "--token a-token-that-nobody-guesses";
     // This program has the data directory open, and is in no cluster.

@@ -125,6 +125,9 @@ fn tokens_are_replaced_while_the_node_runs() {
 
 #[test]
 fn a_weak_token_for_some_channels_is_refused_where_others_could_guess_it() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
     let dir = with_channels();
     fs::write(dir.path("weak"), "s3cret").unwrap();
     fs::write(dir.path("strong"), "a token that is long").unwrap();

@@ -4,12 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread;
 
+use netchan_node::Node;
 use netchan_node::api::prelude::{ErrorKind, NewRecord, Note, Offset, ProducerId, ReaderKind, Start};
-use netchan_node::{Node, NodeBuilder};
 
-use crate::pair::{
-    Pair, has_failed, is_at_end, listening, open, open_sender, receives, send, start, try_start,
-};
+use crate::pair::{Pair, has_failed, is_at_end, listening, open, open_sender, receives, send, start};
 use crate::runtime::TestRuntime;
 
 /// Records that were sent twice are stored once.
@@ -94,12 +92,6 @@ pub fn only_clients_with_the_token_are_served<S: TestRuntime, R: TestRuntime>() 
         assert_eq!(R::wait(|| wrong.info(&target)).unwrap_err().kind(), ErrorKind::Auth);
     }
     assert_eq!(S::wait(|| server.info("secret")).unwrap().next, Offset(2));
-
-    let anywhere = |builder: NodeBuilder<S>| builder.listen("0.0.0.0:0");
-    let elsewhere = tempfile::tempdir().unwrap();
-    let open = || Node::builder().data_dir(elsewhere.path());
-    assert_eq!(try_start::<S>(anywhere(open())).unwrap_err().kind(), ErrorKind::Config);
-    drop(start::<S>(anywhere(open()).token("t")));
 }
 
 /// The node answers invalid bytes with an error and closes the connection.

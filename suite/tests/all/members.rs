@@ -489,7 +489,25 @@ fn a_waiting_receiver_finds_its_channel_on_a_node_that_joins_a_cluster_later<Rt:
     assert_eq!(receiving.join().unwrap(), "record");
 }
 
+fn beyond_loopback_nobody_listens_without_a_token_or_an_explicit_word<Rt: TestRuntime>() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
+    for (token, is_insecure, error) in
+        [(None, false, Some(ErrorKind::Config)), (Some("t"), false, None), (None, true, None)]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let builder =
+            NodeBuilder::<Rt>::default().data_dir(dir.path()).listen("0.0.0.0:0").insecure(is_insecure);
+        let builder = token.into_iter().fold(builder, |builder, token| builder.token(token));
+        assert_eq!(Rt::wait(move || builder.start()).err().map(|error| error.kind()), error);
+    }
+}
+
 fn a_member_that_other_machines_reach_keeps_a_main_token<Rt: TestRuntime>() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
     let tokens = || Tokens::new().grant("a token that nobody guesses", Permissions::ALL);
     for (listen, is_refused) in [("0.0.0.0:0", true), ("127.0.0.1:0", false)] {
         let dir = tempfile::tempdir().unwrap();
@@ -525,5 +543,6 @@ on_each_runtime!(
     a_node_is_received_from_at_the_address_that_answered,
     a_node_that_joined_no_cluster_has_no_members,
     a_waiting_receiver_finds_its_channel_on_a_node_that_joins_a_cluster_later,
+    beyond_loopback_nobody_listens_without_a_token_or_an_explicit_word,
     a_member_that_other_machines_reach_keeps_a_main_token
 );

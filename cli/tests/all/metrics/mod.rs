@@ -325,3 +325,13 @@ fn an_address_that_cannot_serve_metrics_is_an_error() {
     assert!(err.contains("'nowhere' for '--metrics"), "{err}");
     assert!(!other.path("data").exists(), "nothing was created");
 }
+
+#[test]
+fn with_insecure_metrics_are_served_beyond_loopback() {
+    if !netchan_suite::is_in_own_network() {
+        return;
+    }
+    let dir = TestDir::new();
+    let _node = dir.spawn("serve --metrics 0.0.0.0:9100 --insecure");
+    wait_until("the port of the metrics", || std::net::TcpStream::connect("127.0.0.2:9100").ok());
+}
