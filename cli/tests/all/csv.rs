@@ -465,3 +465,13 @@ fn the_lines_of_a_long_quoted_field_never_become_records() {
         );
     }
 }
+
+#[test]
+fn a_resumed_file_names_the_open_quote_that_holds_its_rows_back() {
+    let dir = TestDir::new();
+    std::fs::write(dir.path("in.csv"), "id,text\n1,a\n2,\"b\n3,c\n").unwrap();
+    let send = "send x in.csv --csv --key-field id --resume";
+    assert!(dir.run(send).success().stderr.contains("row 3"));
+    dir.run(&format!("{send} --complete --skip-invalid")).success();
+    assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "3"]);
+}

@@ -359,7 +359,13 @@ fn read_all(tails: Vec<(usize, Tail)>, out: &Out, status: Status) -> Result<()> 
             std::thread::sleep(POLL_INTERVAL);
         }
         tail.finish(&mut |step| give(out, sender, step))?;
-        if let Some(path) = tail.rest() {
+        if let Some((path, row)) = tail.rest().zip(tail.open_row()) {
+            status.warn(format_args!(
+                "row {row} of {} has an open quote: it and all lines after it were not sent. If the quote is a stray one, correct it, or add \
+                 --complete --skip-invalid",
+                path.display()
+            ));
+        } else if let Some(path) = tail.rest() {
             status.warn(format_args!(
                 "the last line of {} has no end yet and was not sent. If the file is complete, add --complete (--seal does so too, and \
                  closes the channel for good). Otherwise a later run sends it, once it has its newline or --delimiter",

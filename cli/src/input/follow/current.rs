@@ -625,9 +625,9 @@ pub(super) fn rows_before(
 
 /// The records that are not too long.
 fn records(splitter: Splitter<impl Read>) -> impl Iterator<Item = Result<Chunk, InputError>> {
-    splitter.skipping(true).filter_map(|found| match found {
+    splitter.rereading().filter_map(|found| match found {
         Ok(Found::Records(chunk)) => Some(Ok(chunk)),
-        Ok(Found::Excess(_)) | Err(InputError::TooLong { .. } | InputError::QuotedTooLong { .. }) => None,
+        Ok(Found::Excess(_)) | Err(InputError::TooLong { .. }) => None,
         Err(error) => Some(Err(error)),
     })
 }

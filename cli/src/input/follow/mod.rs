@@ -565,6 +565,11 @@ impl Tail {
         self.current.as_ref().filter(|current| current.has_open_line()).map(|_| &*self.path)
     }
 
+    /// The number of the row that [`rest`](Self::rest) is about, if it waits for a closing quote.
+    pub(crate) fn open_row(&self) -> Option<u64> {
+        self.current.as_ref().filter(|current| current.is_in_quotes).map(|current| current.line + 1)
+    }
+
     /// The file and the offset up to which records were handed over.
     pub(crate) fn reached(&self) -> Option<(FileId, u64)> {
         self.current.as_ref().map(|current| (current.content.id, current.offset))

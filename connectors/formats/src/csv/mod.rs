@@ -108,6 +108,7 @@ impl RowEnds {
 
     /// The state after the next bytes of a row.
     pub(crate) fn pass(&self, quoting: Quoting, bytes: &[u8]) -> Quoting {
+        let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
         bytes.iter().fold(quoting, |quoting, byte| self.next(quoting, *byte))
     }
 

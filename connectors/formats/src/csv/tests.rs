@@ -113,3 +113,12 @@ fn rows_become_objects_however_the_input_is_cut() {
         assert_eq!(read(Slow(input.as_bytes())), expected, "{input:?}");
     }
 }
+
+#[test]
+fn only_what_was_sent_before_is_read_on_after_an_open_quote() {
+    let input = format!("\u{feff}\"a\n{}", "1\n".repeat(100));
+    let splitter = || Splitter::new(input.as_bytes(), Split::Rows(RowEnds::default()), 50);
+    let count = |found| if let Ok(Found::Records(chunk)) = found { chunk.count() } else { 0 };
+    assert_eq!(splitter().skipping(true).map(count).sum::<u64>(), 0);
+    assert_eq!(splitter().rereading().map(count).sum::<u64>(), 100);
+}

@@ -330,6 +330,7 @@ pub struct Splitter<R> {
     has_more: bool,
     /// More may be appended to the input, also to its last line.
     grows: bool,
+    is_reread: bool,
     is_done: bool,
 }
 
@@ -358,6 +359,7 @@ impl<R: Read> Splitter<R> {
             most: limit as u64 * MAX_MEASURED,
             has_more: false,
             grows: false,
+            is_reread: false,
             is_done: false,
         }
     }
@@ -365,6 +367,12 @@ impl<R: Read> Splitter<R> {
     /// Passes over records of any length, if `skips`.
     pub fn skipping(self, skips: bool) -> Splitter<R> {
         Splitter { most: if skips { u64::MAX } else { self.most }, ..self }
+    }
+
+    /// Passes over all that is too long in an input that was sent before. An earlier release has taken a quote that stays open for a stray one.
+    #[doc(hidden)]
+    pub fn rereading(self) -> Splitter<R> {
+        Splitter { is_reread: true, ..self.skipping(true) }
     }
 
     /// Leaves an unfinished last line with the lines before it, if the input `grows` and it may yet belong to them.
@@ -489,7 +497,7 @@ impl<R: Read> Splitter<R> {
         // Without an end, what may be the beginning of a delimiter is kept.
         let len =
             end.unwrap_or_else(|| self.buffer.len() - self.buffer.len().min(delimiter_len.saturating_sub(1)));
-        if self.split.is_rows() {
+        if self.split.is_rows() && !self.is_reread {
             self.quoting = self.rows.pass(self.quoting, &self.buffer[..len]);
             if end.is_some() && self.quoting == Quoting::Quoted {
                 self.failed = Some(InputError::QuotedTooLong { number: self.records + 1, limit: self.limit });
