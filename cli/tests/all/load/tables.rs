@@ -24,6 +24,7 @@ fn a_value_is_stored_by_the_affinity_of_its_column_or_rejected() {
         ("FLOATING POINT", "2.0", Some("2")),
         ("DOUBLE PRECISION", "2", Some("2.0")),
         ("DECIMAL_TEXT", r#""1.10""#, Some("'1.10'")),
+        ("CODEC", r#""h264""#, Some("'h264'")),
         ("ENUM", r#""red""#, Some("'red'")),
         ("DATE", r#""2026-01-02""#, Some("'2026-01-02'")),
         ("BLOB", r#""true""#, Some("'true'")),
@@ -155,6 +156,8 @@ fn functions_give_what_they_give_in_the_sqlite3_program() {
         "pow(v, 2)",
         "power(2, v)",
         "pi()",
+        "v REGEXP '^[^[]{,2}$'",
+        "v REGEXP '[0&&7~~+--]'",
         r"v REGEXP '^\w+$'",
         "regexpi('^X.y', v)",
     ];
@@ -188,4 +191,47 @@ fn a_function_that_is_missing_stops_the_load_and_rejects_nothing() {
     send(&dir, "orders", &[r#"{"id":1}"#]);
     assert_says(&dir.run(LOAD).code(1), "sha3");
     assert_eq!(rejected(&dir), [""; 0]);
+}
+
+#[test]
+fn an_id_that_a_float_keeps_has_one_row() {
+    let lines = [
+        r#"{"id":1700000000.123456,"v":1}"#,
+        r#"{"id":1700000000.123456,"v":2}"#,
+        r#"{"id":9.00719925474101e18}"#,
+    ];
+    let (dir, _) = load("CREATE TABLE orders (id NUMERIC PRIMARY KEY, v TEXT)", &lines);
+    assert_eq!(select(&dir, "SELECT v || (id = 1700000000.123456) FROM orders"), ["21"]);
+    assert_eq!(rejected(&dir), ["9.00719925474101e18"]);
+}
+
+#[test]
+fn a_trigger_that_changes_the_table_decides_which_row_stays() {
+    for (trigger, second, rows, rejects) in [
+        (
+            "AFTER INSERT ON orders BEGIN UPDATE orders SET v = lower(v) WHERE id = new.id; END",
+            r#"{"id":2,"v":"A"}"#,
+            "1a",
+            "2",
+        ),
+        (
+            "BEFORE INSERT ON orders BEGIN DELETE FROM orders WHERE v = new.v; END",
+            r#"{"id":2,"v":"a"}"#,
+            "2a",
+            "",
+        ),
+        (
+            "BEFORE UPDATE ON orders BEGIN INSERT INTO audit VALUES (1); SELECT RAISE(IGNORE); END",
+            r#"{"id":1,"v":"b"}"#,
+            "1a",
+            "1",
+        ),
+    ] {
+        let tables =
+            "CREATE TABLE audit (n); CREATE TABLE orders (id PRIMARY KEY, v UNIQUE ON CONFLICT REPLACE)";
+        let (dir, _) =
+            load(&format!("{tables}; CREATE TRIGGER t {trigger}"), &[r#"{"id":1,"v":"a"}"#, second]);
+        assert_eq!(select(&dir, "SELECT id || v FROM orders"), [rows], "{trigger}");
+        assert_eq!(rejected(&dir).concat(), rejects, "{trigger}");
+    }
 }

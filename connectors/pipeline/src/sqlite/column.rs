@@ -69,7 +69,7 @@ impl Column {
     fn is_for_numbers(&self) -> bool {
         match self.affinity {
             Affinity::Numeric => {
-                self.kind.contains("DEC") || self.kind.split(' ').any(|word| word.starts_with("NUM"))
+                self.kind.split(' ').any(|word| word.starts_with("DEC") || word.starts_with("NUM"))
             }
             _ => self.converts(),
         }
@@ -83,12 +83,10 @@ impl Column {
     /// Returns whether it may take this ID and another one for the same number.
     pub(super) fn rounds_id(&self, id: &str) -> bool {
         Number::parse(id).filter(|_| self.converts()).is_some_and(|number| {
-            match number.integer().filter(|_| number.is_plain()) {
-                Some(whole) => {
-                    self.affinity == Affinity::Real && whole.unsigned_abs() > 1 << f64::MANTISSA_DIGITS
-                }
-                None => number.is_plain() || !number.is_short(),
-            }
+            let is_integer = self.affinity != Affinity::Real && id.parse::<i64>().is_ok();
+            let is_real =
+                number.is_kept_by_real() && number.real().abs() <= (1_u64 << f64::MANTISSA_DIGITS) as f64;
+            !is_integer && !is_real
         })
     }
 

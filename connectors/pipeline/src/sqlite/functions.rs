@@ -121,19 +121,28 @@ fn text(call: &Context<'_>, at: usize) -> Option<String> {
     }
 }
 
-/// In `sqlite3`, classes have only ASCII, and a dot matches a newline.
+/// Compiles a pattern of `sqlite3`. There, classes have only ASCII, brackets have no operators but ranges, and a dot matches a newline.
 fn regex(pattern: &str, ignores_case: bool) -> Result<Regex, regex::Error> {
-    const CLASSES: [(&str, &str); 7] = [
-        (r"\d", "[[:digit:]]"),
-        (r"\D", "[[:^digit:]]"),
-        (r"\s", "[[:space:]]"),
-        (r"\S", "[[:^space:]]"),
-        (r"\w", "[[:word:]]"),
-        (r"\W", "[[:^word:]]"),
-        (r"\b", r"(?-u:\b)"),
-    ];
-    let pattern = CLASSES
-        .iter()
-        .fold(pattern.replace(r"\\", r"\x5c"), |pattern, (class, ascii)| pattern.replace(class, ascii));
-    RegexBuilder::new(&pattern).dot_matches_new_line(true).case_insensitive(ignores_case).build()
+    let (mut text, mut rest, mut is_in_brackets) = (String::new(), pattern.chars(), false);
+    while let Some(c) = rest.next() {
+        match c {
+            '\\' => match rest.next() {
+                Some(class @ ('b' | 'd' | 's' | 'w')) if !is_in_brackets => {
+                    text += &format!(r"(?-u:\{class})")
+                }
+                Some('D') => text += "[[:^digit:]]",
+                Some('S') => text += "[[:^space:]]",
+                Some('W') => text += "[[:^word:]]",
+                other => text.extend([c].into_iter().chain(other)),
+            },
+            '[' | '&' | '~' if is_in_brackets => text.extend(['\\', c]),
+            '-' if is_in_brackets && text.ends_with('-') => text += r"\x2d",
+            '{' if !is_in_brackets && rest.as_str().starts_with(',') => text += "{0",
+            _ => {
+                is_in_brackets = c == '[' || is_in_brackets && c != ']';
+                text.push(c);
+            }
+        }
+    }
+    RegexBuilder::new(&text).dot_matches_new_line(true).case_insensitive(ignores_case).build()
 }

@@ -38,7 +38,7 @@ impl<'a> Number<'a> {
     }
 
     /// Returns whether it has so few digits that no other such number has the same float.
-    pub(super) fn is_short(self) -> bool {
+    fn is_short(self) -> bool {
         decimal(self.text).is_some_and(|(digits, _)| {
             digits == "0" || digits.len() <= f64::DIGITS as usize && self.real.is_normal()
         })

@@ -5,7 +5,7 @@
 
 use rusqlite::config::DbConfig;
 use rusqlite::types::Value;
-use rusqlite::{Connection, ffi, params_from_iter};
+use rusqlite::{Connection, OptionalExtension, ffi, params_from_iter};
 
 use super::column::Column;
 use super::quoted;
@@ -39,28 +39,45 @@ impl Upsert<'_> {
         if !schema.has_triggers {
             return self.upsert("OR ABORT");
         }
-        if schema.may_have_conflict_clause {
-            self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
-            let trial = self.in_savepoint(false, || self.upsert("OR ABORT"));
-            self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, true)?;
-            trial?;
-        }
         let changes = self.connection.total_changes();
-        let has_changed = match self.in_savepoint(true, || self.upsert("")) {
-            Err(Failure::Refused(_)) if !self.connection.is_autocommit() => {
-                self.in_savepoint(true, || Ok(self.insert("", "DO NOTHING")? || self.update()?))?
-            }
-            written => written?,
-        };
-        if has_changed || self.is_stored()? {
-            return Ok(has_changed);
-        }
-        // A trigger may have put it into another table.
-        if self.connection.total_changes() > changes {
-            Ok(true)
+        let has_changed = if schema.may_have_conflict_clause {
+            self.without_own_clauses()?
         } else {
-            Err(Failure::Refused("a trigger ignores it".into()))
+            self.with_all_clauses()?
+        };
+        if has_changed {
+            return Ok(true);
         }
+        match self.has_values()? {
+            Some(true) => Ok(false),
+            // A trigger may have put it into another table.
+            None if self.connection.total_changes() > changes => Ok(true),
+            _ => Err(Failure::Refused("a trigger ignores it".into())),
+        }
+    }
+
+    fn with_all_clauses(&self) -> Result<bool, Failure> {
+        match self.in_savepoint(true, || self.upsert("")) {
+            Err(Failure::Refused(_)) if !self.connection.is_autocommit() => {
+                self.in_savepoint(true, || Ok(self.insert("", "DO NOTHING")? || self.update()?))
+            }
+            written => written,
+        }
+    }
+
+    /// Lets clauses hold only if the first conflict is in another table, and the row by itself has none in this one.
+    fn without_own_clauses(&self) -> Result<bool, Failure> {
+        // SQLite names the table of a constraint nowhere else.
+        let own = format!("failed: {}.", self.table.trim_matches('"')).to_lowercase();
+        match self.in_savepoint(true, || self.upsert("OR ABORT")) {
+            Err(Failure::Refused(why))
+                if !self.connection.is_autocommit() && !why.to_lowercase().contains(&own) => {}
+            written => return written,
+        }
+        self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
+        let alone = self.in_savepoint(false, || self.upsert("OR ABORT"));
+        self.connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, true)?;
+        alone.and_then(|_| self.with_all_clauses())
     }
 
     /// Undoes `write`, unless that succeeds and `is_kept`.
@@ -109,11 +126,14 @@ impl Upsert<'_> {
         )
     }
 
-    /// Returns whether the table has the row with these values.
-    fn is_stored(&self) -> rusqlite::Result<bool> {
+    /// Returns whether the stored row has these values. `None` if there is none.
+    fn has_values(&self) -> rusqlite::Result<Option<bool>> {
         let (table, key, (names, new)) = (self.table, self.key(), self.names_and_parameters());
-        let query = format!("SELECT 1 FROM {table} WHERE {key} = ?1 AND ({names}) IS ({new})");
-        self.connection.prepare_cached(&query)?.exists(params_from_iter(self.with_defaults()))
+        let query = format!("SELECT ({names}) IS ({new}) FROM {table} WHERE {key} = ?1");
+        self.connection
+            .prepare_cached(&query)?
+            .query_row(params_from_iter(self.with_defaults()), |row| row.get(0))
+            .optional()
     }
 
     /// A statement that cannot be prepared would fail for any row, so only later errors are refusals.
