@@ -46,7 +46,9 @@ pub(crate) use self::grant::{Grant, grant_parts};
 pub(crate) use self::load::Load;
 pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
-pub(crate) use self::options::{Cluster, Durability, Home, Keeping, Limits, Listen, WhenFull};
+#[cfg(feature = "bench")]
+pub(crate) use self::options::Durability;
+pub(crate) use self::options::{Cluster, Home, Keeping, Limits, Listen, WhenFull};
 pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::range::check_range;
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};

@@ -17,7 +17,7 @@ use crate::args;
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::partitions::{has_partitions, partitions};
-use crate::connect::timeout::ConnectTimeout;
+use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::exit::Exit;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
@@ -130,9 +130,10 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
         (args.follow, args.append, args.keeping.settings());
     let (seen, mut events) = mpsc::unbounded_channel();
     let copier = Copier::open(&nodes.source, &nodes.destination, options, |event| {
-        if let Event::Connection(event) = &event {
-            let _ = seen.send(event.clone());
-        }
+        let _ = match &event {
+            Event::Connection(event) => seen.send(Seen::Event(event.clone())),
+            _ => seen.send(Seen::Records),
+        };
         exit = exit.max(print(event, &from, &to, status));
     });
     let copier = limit.limit_waits_of(copier, &mut events, status).await?.map_err(with_options)?;
@@ -179,6 +180,7 @@ fn with_options(error: Error) -> anyhow::Error {
 fn print(event: Event, from: &Target, to: &Target, status: Status) -> Exit {
     match event {
         Event::Connection(event) => events::print(&event, &from.to_string(), status),
+        Event::Received(_) => {}
         Event::First(record) => {
             if record.offset > Offset::ZERO {
                 status.warn(format_args!(

@@ -49,6 +49,13 @@ pub(crate) struct ConnectTimeout {
     advice: String,
 }
 
+/// News from a receiver that a library holds.
+pub(crate) enum Seen {
+    Event(Event),
+    /// Until these are handled, nothing waits for the connection.
+    Records,
+}
+
 /// Another program has the data directory open, and has not answered yet.
 #[derive(Clone, Debug)]
 struct SilentOwner {
@@ -220,7 +227,7 @@ impl ConnectTimeout {
     pub(crate) async fn limit_waits_of<T>(
         &mut self,
         work: impl Future<Output = T>,
-        events: &mut mpsc::UnboundedReceiver<Event>,
+        events: &mut mpsc::UnboundedReceiver<Seen>,
         status: Status,
     ) -> anyhow::Result<T> {
         let mut work = std::pin::pin!(work);
@@ -228,14 +235,21 @@ impl ConnectTimeout {
             tokio::select! {
                 biased;
                 done = &mut work => break done,
-                Some(event) = events.recv() => self.see(&event, Instant::now()),
+                Some(seen) = events.recv() => self.note(seen),
                 error = self.expired(status) => return Err(error),
             }
         };
-        while let Ok(event) = events.try_recv() {
-            self.see(&event, Instant::now());
+        while let Ok(seen) = events.try_recv() {
+            self.note(seen);
         }
         Ok(done)
+    }
+
+    fn note(&mut self, seen: Seen) {
+        match seen {
+            Seen::Event(event) => self.see(&event, Instant::now()),
+            Seen::Records => self.set_connected(),
+        }
     }
 
     /// A record has arrived. The events that tell of its connection may wait behind many more.

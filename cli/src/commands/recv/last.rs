@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::current;
 use super::source::selection;
 use crate::args;
-use crate::connect::timeout::ConnectTimeout;
+use crate::connect::timeout::{ConnectTimeout, Seen};
 use crate::terminal::status::Status;
 
 /// A node that answers within this time has not kept the command waiting.
@@ -33,7 +33,7 @@ async fn search<T>(
     let mut query =
         Query::new(node, &selection(args).from(args.start.lower_bound().unwrap_or(Start::Earliest)))
             .answer_within(args.wait.filter(|wait| !wait.is_zero()).unwrap_or(Duration::MAX))
-            .on_event(move |event| drop(seen.send(event)));
+            .on_event(move |event| drop(seen.send(Seen::Event(event))));
     match timeout.limit_waits_of(run(&mut query), &mut events, status).await? {
         Err(Error::Channel(error)) if error.kind() == ErrorKind::NoChannel => Ok(None),
         Err(Error::Channel(error)) => bail!(error),

@@ -18,6 +18,7 @@
 //!     assert_eq!(copier.run().await?.records, 1);
 //! }
 //! assert_eq!(node.info("backup").await?.next.0, 2);
+//! # assert!(Copier::open(&node, &node, Options::new("orders".parse()?, "orders".parse()?), drop).await.is_err());
 //! # Ok(())
 //! # }
 //! ```
@@ -69,6 +70,8 @@ impl Options {
 pub enum Event {
     /// An event of the source's connection. Those of the destination come from [`Copier::sender`].
     Connection(netchan::Event),
+    /// So many records have come from the source, and are sent next. None at its end.
+    Received(usize),
     /// A new copy begins with this record. Copies get the offsets and the times of the destination.
     First(Record),
     /// The source lacks records, and so will the destination.
@@ -99,10 +102,10 @@ pub struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    /// Opens the source through one node, and the destination through the other. These differ only for two data directories.
+    /// Opens the source through one node, and the destination through the other. Pass the same reference twice unless there are two data directories.
     ///
     /// # Errors
-    /// A channel cannot be opened.
+    /// A channel cannot be opened, or both are the same.
     pub async fn open(
         source: &Node,
         destination: &Node,
@@ -110,6 +113,9 @@ impl<'a> Copier<'a> {
         mut on_event: impl FnMut(Event) + Send + 'a,
     ) -> Result<Copier<'a>> {
         let Options { from, to, follows, .. } = &options;
+        if from == to && (from.remote.is_some() || std::ptr::eq(source, destination)) {
+            return Err(Error::Unusable(format!("{from} cannot be copied to itself")));
+        }
         let mut receiver =
             source.receiver(from.to_string()).from(Start::Earliest).follow(*follows).open().await?;
         // The first records tell which log it is, and so does a gap before them.
@@ -219,6 +225,7 @@ async fn next(receiver: &mut Receiver, on_event: &mut impl FnMut(Event)) -> Reco
         receiver.poll_recv_batch(cx, BATCH)
     })
     .await
+    .inspect(|records| on_event(Event::Received(records.len())))
 }
 
 /// Returns whether anything was ever sent to the channel.
