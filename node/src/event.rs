@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use netchan_proto::wire::GapReason;
-use netchan_proto::{ChannelName, Durability, Epoch, LogId, NodeId, Offset};
+use netchan_proto::{ChannelName, Durability, Epoch, Holder, LogId, NodeId, Offset};
 
 use crate::error::Error;
 use crate::sync::{Mutex, MutexGuard};
@@ -116,6 +116,21 @@ pub enum Event {
         /// Its name.
         channel: ChannelName,
     },
+    /// With all holders: a node that has a matching channel, or may have one, cannot be reached. The others go on, and it is tried again.
+    /// Reported once until it is back.
+    #[non_exhaustive]
+    HolderLost {
+        /// The node.
+        holder: Holder,
+        /// Why.
+        why: Error,
+    },
+    /// With all holders: a node that was lost is reached again.
+    #[non_exhaustive]
+    HolderBack {
+        /// The node.
+        holder: Holder,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -182,6 +197,11 @@ impl Events {
 
     pub(crate) fn push(&self, event: Event) {
         self.log(&event);
+        self.forward(event);
+    }
+
+    /// Queues an event that was logged already.
+    pub(crate) fn forward(&self, event: Event) {
         let mut queue = self.lock();
         if queue.events.len() == MAX_EVENTS {
             queue.events.pop_front();
@@ -244,6 +264,10 @@ impl Events {
             Event::Unavailable { channel: unavailable, why } => {
                 tracing::info!(%channel, ?source, %unavailable, %why, "a channel cannot be read; trying again");
             }
+            Event::HolderLost { holder, why } => {
+                tracing::info!(%channel, ?source, %holder, %why, "a node cannot be reached; trying again");
+            }
+            Event::HolderBack { holder } => tracing::info!(%channel, ?source, %holder, "a node is back"),
             Event::Missed { .. } => {}
         }
     }
@@ -269,11 +293,13 @@ fn wake(waker: Option<Waker>) {
 
 #[cfg(all(test, loom))]
 mod models {
-    use super::*;
-    use crate::sync::model;
+    use std::future::poll_fn;
+
     use loom::future::block_on;
     use loom::thread;
-    use std::future::poll_fn;
+
+    use super::*;
+    use crate::sync::model;
 
     #[test]
     fn a_waiting_task_gets_all_events_and_the_end() {

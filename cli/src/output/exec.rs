@@ -201,13 +201,15 @@ pub(crate) fn environment(
     channel: &ChannelName,
     after: Option<Position>,
     record: &Record,
-) -> [(&'static str, Option<String>); 10] {
+) -> [(&'static str, Option<String>); 12] {
     let mut headers = Vec::new();
     json::write_headers(&mut headers, record);
     let key = record.key();
     let text = key.and_then(|key| std::str::from_utf8(key).ok()).filter(|key| !key.contains('\0'));
     [
         ("NETCHAN_CHANNEL", Some(channel.to_string())),
+        ("NETCHAN_NODE", record.holder().map(|holder| holder.node().to_string())),
+        ("NETCHAN_NODE_NAME", record.holder().map(|holder| holder.name().to_owned())),
         ("NETCHAN_OFFSET", Some(record.offset.to_string())),
         ("NETCHAN_EPOCH", after.map(|after| after.epoch.0.to_string())),
         ("NETCHAN_POSITION", after.map(|after| after.to_string())),

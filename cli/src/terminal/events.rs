@@ -50,6 +50,11 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
             status.say_often("joined", format_args!("receiving from {channel}"));
         }
         Event::Unavailable { why, .. } => status.warn_often("unavailable", format_args!("{why}; retrying")),
+        Event::HolderLost { holder, why, .. } => {
+            let why = reason(why, target);
+            status.warn_often("holder", format_args!("{target}: {holder}: {why}; retrying, while the others go on"));
+        }
+        Event::HolderBack { holder, .. } => status.tell_often("back", format_args!("{target}: {holder} is back")),
         Event::Left { channel, is_deleted: true } => {
             status.warn_often(
                 "deleted",

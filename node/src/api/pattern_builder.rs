@@ -10,8 +10,11 @@ use crate::api::PatternReceiver;
 use crate::api::handles::Handles;
 use crate::api::source::Source;
 use crate::client::GiveUp;
+use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, PatternOptions};
 use crate::client::receiver::Wanted;
+use crate::driver::client_driver::ClientDriver;
+use crate::driver::pattern_driver::{HoldersDriver, PatternDriver};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::Error;
 use crate::target::parse_pattern;
@@ -21,12 +24,28 @@ use crate::{error::ErrorKind, event::Event};
 /// Settings of a receiver of all channels whose names match a pattern. Made by
 /// [`Node::receiver_of`](crate::Node::receiver_of).
 #[must_use = "nothing happens before open()"]
-pub struct PatternBuilder<Rt: Runtime>(Source<Rt, PatternOptions>);
+pub struct PatternBuilder<Rt: Runtime> {
+    source: Source<Rt, PatternOptions>,
+    is_of_all: bool,
+}
 
 impl<Rt: Runtime> PatternBuilder<Rt> {
     pub(crate) fn new(runtime: Arc<NodeRuntime<Rt>>, target: &str) -> PatternBuilder<Rt> {
         let what = parse_pattern(target).map(|(remote, pattern)| (remote, PatternOptions::new(pattern)));
-        PatternBuilder(Source::new(runtime, target, what))
+        PatternBuilder { source: Source::new(runtime, target, what), is_of_all: false }
+    }
+
+    /// Receives from all nodes of the cluster that have a matching channel, this machine included, while they come, go and return. A
+    /// name without `*` then stands for its partitions too, and an address in the target only says where to ask for the cluster.
+    ///
+    /// Each record has its [node](netchan_proto::Record::holder). Positions and cursors have an entry for each log, and a log that
+    /// appears later is read from its first record.
+    ///
+    /// A node that is down does not hold up the others. That is [`Event::HolderLost`]; with [`follow(false)`](Self::follow), or after
+    /// [`give_up_after`](Self::give_up_after), `recv` returns [`ErrorKind::Unreachable`] for it once. So does a commit that cannot move
+    /// its cursors, after it has moved the others.
+    pub fn all(self) -> PatternBuilder<Rt> {
+        PatternBuilder { is_of_all: true, ..self }
     }
 
     /// Where to start in each existing channel. Default: [`Start::Latest`], the next record that is sent.
@@ -59,7 +78,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
 
     /// Like [`ReceiverBuilder::give_up_after`](crate::ReceiverBuilder::give_up_after).
     pub fn give_up_after(self, time: Duration) -> PatternBuilder<Rt> {
-        let since = self.0.runtime.now();
+        let since = self.source.runtime.now();
         self.set(|options| options.give_up = Some(GiveUp { after: time, since }))
     }
 
@@ -77,10 +96,11 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// Receives only records that match a filter. See
     /// [`ReceiverBuilder::filter`](crate::ReceiverBuilder::filter).
     pub fn filter(self, filter: impl AsRef<str>) -> PatternBuilder<Rt> {
-        PatternBuilder(self.0.try_set(|options| {
+        let source = self.source.try_set(|options| {
             options.filter = Some(Filter::parse(filter.as_ref())?);
             Ok(())
-        }))
+        });
+        PatternBuilder { source, ..self }
     }
 
     /// Reads each matching channel from its cursor of this name, as
@@ -95,10 +115,11 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// [`ErrorKind::CursorTaken`] at its next commit there. When a channel was deleted and created again, its
     /// cursor moves to the new channel's first record.
     pub fn cursor(self, name: impl AsRef<str>) -> PatternBuilder<Rt> {
-        PatternBuilder(self.0.try_set(|options| {
+        let source = self.source.try_set(|options| {
             options.cursor = Some(CursorName::new(name.as_ref())?);
             Ok(())
-        }))
+        });
+        PatternBuilder { source, ..self }
     }
 
     /// Returns the records of all channels ordered by [`Record::timestamp`], the time at which the log
@@ -120,7 +141,8 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     where
         Rt: FromStream<S>,
     {
-        PatternBuilder(self.0.over(stream, side))
+        let source = self.source.over(stream, side);
+        PatternBuilder { source, ..self }
     }
 
     /// Like [`ReceiverBuilder::connect_with`](crate::ReceiverBuilder::connect_with).
@@ -128,12 +150,14 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     where
         Rt: ConnectWith<C>,
     {
-        PatternBuilder(self.0.connect_with(connect))
+        let source = self.source.connect_with(connect);
+        PatternBuilder { source, ..self }
     }
 
     /// Like [`ReceiverBuilder::accept_on`](crate::ReceiverBuilder::accept_on).
     pub fn accept_on(self, listener: Rt::TcpListener) -> PatternBuilder<Rt> {
-        PatternBuilder(self.0.accept_on(listener))
+        let source = self.source.accept_on(listener);
+        PatternBuilder { source, ..self }
     }
 }
 
@@ -154,9 +178,17 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
-        let (runtime, options, connector) = self.0.resolve(|runtime, _| runtime.connector(None)).await?;
-        let core = PatternCore::new(&runtime.node(), options);
-        Ok(PatternReceiver::settled(runtime, core, connector).await)
+        let driver = if self.is_of_all {
+            let (runtime, options, roster) = self.source.resolve_all().await?;
+            let core = HoldersCore::new(&runtime.node(), options);
+            PatternDriver::All(Box::new(HoldersDriver::new(core, runtime, roster)))
+        } else {
+            let (runtime, options, connector) =
+                self.source.resolve(|runtime, _| runtime.connector(None)).await?;
+            let core = PatternCore::new(&runtime.node(), options);
+            PatternDriver::One(ClientDriver::new(core, runtime, connector))
+        };
+        Ok(PatternReceiver::settled(driver).await)
     }
 }
 
@@ -166,12 +198,13 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     }
 
     fn set(self, set: impl FnOnce(&mut PatternOptions)) -> PatternBuilder<Rt> {
-        PatternBuilder(self.0.set(set))
+        let source = self.source.set(set);
+        PatternBuilder { source, ..self }
     }
 }
 
 impl<Rt: Runtime> fmt::Debug for PatternBuilder<Rt> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PatternBuilder").field(&self.0).finish()
+        f.debug_tuple("PatternBuilder").field(&self.source).finish()
     }
 }

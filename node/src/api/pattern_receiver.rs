@@ -4,27 +4,25 @@ use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::PoisonError;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use netchan_proto::{ChannelName, Position, Start};
+use netchan_proto::{ChannelName, Holder, Position, Start};
 
 #[cfg(doc)]
 use crate::api::PatternBuilder;
-use crate::api::Receiver;
+use crate::api::blocking::BlockingRuntime;
 use crate::api::failure::Failure;
 use crate::api::handles::Handles;
 use crate::api::receiver::{at_once, take_arrived};
-use crate::api::{blocking, blocking::BlockingRuntime};
-use crate::client::pattern::{ChannelPositions, PatternCore, Received};
+use crate::api::{Receiver, blocking};
+use crate::client::pattern::{ChannelPositions, Received};
 use crate::client::receiver::Next;
-use crate::driver::client_driver::ClientDriver;
-use crate::driver::{Connector, NodeRuntime};
+use crate::driver::pattern_driver::PatternDriver;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::machine::Machine;
 use crate::sync::{Mutex, MutexGuard};
 
 /// Receives from all channels of a node whose names match a pattern, including channels that are created
@@ -43,7 +41,7 @@ use crate::sync::{Mutex, MutexGuard};
 /// the receiver type of the runtime, which determines whether methods block.
 pub struct PatternReceiver<Rt: Handles, R = <Rt as Handles>::Receiver> {
     /// Only `&self` methods lock it; the others have `&mut`.
-    driver: Mutex<ClientDriver<PatternCore, Rt>>,
+    driver: Mutex<PatternDriver<Rt>>,
     /// An error that followed the records of a batch; returned next.
     pending_error: Option<Error>,
     failure: Failure,
@@ -54,13 +52,9 @@ pub struct PatternReceiver<Rt: Handles, R = <Rt as Handles>::Receiver> {
 
 impl<Rt: Handles> PatternReceiver<Rt> {
     /// Opens a receiver; ready once its starting points are known or the first attempt failed.
-    pub(super) async fn settled(
-        runtime: Arc<NodeRuntime<Rt>>,
-        core: PatternCore,
-        way: Connector<Rt::Stream>,
-    ) -> PatternReceiver<Rt> {
+    pub(super) async fn settled(driver: PatternDriver<Rt>) -> PatternReceiver<Rt> {
         let mut receiver = PatternReceiver {
-            driver: Mutex::new(ClientDriver::new(core, runtime, way)),
+            driver: Mutex::new(driver),
             pending_error: None,
             failure: Failure::default(),
             is_over: false,
@@ -120,18 +114,17 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
             return self.pending_error.take().map(Err);
         }
         let driver = self.driver();
-        if let Some((channel, view)) = driver.machine.next_view(driver.now) {
+        if let PatternDriver::One(driver) = driver
+            && let Some((channel, view)) = driver.machine.next_view(driver.now)
+        {
             return Some(Ok(Some(Received { channel: channel.clone(), record: view.to_record() })));
         }
-        match driver.machine.next(driver.now) {
+        match driver.next() {
             Next::Record(received) => Some(Ok(Some(received))),
-            Next::Error(error) if driver.machine.has_ended() => Some(Err(self.failure.set(error))),
+            Next::Error(error) if driver.has_ended() => Some(Err(self.failure.set(error))),
             Next::Error(error) => Some(Err(error)),
             Next::Over => {
-                // Cursors may still have to be committed.
-                if !driver.machine.stays_connected() || driver.machine.connection().is_none() {
-                    driver.disconnect();
-                }
+                driver.close();
                 self.is_over = true;
                 Some(self.failure.end())
             }
@@ -149,8 +142,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// later are read as after [`PatternBuilder::from`].
     pub fn seek(&mut self, start: Start) {
         (self.pending_error, self.failure, self.is_over) = (None, Failure::default(), false);
-        let driver = self.driver();
-        driver.machine.seek(start, driver.now);
+        self.driver().seek(start);
     }
 
     /// The position after the last returned record of each channel in which reading has begun, to
@@ -158,19 +150,24 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// missing, and are then read from their first record. Until the channels are known, these are the
     /// positions that the receiver itself resumed with.
     pub fn positions(&self) -> ChannelPositions {
-        self.look().machine.positions()
+        self.look().positions()
     }
 
     /// The position after the last returned record of one channel, if [`positions`](Self::positions) has it.
     pub fn position(&self, channel: &ChannelName) -> Option<Position> {
-        self.look().machine.position(channel)
+        self.position_on(None, channel)
+    }
+
+    /// Like [`position`](Self::position), also with [all holders](PatternBuilder::all): pass [that of a record](netchan_proto::Record::holder).
+    pub fn position_on(&self, holder: Option<&Holder>, channel: &ChannelName) -> Option<Position> {
+        self.look().position(holder, channel)
     }
 
     async fn committed(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
         let driver = self.driver();
-        driver.machine.commit(positions, driver.now);
-        let outcome = poll_fn(|cx| driver.poll_until(cx, PatternCore::take_outcome)).await;
-        if !self.look().machine.has_ended() {
+        driver.commit(positions);
+        let outcome = poll_fn(|cx| driver.poll_until(cx, PatternDriver::take_outcome)).await;
+        if !self.look().has_ended() {
             // Also after the end, if a cursor was moved: its channel is read from there.
             (self.failure, self.is_over) = (Failure::default(), false);
         }
@@ -180,27 +177,24 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// The channel of `position`, with the position.
     fn in_channel(&self, position: Position) -> Result<ChannelPositions, Error> {
         let driver = self.look();
-        let Some(channel) = driver.machine.channel_of(position.log) else {
+        let Some(channel) = driver.channel_of(position) else {
             let text =
                 "the position is in none of the channels that are received; the channel may be deleted";
-            return Err(Error::new(ErrorKind::OtherLog, text).about(driver.machine.pattern()));
+            return Err(Error::new(ErrorKind::OtherLog, text).about(driver.pattern()));
         };
-        Ok([(channel.clone(), position)].into_iter().collect())
+        Ok([(channel, position)].into_iter().collect())
     }
 
     /// Polls for what `next_event` returns.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        self.driver().poll_until(cx, |core| {
-            let event = core.poll_event();
-            (event.is_some() || core.is_over()).then_some(event)
-        })
+        self.driver().poll_until(cx, PatternDriver::take_event)
     }
 
-    fn driver(&mut self) -> &mut ClientDriver<PatternCore, Rt> {
+    fn driver(&mut self) -> &mut PatternDriver<Rt> {
         self.driver.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn look(&self) -> MutexGuard<'_, ClientDriver<PatternCore, Rt>> {
+    fn look(&self) -> MutexGuard<'_, PatternDriver<Rt>> {
         self.driver.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -428,6 +422,6 @@ impl<Rt: BlockingRuntime> Iterator for PatternReceiver<Rt, blocking::Receiver<Rt
 impl<Rt: Handles, R> fmt::Debug for PatternReceiver<Rt, R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let driver = self.look();
-        f.debug_struct("PatternReceiver").field("pattern", driver.machine.pattern()).finish_non_exhaustive()
+        f.debug_struct("PatternReceiver").field("pattern", driver.pattern()).finish_non_exhaustive()
     }
 }

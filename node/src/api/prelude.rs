@@ -1,6 +1,27 @@
 //! The types that are the same for all runtimes. Each runtime crate re-exports them.
 
-pub use crate::api::MemberEvent;
+pub use netchan_proto::batch::record::{Headers, RecordTooLarge};
+pub use netchan_proto::cursor::{InvalidCursorName, InvalidPositions};
+pub use netchan_proto::filter::{FilterProblem, TooCostly, UnknownValue, View};
+pub use netchan_proto::members::{Member, Message as MemberMessage, Timing};
+pub use netchan_proto::partition::InvalidPartitions;
+pub use netchan_proto::permissions::InvalidPermissions;
+pub use netchan_proto::rfc3339::InvalidTimestamp;
+pub use netchan_proto::types::{InvalidContent, InvalidIdentity, InvalidName, InvalidPosition};
+pub use netchan_proto::wire::{
+    Before, Counter, CounterKind, CounterUnit, Counters, CursorInfo, CursorKey, Description, GapReason,
+    GroupInfo, MemberInfo, MemberState, NodeStatus, Note, NoteTooLong, ReaderInfo, ReaderKind, ReadersReply,
+};
+pub use netchan_proto::{
+    AsRecord, ChannelName, Compression, Content, CursorName, Digest, Durability, Epoch, Filter, FilterError,
+    Holder, InvalidPattern, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern,
+    Permissions, Position, Positions, ProducerId, Record, RecordRef, Settings, Side, Start, Timestamp,
+};
+pub use netchan_store::{
+    Clock, Commit, CursorError, LogError, LogOptions, Retention, StoreError, StoreOptions, SystemClock,
+    WhenFull,
+};
+
 #[cfg(feature = "sink")]
 pub use crate::api::ValueSink;
 #[cfg(feature = "sink")]
@@ -8,8 +29,8 @@ pub use crate::api::sender::RecordSink;
 pub use crate::api::sender::{AckFuture, SendFuture};
 pub use crate::api::worker::Outcome;
 pub use crate::api::{
-    PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver, Typed, TypedBuilder, TypedJob,
-    TypedPatternReceiver,
+    MemberEvent, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver, Typed, TypedBuilder,
+    TypedJob, TypedPatternReceiver,
 };
 pub use crate::client::pattern::{ChannelPositions, MERGE_WINDOW, Received};
 pub use crate::client::publisher::Producer;
@@ -35,22 +56,3 @@ pub use crate::typed::Zstd;
 pub use crate::typed::{Beside, Codec, CodecError, Lz4, Raw, ReceivedValue, Transform, Value};
 #[cfg(feature = "encryption")]
 pub use crate::typed::{Encryption, EncryptionKey};
-pub use netchan_proto::batch::record::{Headers, RecordTooLarge};
-pub use netchan_proto::cursor::{InvalidCursorName, InvalidPositions};
-pub use netchan_proto::filter::{FilterProblem, TooCostly, UnknownValue, View};
-pub use netchan_proto::members::{Member, Message as MemberMessage, Timing};
-pub use netchan_proto::partition::InvalidPartitions;
-pub use netchan_proto::permissions::InvalidPermissions;
-pub use netchan_proto::rfc3339::InvalidTimestamp;
-pub use netchan_proto::types::{InvalidContent, InvalidIdentity, InvalidName, InvalidPosition};
-pub use netchan_proto::wire::{
-    Before, Counter, CounterKind, CounterUnit, Counters, CursorInfo, CursorKey, Description, GapReason,
-    GroupInfo, MemberInfo, MemberState, NodeStatus, Note, NoteTooLong, ReaderInfo, ReaderKind, ReadersReply,
-};
-pub use netchan_proto::{
-    AsRecord, ChannelName, Compression, Content, CursorName, Digest, Durability, Epoch, Filter, FilterError,
-    InvalidPattern, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern, Permissions,
-    Position, Positions, ProducerId, Record, RecordRef, Settings, Side, Start, Timestamp,
-};
-pub use netchan_store::{Clock, Commit, CursorError, LogError, StoreError, SystemClock};
-pub use netchan_store::{LogOptions, Retention, StoreOptions, WhenFull};

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use netchan_proto::Side;
 
 use crate::api::sender_builder::through;
+use crate::driver::roster::Roster;
 use crate::driver::{ConnectWith, Connected, Connector, FromStream, NodeRuntime, Runtime};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
 use crate::target::Remote;
 
@@ -81,6 +82,21 @@ impl<Rt: Runtime, O> Source<Rt, O> {
 
     fn reached_by(self, connector: Connector<Rt::Stream>) -> Source<Rt, O> {
         Source { connector: Some(connector), ..self }
+    }
+
+    /// The options, and the nodes of the cluster: of the node in the target, if that has an address.
+    ///
+    /// # Errors
+    /// As [`resolve`](Self::resolve); or the program makes the connections itself.
+    pub(crate) async fn resolve_all(self) -> Result<(Arc<NodeRuntime<Rt>>, O, Roster<Rt>), Error> {
+        let (remote, options) = self.what?;
+        if self.connector.is_some() {
+            let text = "all holders cannot be reached over one connection";
+            return Err(Error::new(ErrorKind::Config, text).about(&self.text));
+        }
+        self.runtime.require_port(&self.text).await?;
+        let roster = Roster::new(&self.runtime, remote)?;
+        Ok((self.runtime, options, roster))
     }
 
     /// The options, and how to connect: with `by_name` if the target has no address.

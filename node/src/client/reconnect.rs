@@ -10,7 +10,7 @@ use netchan_proto::conn::{Connection, ConnectionConfig, ConnectionError, Event a
 use netchan_proto::limits::{BACKOFF_MAX, CLOSE_TIMEOUT};
 use netchan_proto::subscription::backoff::Backoff;
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{ErrorCode, Instant, Roles, Side};
+use netchan_proto::{ErrorCode, Instant, NodeId, Roles, Side};
 
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
@@ -72,6 +72,8 @@ pub(crate) struct Reconnect {
     unreachable_since: Option<Instant>,
     /// Why the last connection was lost or could not be made.
     last_loss: Option<Error>,
+    /// The only node that may be the peer.
+    peer: Option<NodeId>,
 }
 
 impl Reconnect {
@@ -91,6 +93,7 @@ impl Reconnect {
             give_up_after: None,
             unreachable_since: None,
             last_loss: None,
+            peer: None,
         }
     }
 
@@ -101,6 +104,24 @@ impl Reconnect {
             unreachable_since: give_up.map(|give_up| give_up.since),
             ..self
         }
+    }
+
+    /// Treats a connection to any other node as a failed attempt: addresses change hands.
+    pub(crate) fn only_to(&mut self, peer: NodeId) {
+        self.peer = Some(peer);
+    }
+
+    /// Ends the back-off, since the peer is known to be back.
+    pub(crate) fn retry_now(&mut self) {
+        self.backoff.reset();
+        if matches!(self.state, State::Waiting { .. }) {
+            self.state = State::Due;
+        }
+    }
+
+    /// Whether there is a connection whose handshake is complete.
+    pub(crate) fn is_ready(&self) -> bool {
+        matches!(&self.state, State::Up { connection } if connection.is_ready())
     }
 
     /// Whether there is a connection, and it has not failed.
@@ -119,9 +140,15 @@ impl Reconnect {
     /// they are returned all the same, so that the caller's budget counts them.
     pub(crate) fn poll_frame(&mut self, now: Instant) -> Option<Result<Frame, ConnectionError>> {
         self.note_time(now);
+        let expected = self.peer;
         let connection = self.connection()?;
         let frame = connection.poll_event(now).transpose()?;
-        if let Ok(Frame::Ready(_)) = &frame {
+        if let Ok(Frame::Ready(peer)) = &frame {
+            if expected.is_some_and(|expected| expected != peer.node) {
+                let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
+                self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
+                return Some(Err(closed));
+            }
             self.unreachable_since = None;
             return Some(frame);
         }

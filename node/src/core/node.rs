@@ -118,7 +118,7 @@ impl NodeCore {
     ) -> Result<NodeCore, Error> {
         let random = Random::new(config.seed)?;
         Ok(NodeCore(Arc::new(Inner {
-            id: config.store.as_ref().map_or_else(|| NodeId(random.next()), Store::node_id),
+            id: config.store.as_ref().map_or_else(|| NodeId::temporary(random.next()), Store::node_id),
             random,
             stats: Arc::new(Stats::new(config.clock.now())),
             budget: Budget::new(config.limits),

@@ -18,9 +18,8 @@ enum Link<Rt: Runtime> {
     Up(StreamDriver<Rt>),
 }
 
-/// A client and its connection.
-pub(crate) struct ClientDriver<M, Rt: Runtime> {
-    pub(crate) machine: M,
+/// The connection of a client, and the means to make the next one.
+pub(super) struct ClientLink<Rt: Runtime> {
     /// Keeps the node alive.
     runtime: Arc<NodeRuntime<Rt>>,
     connector: Connector<Rt::Stream>,
@@ -28,6 +27,70 @@ pub(crate) struct ClientDriver<M, Rt: Runtime> {
     /// Ready when the connection is to be replaced.
     moved: Option<BoxFuture<()>>,
     timer: Rt::Timer,
+}
+
+impl<Rt: Runtime> ClientLink<Rt> {
+    /// Not connected yet.
+    pub(super) fn new(runtime: Arc<NodeRuntime<Rt>>, connector: Connector<Rt::Stream>) -> ClientLink<Rt> {
+        let timer = runtime.runtime().timer();
+        ClientLink { runtime, connector, link: Link::Down, moved: None, timer }
+    }
+
+    /// One step: connects, writes, reads, or waits. Ready: the machine may have something to do.
+    pub(super) fn poll_step(
+        &mut self,
+        machine: &mut impl ConnectingMachine,
+        now: Instant,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        match &mut self.link {
+            Link::Down if machine.wants_connect(now) => {
+                self.link = Link::Connecting((self.connector)());
+                return Poll::Ready(());
+            }
+            Link::Down => {}
+            Link::Connecting(attempt) => match attempt.as_mut().poll(cx) {
+                Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, .. })) => {
+                    self.moved = moved;
+                    machine.connected(side, trusted, now);
+                    let stream = TlsStream::new(stream, security);
+                    self.link = Link::Up(StreamDriver::new(stream, self.runtime.runtime().timer()));
+                    return Poll::Ready(());
+                }
+                Poll::Ready(Err(lost)) => return self.lost(machine, lost),
+                Poll::Pending => {}
+            },
+            Link::Up(_) if machine.connection().is_none() => {
+                return self.lost(machine, DisconnectReason::Eof);
+            }
+            Link::Up(_) if self.moved.as_mut().is_some_and(|moved| moved.as_mut().poll(cx).is_ready()) => {
+                return self.lost(machine, DisconnectReason::Moved);
+            }
+            Link::Up(driver) => {
+                return match ready!(driver.poll_turn(machine, cx)) {
+                    Ok(()) => Poll::Ready(()),
+                    Err(lost) => self.lost(machine, lost),
+                };
+            }
+        }
+        if self.timer.poll(machine.deadline(), cx).is_ready() {
+            machine.handle_timeout(now);
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    }
+
+    fn lost(&mut self, machine: &mut impl ConnectingMachine, lost: DisconnectReason) -> Poll<()> {
+        (self.link, self.moved) = (Link::Down, None);
+        machine.disconnected(lost, self.timer.now());
+        Poll::Ready(())
+    }
+}
+
+/// A client and its connection.
+pub(crate) struct ClientDriver<M, Rt: Runtime> {
+    pub(crate) machine: M,
+    connection: ClientLink<Rt>,
     /// The time of the last step, used until the next.
     pub(crate) now: Instant,
 }
@@ -39,9 +102,8 @@ impl<M: ConnectingMachine, Rt: Runtime> ClientDriver<M, Rt> {
         runtime: Arc<NodeRuntime<Rt>>,
         connector: Connector<Rt::Stream>,
     ) -> ClientDriver<M, Rt> {
-        let timer = runtime.runtime().timer();
-        let now = timer.now();
-        ClientDriver { machine, runtime, connector, link: Link::Down, moved: None, timer, now }
+        let connection = ClientLink::new(runtime, connector);
+        ClientDriver { machine, now: connection.timer.now(), connection }
     }
 
     /// Drives the machine until `found` returns something.
@@ -59,62 +121,23 @@ impl<M: ConnectingMachine, Rt: Runtime> ClientDriver<M, Rt> {
         }
     }
 
-    /// One step: connects, writes, reads, or waits. Ready: the machine may have something to do.
+    /// See [`ClientLink::poll_step`].
     pub(crate) fn poll_step(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let now = self.timer.now();
-        self.now = now;
-        match &mut self.link {
-            Link::Down if self.machine.wants_connect(now) => {
-                self.link = Link::Connecting((self.connector)());
-                return Poll::Ready(());
-            }
-            Link::Down => {}
-            Link::Connecting(attempt) => match attempt.as_mut().poll(cx) {
-                Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, .. })) => {
-                    self.moved = moved;
-                    self.machine.connected(side, trusted, now);
-                    let stream = TlsStream::new(stream, security);
-                    self.link = Link::Up(StreamDriver::new(stream, self.runtime.runtime().timer()));
-                    return Poll::Ready(());
-                }
-                Poll::Ready(Err(lost)) => return self.lost(lost),
-                Poll::Pending => {}
-            },
-            Link::Up(_) if self.machine.connection().is_none() => return self.lost(DisconnectReason::Eof),
-            Link::Up(_) if self.moved.as_mut().is_some_and(|moved| moved.as_mut().poll(cx).is_ready()) => {
-                return self.lost(DisconnectReason::Moved);
-            }
-            Link::Up(driver) => {
-                return match ready!(driver.poll_turn(&mut self.machine, cx)) {
-                    Ok(()) => Poll::Ready(()),
-                    Err(lost) => self.lost(lost),
-                };
-            }
-        }
-        if self.timer.poll(self.machine.deadline(), cx).is_ready() {
-            self.machine.handle_timeout(now);
-            return Poll::Ready(());
-        }
-        Poll::Pending
+        self.now = self.connection.timer.now();
+        self.connection.poll_step(&mut self.machine, self.now, cx)
     }
 
     /// Writes what can be written without waiting, since the program may not poll again soon.
     #[cold]
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
-        if let Link::Up(driver) = &mut self.link {
+        if let Link::Up(driver) = &mut self.connection.link {
             driver.flush(&mut self.machine, cx);
         }
     }
 
     /// Closes the connection, if there is one.
     pub(crate) fn disconnect(&mut self) {
-        self.link = Link::Down;
-    }
-
-    fn lost(&mut self, lost: DisconnectReason) -> Poll<()> {
-        (self.link, self.moved) = (Link::Down, None);
-        self.machine.disconnected(lost, self.timer.now());
-        Poll::Ready(())
+        self.connection.link = Link::Down;
     }
 }
 

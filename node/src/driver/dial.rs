@@ -108,7 +108,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         })
     }
 
-    async fn dial_any(
+    pub(super) async fn dial_any(
         self: &Arc<Self>,
         remote: Option<Remote>,
         addresses: Vec<SocketAddr>,

@@ -213,17 +213,18 @@ impl RecordView<'_> {
 
 fn tags(mut bytes: Bytes, key_len: u32) -> Box<Tags> {
     let key = (key_len != NO_KEY).then(|| bytes.split_to(key_len as usize));
-    Box::new(Tags { key, headers: bytes })
+    Box::new(Tags { key, headers: bytes, holder: None })
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::batch::digest::Digest;
     use crate::batch::record::{AsRecord, NewRecord};
     use crate::batch::{BatchBuilder, BatchKind, Stamp, seal_batch};
     use crate::types::Epoch;
-    use proptest::prelude::*;
 
     const SEED: [u8; 16] = [7; 16];
 

@@ -6,6 +6,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use crate::holder::Holder;
 use crate::limits::{MAX_HEADERS, MAX_KEY, MAX_PAYLOAD};
 use crate::types::{Offset, Timestamp};
 
@@ -32,10 +33,11 @@ pub struct Record {
     pub(crate) tags: Option<Box<Tags>>,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tags {
     pub(crate) key: Option<Bytes>,
     pub(crate) headers: Bytes,
+    pub(crate) holder: Option<Holder>,
 }
 
 impl Record {
@@ -49,7 +51,8 @@ impl Record {
     #[must_use]
     pub fn copied(offset: Offset, timestamp: Timestamp, record: &RecordRef<'_>) -> Record {
         let copy = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
-        let tags = || Box::new(Tags { key: record.key.map(copy), headers: copy(record.headers) });
+        let tags =
+            || Box::new(Tags { key: record.key.map(copy), headers: copy(record.headers), holder: None });
         let (payload, tags) = (copy(record.payload), record.is_tagged().then(tags));
         Record { offset, timestamp, payload, tags }
     }
@@ -64,6 +67,16 @@ impl Record {
         Headers { rest: self.tags.as_ref().map_or(&[][..], |tags| &tags.headers) }
     }
 
+    /// The node that it has come from, if it was received from all holders of its channel. This is not stored with a record, nor sent.
+    pub fn holder(&self) -> Option<&Holder> {
+        self.tags.as_ref()?.holder.as_ref()
+    }
+
+    /// Sets the [`holder`](Self::holder).
+    pub fn set_holder(&mut self, holder: Holder) {
+        self.tags.get_or_insert_default().holder = Some(holder);
+    }
+
     /// Copies the record into its own memory. Use this to keep a record for long, because a slice keeps its
     /// whole read buffer alive.
     #[must_use]
@@ -73,10 +86,13 @@ impl Record {
             offset: self.offset,
             timestamp: self.timestamp,
             payload: own(&self.payload),
-            tags: self
-                .tags
-                .as_ref()
-                .map(|tags| Box::new(Tags { key: tags.key.as_ref().map(own), headers: own(&tags.headers) })),
+            tags: self.tags.as_ref().map(|tags| {
+                Box::new(Tags {
+                    key: tags.key.as_ref().map(own),
+                    headers: own(&tags.headers),
+                    holder: tags.holder.clone(),
+                })
+            }),
         }
     }
 

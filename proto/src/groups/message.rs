@@ -206,7 +206,7 @@ impl JobMessage {
         }
         let tags = (key_len != NO_KEY || headers_len > 0).then(|| {
             let key = (key_len != NO_KEY).then(|| bytes.split_to(key_bytes));
-            Box::new(Tags { key, headers: bytes.split_to(headers_len) })
+            Box::new(Tags { key, headers: bytes.split_to(headers_len), holder: None })
         });
         if bytes.len() > MAX_PAYLOAD {
             return Err(MessageError("length"));

@@ -4,9 +4,8 @@ use netchan_proto::limits::{MAX_MATCHES, SLOT_TIME};
 use netchan_proto::wire::{Watch, Watched, WatchedChannel};
 use netchan_proto::{ChannelName, Instant, LogId, Start};
 
-use super::PatternCore;
-use super::options::{ChannelPositions, Received};
 use super::state::{ChannelState, MatchingChannel};
+use super::{ChannelPositions, PatternCore, Received};
 use crate::client::receiver::options::Next;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
@@ -15,10 +14,10 @@ impl PatternCore {
     /// Has the node list the channels that match, and report new ones. With as many streams open as allowed it is tried again at
     /// the next turn.
     pub(super) fn begin_watching(&mut self, now: Instant) {
-        if self.is_searching_cursors() {
+        if self.is_searching_cursors() || self.share.as_ref().is_some_and(|share| share.is_held) {
             return;
         }
-        let watch = Watch { pattern: self.options.pattern.clone() };
+        let watch = Watch { pattern: self.watched_pattern() };
         let previous = self.watch.take();
         let Some(connection) = self.reconnect.connection() else { return };
         if let Some(previous) = previous {
@@ -35,7 +34,10 @@ impl PatternCore {
     pub(super) fn on_watched(&mut self, watched: Watched, now: Instant) {
         for created in watched.channels {
             let name = created.name.clone();
-            if (self.options.follow || !self.is_listed) && self.options.selects(&name) {
+            if (self.options.follow || !self.is_listed)
+                && self.options.selects(&name)
+                && self.claim(&name, created.log)
+            {
                 self.on_created(created, now);
             }
             if let Some(channel) = self.channels.get_mut(&name) {
@@ -44,12 +46,13 @@ impl PatternCore {
         }
         if watched.complete && std::mem::take(&mut self.is_listing) {
             self.forget_deleted(now);
+            self.forget_saved();
             self.keep_start();
         }
         if watched.complete && !self.is_listed {
             self.is_listed = true;
             self.options.resume = self.options.resume.take().map(|_| ChannelPositions::default());
-            if self.channels.is_empty() && !self.options.follow {
+            if self.channels.is_empty() && !self.options.follow && self.share.is_none() {
                 let text = format!("no channel matches {}", self.options.pattern);
                 self.fail(Error::new(ErrorKind::NoChannel, text));
             }
@@ -91,7 +94,7 @@ impl PatternCore {
                 (channel.has_joined, channel.paused) = (false, None);
                 return;
             }
-            None => self.start_of(&name, log),
+            None => self.shared_start(&name, log).unwrap_or_else(|| self.start_of(&name, log)),
         };
         if self.channels.len() >= MAX_MATCHES {
             if self.is_listing {
@@ -134,7 +137,7 @@ impl PatternCore {
     fn start_of(&self, name: &ChannelName, log: LogId) -> Start {
         match &self.options.resume {
             _ if self.commits.were_used == Some(true) => self.later_start(),
-            Some(positions) => match positions.get(name) {
+            Some(positions) => match positions.get_in(name, log).or_else(|| positions.get(name)) {
                 Some(position) if position.log == log => Start::Resume(position),
                 Some(_) => {
                     self.events.push(Event::Recreated { channel: name.clone() });
@@ -154,11 +157,6 @@ impl PatternCore {
     /// Where reading begins in a channel that was created after the first list. If all its records are wanted, those that
     /// it has deleted already are a gap.
     pub(super) fn later_start(&self) -> Start {
-        match (self.options.start, &self.options.resume) {
-            (Start::Earliest | Start::Latest | Start::Last(_) | Start::Resume(_), _) | (_, Some(_)) => {
-                Start::ZERO
-            }
-            (start, None) => start,
-        }
+        self.options.later_start()
     }
 }

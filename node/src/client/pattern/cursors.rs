@@ -10,9 +10,8 @@ use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{CursorKey, CursorTake, Cursors, Reply, Request, StreamId};
 use netchan_proto::{ChannelName, Instant, LogId, Position, Start};
 
-use super::options::ChannelPositions;
 use super::state::{ActiveChannel, ChannelState, MatchingChannel};
-use super::{PatternCore, Phase};
+use super::{ChannelPositions, PatternCore, Phase};
 use crate::client::receiver::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::request::next_page;
 use crate::error::{Error, ErrorKind};
@@ -112,6 +111,14 @@ impl PatternCore {
             self.commits.queue.push_back(next);
         }
         self.advance_commits(now);
+    }
+
+    /// Whether the cursors are known to be at these positions.
+    pub(crate) fn is_committed(&mut self, positions: &ChannelPositions) -> bool {
+        positions.iter().all(|(name, position)| {
+            let subscription = subscription_of(&mut self.channels, &mut self.slots, name);
+            subscription.is_some_and(|subscription| subscription.is_committed(*position))
+        })
     }
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
@@ -274,7 +281,7 @@ impl PatternCore {
     pub(super) fn keep_start(&mut self) {
         let PatternCore { options, commits, .. } = &*self;
         if self.channels.is_empty()
-            && options.follow
+            && (options.follow || self.share.is_some())
             && commits.were_used == Some(false)
             && !commits.has_sought
             && let (Some(channel), Some(cursor)) = (options.placeholder(), options.cursor.clone())
@@ -283,7 +290,11 @@ impl PatternCore {
             let key = CursorKey { channel, cursor };
             let take = CursorTake { key, start: Start::Earliest, make: true, wait: true, mine: 0 };
             // A node that refuses this refuses the first channel's cursor too, which is reported.
-            let _ = connection.request(Request::CursorTake(take));
+            let request = Request::CursorTake(take);
+            let stream = connection.request(request.clone()).ok();
+            // A receiver that does not follow must not end before the reply.
+            let awaited = stream.filter(|_| !self.options.follow);
+            self.commits.search = awaited.map(|stream| CursorSearch { stream, request, items: 0 });
         }
     }
 
@@ -302,7 +313,8 @@ impl PatternCore {
         };
         let is_found = page.cursors.iter().any(|cursor| {
             let CursorKey { channel, cursor } = &cursor.key;
-            self.options.cursor.as_ref() == Some(cursor) && self.options.covers(channel)
+            self.options.cursor.as_ref() == Some(cursor)
+                && self.means(channel).unwrap_or_else(|| self.options.covers(channel))
         });
         match next_page(&request, reply, &mut items).filter(|_| !is_found) {
             Some(next) => self.search_cursors(next, items),

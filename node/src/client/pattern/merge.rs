@@ -59,9 +59,18 @@ impl PatternCore {
                 continue;
             }
             let channel = self.slots[slot].as_mut()?;
-            let record = channel.merge.head.take()?.record;
+            let Head { record, arrived } = channel.merge.head.take()?;
+            self.last_arrival = arrived;
             return Some(Next::Record(Received { channel: channel.name.clone(), record }));
         }
+    }
+
+    /// After [`Next::Idle`]: whether a record is held back, or one that existed at the start is still to come.
+    pub(crate) fn is_behind(&self) -> bool {
+        let is_behind = |channel: &ActiveChannel| {
+            channel.merge.head.is_some() || (!channel.retry_pending && channel.has_initial_records())
+        };
+        !self.can_merge || self.slots.iter().flatten().any(is_behind)
     }
 
     /// Fills the heads of all ready channels that have records. Gives what is to be reported at once.

@@ -6,19 +6,23 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `options` | what to receive, positions in several channels, received records |
+//! | `options` | what to receive, received records |
+//! | `positions` | positions in several channels |
 //! | `state` | what is known about each channel |
 //! | `channels` | the matching channels, as the node reports them |
 //! | `slots` | which channels are active, and which one may receive a large batch |
 //! | `frames` | frames, and failures of streams and connections |
 //! | `cursors` | commits in several channels, and whether cursors were used before |
 //! | `merge` | records in the order of their times |
+//! | `share` | reading one node for a receiver of all holders |
 
 mod channels;
 mod cursors;
 mod frames;
 mod merge;
 mod options;
+mod positions;
+mod share;
 mod slots;
 mod state;
 
@@ -32,7 +36,10 @@ use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, Instant, Partitions, Pattern, Position, Side, Start};
 
 use self::cursors::CursorCommits;
-pub use self::options::{ChannelPositions, MERGE_WINDOW, PatternOptions, Received};
+pub use self::options::{MERGE_WINDOW, PatternOptions, Received};
+pub use self::positions::ChannelPositions;
+pub(crate) use self::share::Logs;
+use self::share::Share;
 use self::state::{ActiveChannel, ChannelState, MatchingChannel};
 use super::receiver::options::Next;
 use crate::client::reconnect::{Passed, Reconnect};
@@ -96,6 +103,8 @@ pub struct PatternCore {
     next_turn: Option<Instant>,
     /// When the earliest record has waited long enough for others to merge with.
     merge_deadline: Option<Instant>,
+    /// When the record had arrived that merging has given last.
+    pub(super) last_arrival: Instant,
     /// Merging may begin: all channels that existed are open, or as many as can be.
     can_merge: bool,
     /// It was reported that more channels match than can be received.
@@ -105,6 +114,7 @@ pub struct PatternCore {
     pending: VecDeque<Next<Received>>,
     phase: Phase,
     is_settled: bool,
+    share: Option<Share>,
 }
 
 impl PatternCore {
@@ -131,12 +141,14 @@ impl PatternCore {
             large_batch_slot: None,
             next_turn: None,
             merge_deadline: None,
+            last_arrival: Instant(0),
             can_merge: false,
             has_reported_overflow: false,
             commits: CursorCommits::default(),
             pending: VecDeque::new(),
             phase: Phase::Reading,
             is_settled: false,
+            share: None,
         }
     }
 
@@ -352,11 +364,12 @@ impl PatternCore {
             && self.active == 0
             && self.queue.is_empty()
             && self.pending.is_empty()
+            && self.commits.search.is_none()
     }
 
     /// Whether all selected partitions of one channel are sealed and received: no others will be created.
     fn is_every_partition_over(&self) -> bool {
-        self.partitions.is_some_and(|count| {
+        self.partitions.filter(|_| self.share.is_none()).is_some_and(|count| {
             let is_over = |channel: &MatchingChannel| matches!(channel.state, ChannelState::Done(_));
             self.channels.len() == self.options.selected_of(count) && self.channels.values().all(is_over)
         })

@@ -1,70 +1,13 @@
-//! Options of a receiver by pattern, positions in several channels, and received records.
+//! Options of a receiver by pattern, and received records.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use netchan_proto::limits::CREDIT_WINDOW;
-use netchan_proto::{
-    ChannelName, CursorName, Filter, Partitions, Pattern, Position, Record, Start, Timestamp,
-};
+use netchan_proto::{ChannelName, CursorName, Filter, Partitions, Pattern, Record, Start, Timestamp};
 
+use super::positions::ChannelPositions;
 use crate::client::receiver::options::Wanted;
 use crate::client::reconnect::GiveUp;
-
-/// Positions in several channels, to resume from. A receiver by pattern gives its own; a program can store them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ChannelPositions(BTreeMap<ChannelName, Position>);
-
-impl ChannelPositions {
-    /// The position in one channel.
-    #[must_use]
-    pub fn get(&self, channel: &ChannelName) -> Option<Position> {
-        self.0.get(channel).copied()
-    }
-
-    /// Sets the position in one channel.
-    pub fn set(&mut self, channel: ChannelName, position: Position) {
-        self.0.insert(channel, position);
-    }
-
-    /// All positions, in the order of channel names.
-    pub fn iter(&self) -> impl Iterator<Item = (&ChannelName, &Position)> {
-        self.0.iter()
-    }
-
-    /// The number of channels.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Whether there are no positions.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-impl FromIterator<(ChannelName, Position)> for ChannelPositions {
-    fn from_iter<T: IntoIterator<Item = (ChannelName, Position)>>(positions: T) -> ChannelPositions {
-        ChannelPositions(positions.into_iter().collect())
-    }
-}
-
-/// A map from channel names to positions.
-#[cfg(feature = "serde")]
-impl serde::Serialize for ChannelPositions {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(&self.0)
-    }
-}
-
-#[cfg(feature = "serde")]
-impl<'de> serde::Deserialize<'de> for ChannelPositions {
-    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<ChannelPositions, D::Error> {
-        BTreeMap::deserialize(deserializer).map(ChannelPositions)
-    }
-}
 
 /// The default time that a record waits for earlier records of other channels when they are merged by time.
 pub const MERGE_WINDOW: Duration = Duration::from_millis(100);
@@ -74,7 +17,7 @@ pub const MERGE_WINDOW: Duration = Duration::from_millis(100);
 pub struct Received {
     /// The channel.
     pub channel: ChannelName,
-    /// The record.
+    /// The record. With [all holders](crate::PatternBuilder::all), it has its [node](Record::holder).
     pub record: Record,
 }
 
@@ -135,6 +78,16 @@ impl PatternOptions {
     pub(super) fn selects(&self, name: &ChannelName) -> bool {
         let is_one = |numbers: &Vec<u16>| name.partition().is_some_and(|number| numbers.contains(&number));
         self.partitions.as_ref().is_none_or(is_one)
+    }
+
+    /// Where reading begins in a log that appears later.
+    pub(crate) fn later_start(&self) -> Start {
+        match (self.start, &self.resume) {
+            (Start::Earliest | Start::Latest | Start::Last(_) | Start::Resume(_), _) | (_, Some(_)) => {
+                Start::ZERO
+            }
+            (start, None) => start,
+        }
     }
 
     /// How many of a channel's partitions are selected.

@@ -80,7 +80,9 @@ impl PatternCore {
         let is_reported = self.commits.deleted.remove(name);
         subscription.expect_log(channel.log, (!is_reported).then(|| self.events.clone()));
         subscription.pause(&mut self.reconnect);
-        if self.commits.has_sought && subscription.has_cursor() {
+        // A log that was read through another member goes on after its last record, which may not be committed.
+        let is_handed_over = self.share.is_some() && matches!(start, Start::Resume(_));
+        if (self.commits.has_sought || is_handed_over) && subscription.has_cursor() {
             subscription.seek(*start, &mut self.reconnect);
         }
         channel.paused = Some(Box::new(subscription));

@@ -1,0 +1,336 @@
+//! The nodes that are read: they come, fail and return.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::limits::{BACKOFF_MAX, HANDSHAKE_TIMEOUT};
+use netchan_proto::{ChannelName, Holder, Instant, NodeId, Position};
+
+use super::HoldersCore;
+use super::records::Head;
+use crate::client::GiveUp;
+use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
+use crate::error::{Error, ErrorKind};
+use crate::event::Event;
+use crate::wake::lock;
+
+/// How long the start waits for a node that is unlikely to answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Failed attempts in a row after which a receiver that does not follow gives a node up, unless it has a time for that.
+const ATTEMPTS: u32 = 3;
+
+/// A node as its cluster lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Listed {
+    /// Its id and its name.
+    pub holder: Holder,
+    /// Whether it is a member, and has neither failed nor left.
+    pub is_running: bool,
+    /// Where it was last seen. Empty for the node of this machine.
+    pub addresses: Vec<SocketAddr>,
+}
+
+impl Listed {
+    /// A node with these fields.
+    #[must_use]
+    pub fn new(holder: Holder, is_running: bool, addresses: Vec<SocketAddr>) -> Listed {
+        Listed { holder, is_running, addresses }
+    }
+}
+
+/// One node, and its receiver.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) listed: Listed,
+    /// `None` after it has failed. Its positions are among the saved ones then.
+    pub(super) core: Option<Box<PatternCore>>,
+    /// When it gets another receiver.
+    pub(super) retry_at: Option<Instant>,
+    pub(super) head: Option<Head>,
+    /// It was known at the start, and this is its first receiver.
+    is_initial: bool,
+    /// Connections that were lost or could not be made, since the last one that worked.
+    pub(super) losses: u32,
+    is_reported_lost: bool,
+    /// The kind of the error with which it has failed last. Repeats are not reported.
+    failed_with: Option<ErrorKind>,
+}
+
+impl Part {
+    pub(super) fn new(listed: Listed, core: Box<PatternCore>, is_initial: bool) -> Part {
+        let core = Some(core);
+        Part {
+            listed,
+            core,
+            retry_at: None,
+            head: None,
+            is_initial,
+            losses: 0,
+            is_reported_lost: false,
+            failed_with: None,
+        }
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        self.listed.holder.node()
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.core.as_ref().is_some_and(|core| core.is_connected())
+    }
+
+    /// Whether records may be missed without this node.
+    fn matters(&self) -> bool {
+        self.core.as_ref().is_some_and(|core| match self.node().is_temporary() {
+            true => core.logs().next().is_some(),
+            false => !core.has_no_channels(),
+        })
+    }
+
+    pub(super) fn position(&self, channel: &ChannelName) -> Option<Position> {
+        let head = self.head.as_ref().filter(|head| head.received.channel == *channel);
+        head.and_then(|head| head.before).or_else(|| self.core.as_ref()?.position(channel))
+    }
+
+    pub(super) fn add_positions(&self, positions: &mut ChannelPositions) {
+        let own = self.core.as_ref().map(|core| core.positions()).unwrap_or_default();
+        let head = self.head.as_ref().and_then(|head| Some((&head.received.channel, head.before.as_ref()?)));
+        for (channel, position) in own.iter().chain(head) {
+            positions.set_on(Some(self.listed.holder.clone()), channel.clone(), *position);
+        }
+    }
+}
+
+impl HoldersCore {
+    /// Sets the nodes of the cluster, with those that have failed or left. `unanswered` says why no member could be asked.
+    pub fn set_nodes(&mut self, nodes: &[Listed], unanswered: Option<Error>, now: Instant) {
+        self.now = now;
+        let is_first = self.began.is_none();
+        if is_first || self.unanswered.is_some() {
+            match unanswered {
+                Some(why) => {
+                    if !self.on_unanswered(why, now) || nodes.is_empty() {
+                        return;
+                    }
+                }
+                None => {
+                    self.unanswered = None;
+                    let node = nodes.first().map_or(NodeId::NONE, |listed| listed.holder.node());
+                    self.events.forward(Event::Connected { node });
+                }
+            }
+        }
+        self.began.get_or_insert(now);
+        for listed in nodes {
+            match self.parts.iter_mut().find(|part| part.node() == listed.holder.node()) {
+                Some(part) if part.listed == *listed => {}
+                Some(part) => {
+                    part.listed = listed.clone();
+                    part.core.iter_mut().filter(|_| listed.is_running).for_each(|core| core.retry_now());
+                }
+                None if self.is_closing && !is_first => {}
+                None => self.parts.push(Part::new(listed.clone(), self.core_for(listed), is_first)),
+            }
+        }
+        for index in (0..self.parts.len()).rev() {
+            let part = &self.parts[index];
+            if !self.is_closing
+                && !part.is_connected()
+                && nodes.iter().all(|listed| listed.holder.node() != part.node())
+            {
+                self.retire(index, now);
+                self.parts.remove(index);
+            }
+        }
+        if is_first && self.is_closing {
+            self.report_unlisted();
+        }
+        self.forget_deleted_logs();
+        self.tend(now);
+    }
+
+    /// No member has ever answered. Returns whether to read this machine's channels meanwhile.
+    fn on_unanswered(&mut self, why: Error, now: Instant) -> bool {
+        let gives_up = match self.options.give_up {
+            Some(GiveUp { after, since }) => now.since(since) >= after,
+            None => self.is_closing,
+        };
+        // A node may join a cluster later.
+        if gives_up || !(why.is_retryable() || why.kind() == ErrorKind::Unsupported) {
+            self.failure.get_or_insert(why.clone());
+        } else if self.unanswered.is_none() {
+            self.events.push(Event::Lost { why: why.clone(), retry_in: Duration::ZERO });
+        }
+        self.unanswered = Some(why);
+        !self.is_closing
+    }
+
+    pub(super) fn core_for(&self, listed: &Listed) -> Box<PatternCore> {
+        let is_likely = listed.is_running && !listed.holder.node().is_temporary();
+        let default = self.is_closing.then_some(if is_likely { HANDSHAKE_TIMEOUT } else { PATIENCE });
+        let after = self
+            .options
+            .give_up
+            .map(|give_up| give_up.after)
+            .filter(|_| !listed.holder.node().is_temporary());
+        let give_up = after.or(default).map(|after| GiveUp { after, since: self.now });
+        let options = PatternOptions { give_up, ..self.options.clone() };
+        Box::new(PatternCore::of_holder(&self.node, options, listed.holder.clone(), Arc::clone(&self.logs)))
+    }
+
+    /// Acts on what has happened to the connections.
+    pub(super) fn tend(&mut self, now: Instant) {
+        self.now = now;
+        for index in 0..self.parts.len() {
+            self.take_events(index, now);
+            if !self.is_closing && self.parts[index].retry_at.take_if(|at| *at <= now).is_some() {
+                self.parts[index].core = Some(self.core_for(&self.parts[index].listed));
+            }
+        }
+        self.use_spares(now);
+        self.find_start();
+        let Some(start) = self.start else { return };
+        for part in &mut self.parts {
+            let start = if part.is_initial { start } else { self.options.later_start() };
+            part.core.iter_mut().for_each(|core| core.release(start, now));
+        }
+    }
+
+    fn take_events(&mut self, index: usize, now: Instant) {
+        let part = &mut self.parts[index];
+        let mut lost = None;
+        while let Some(event) = part.core.as_mut().and_then(|core| core.poll_event()) {
+            match event {
+                Event::Lost { why, .. } => (part.losses, lost) = (part.losses.saturating_add(1), Some(why)),
+                Event::Connected { .. } | Event::GoingAway { .. } => {}
+                Event::Unavailable { channel, why } => {
+                    self.events.forward(Event::Unavailable { channel, why: why.about(&part.listed.holder) });
+                }
+                event => {
+                    self.may_have_matched = true;
+                    self.events.forward(event);
+                }
+            }
+        }
+        if part.is_connected() {
+            part.losses = 0;
+            part.failed_with.take_if(|kind| *kind == ErrorKind::Unreachable);
+            if std::mem::take(&mut part.is_reported_lost) {
+                self.events.push(Event::HolderBack { holder: part.listed.holder.clone() });
+            }
+        } else if let Some(why) = lost.filter(|_| part.core.as_ref().is_some_and(|core| !core.has_ended())) {
+            let is_patient = !self.is_closing || (self.options.give_up.is_some() && part.matters());
+            if !is_patient && part.losses >= ATTEMPTS {
+                self.on_failed(index, why, now);
+            } else if is_patient && part.matters() && !std::mem::replace(&mut part.is_reported_lost, true) {
+                self.events.push(Event::HolderLost { holder: part.listed.holder.clone(), why });
+            }
+        }
+    }
+
+    /// The receiver of a node has ended with an error. The others go on.
+    pub(super) fn on_failed(&mut self, index: usize, error: Error, now: Instant) {
+        let part = &mut self.parts[index];
+        let error = error.about(&part.listed.holder);
+        if error.kind() == ErrorKind::CursorTaken {
+            self.failure.get_or_insert(error);
+        } else if part.matters() && part.failed_with.replace(error.kind()) != Some(error.kind()) {
+            self.may_have_matched = true;
+            self.errors.push_back(error);
+        }
+        self.retire(index, now);
+    }
+
+    /// Drops the receiver of a node, and keeps its positions for whichever node announces its logs next.
+    fn retire(&mut self, index: usize, now: Instant) {
+        let part = &mut self.parts[index];
+        let node = part.node();
+        if part
+            .core
+            .as_mut()
+            .is_some_and(|core| core.stays_connected() && !core.is_committed(&core.positions()))
+        {
+            self.uncommitted.insert(node);
+        }
+        let mut logs = lock(&self.logs);
+        part.add_positions(&mut logs.saved);
+        (part.core, part.head, part.is_initial) = (None, None, false);
+        part.retry_at = Some(now.plus(BACKOFF_MAX));
+        logs.read_at.retain(|_, at| *at != node);
+        for part in self.parts.iter_mut() {
+            if logs.spares.contains(&(node, part.node())) {
+                part.core.iter_mut().for_each(|core| core.list_again(now));
+            }
+        }
+        logs.spares.retain(|(first, second)| *first != node && *second != node);
+    }
+
+    /// Hands the logs of a node that is lost to another one that serves them too.
+    fn use_spares(&mut self, now: Instant) {
+        let index_of = |node| self.parts.iter().position(|part| part.node() == node);
+        let lost = lock(&self.logs).spares.iter().find_map(|&(first, second)| {
+            let (first, second) = (index_of(first)?, index_of(second)?);
+            (self.parts[first].losses > 0 && self.parts[second].is_connected()).then_some(first)
+        });
+        if let Some(index) = lost.filter(|_| !self.is_closing) {
+            self.retire(index, now);
+        }
+    }
+
+    /// If the cursor was used on any node, or may have been, a log without it is new.
+    fn find_start(&mut self) {
+        if self.start.is_some() || self.began.is_none() {
+            return;
+        }
+        let had_cursor = |part: &Part| part.core.as_ref()?.had_cursor();
+        let unknown = || self.parts.iter().filter(|part| had_cursor(part).is_none());
+        let was_used = self.parts.iter().any(|part| had_cursor(part) == Some(true));
+        if was_used || !unknown().any(|part| self.waits_for(part)) {
+            let is_unsure = self.unanswered.is_some() || unknown().any(|part| !part.node().is_temporary());
+            self.start =
+                Some(if was_used || is_unsure { self.options.later_start() } else { self.options.start });
+        }
+    }
+
+    /// Whether the start waits for the outcome of the first attempt at this node.
+    pub(super) fn waits_for(&self, part: &Part) -> bool {
+        let is_likely = part.is_connected() || (part.listed.is_running && !part.node().is_temporary());
+        part.is_initial
+            && (is_likely || self.patience_ends().is_some_and(|at| self.now < at))
+            && part.core.as_ref().is_some_and(|core| !core.is_settled())
+    }
+
+    pub(super) fn patience_ends(&self) -> Option<Instant> {
+        self.began.map(|began| began.plus(PATIENCE))
+    }
+
+    fn forget_deleted_logs(&mut self) {
+        let Logs { read_at, .. } = &mut *lock(&self.logs);
+        if read_at.len() > self.sweep_at {
+            read_at.clear();
+            for part in &self.parts {
+                read_at.extend(part.core.iter().flat_map(|core| core.logs()).map(|log| (log, part.node())));
+            }
+            self.sweep_at = 2 * read_at.len();
+        }
+    }
+
+    /// An error for each node with a saved position that the cluster does not list.
+    fn report_unlisted(&mut self) {
+        let mut seen: Vec<NodeId> = self.parts.iter().map(Part::node).collect();
+        for (holder, channel, _) in lock(&self.logs).saved.entries() {
+            if let Some(holder) =
+                holder.filter(|holder| !holder.node().is_temporary() && !seen.contains(&holder.node()))
+            {
+                seen.push(holder.node());
+                self.may_have_matched = true;
+                let text = format!(
+                    "{holder}: a position in its channel {channel} is saved, but it is not in the cluster"
+                );
+                self.errors.push_back(Error::new(ErrorKind::Unreachable, text));
+            }
+        }
+    }
+}

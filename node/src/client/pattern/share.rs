@@ -1,0 +1,151 @@
+//! A receiver by pattern that reads one node for a receiver of [all holders](crate::client::holders).
+//!
+//! Two members can serve the same log, and a log can move to another member. So the receivers of all nodes share a table of logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Start};
+
+use super::{ChannelPositions, PatternCore, PatternOptions};
+use crate::core::node::NodeCore;
+use crate::event::Event;
+use crate::sync::Mutex;
+use crate::wake::lock;
+
+/// The logs of a cluster that are known to one receiver.
+#[derive(Debug, Default)]
+pub(crate) struct Logs {
+    /// The node through which each log is read.
+    pub(crate) read_at: BTreeMap<LogId, NodeId>,
+    /// Where to continue in logs that no node has announced yet.
+    pub(crate) saved: ChannelPositions,
+    /// The second node has announced a log that is read through the first one.
+    pub(crate) spares: BTreeSet<(NodeId, NodeId)>,
+}
+
+/// The part of one node in a receiver of all holders.
+#[derive(Debug)]
+pub(super) struct Share {
+    holder: Holder,
+    logs: Arc<Mutex<Logs>>,
+    /// It does not list channels yet: where reading begins depends on the cursors of other nodes.
+    pub(super) is_held: bool,
+}
+
+impl PatternCore {
+    /// A receiver of the logs of `holder` that are not read through another node.
+    pub(crate) fn of_holder(
+        node: &NodeCore,
+        options: PatternOptions,
+        holder: Holder,
+        logs: Arc<Mutex<Logs>>,
+    ) -> PatternCore {
+        let mut core = PatternCore::new(node, options);
+        core.reconnect.only_to(holder.node());
+        core.share = Some(Share { holder, logs, is_held: true });
+        core
+    }
+
+    /// Lets it list the channels, and read those without a position from `start`.
+    pub(crate) fn release(&mut self, start: Start, now: Instant) {
+        if self.share.as_mut().is_some_and(|share| std::mem::take(&mut share.is_held)) {
+            self.options.start = start;
+            self.list_again(now);
+        }
+    }
+
+    /// Has the node announce all channels again.
+    pub(crate) fn list_again(&mut self, now: Instant) {
+        if self.is_connected() && !self.has_ended() {
+            self.begin_watching(now);
+        }
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.reconnect.is_ready()
+    }
+
+    /// Ends the back-off.
+    pub(crate) fn retry_now(&mut self) {
+        self.reconnect.retry_now();
+    }
+
+    /// Whether the node had the cursor before, once that is known.
+    pub(crate) fn had_cursor(&self) -> Option<bool> {
+        self.commits.were_used
+    }
+
+    /// The logs that it reads, or has read to their ends.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = LogId> {
+        self.channels.values().flat_map(|channel| [Some(channel.log), channel.recreated]).flatten()
+    }
+
+    /// Whether the node has listed its channels, and none is to be read.
+    pub(crate) fn has_no_channels(&self) -> bool {
+        self.is_listed && self.channels.is_empty()
+    }
+
+    /// Another node has found that the time is over at which reading ends.
+    pub(crate) fn set_end_time_over(&mut self) {
+        self.is_end_time_over = true;
+    }
+
+    /// The name, if all holders of one are meant. It stands for its partitions too.
+    fn shared_name(&self) -> Option<&str> {
+        Some(self.options.pattern.as_str()).filter(|name| self.share.is_some() && !Pattern::is_meant(name))
+    }
+
+    /// The pattern for WATCH. It may match more than is [meant](Self::means).
+    pub(super) fn watched_pattern(&self) -> Pattern {
+        let wider = self.shared_name().and_then(|name| Pattern::new(&format!("{name}*")).ok());
+        wider.unwrap_or_else(|| self.options.pattern.clone())
+    }
+
+    /// Whether `channel` is the [shared name](Self::shared_name) or a partition of it. `None` without one.
+    pub(super) fn means(&self, channel: &ChannelName) -> Option<bool> {
+        self.shared_name().map(|name| channel.as_str() == name || channel.base().as_str() == name)
+    }
+
+    /// Whether an announced log is this receiver's to read. It stays so from then on.
+    pub(super) fn claim(&self, channel: &ChannelName, log: LogId) -> bool {
+        let Some(share) = &self.share else { return true };
+        if self.means(channel) == Some(false) {
+            return false;
+        }
+        let (node, mut logs) = (share.holder.node(), lock(&share.logs));
+        let first = *logs.read_at.entry(log).or_insert(node);
+        if first != node {
+            logs.spares.insert((first, node));
+        }
+        first == node
+    }
+
+    /// Where reading continues in a log that an earlier receiver has read.
+    pub(super) fn shared_start(&self, channel: &ChannelName, log: LogId) -> Option<Start> {
+        let share = self.share.as_ref()?;
+        let saved = &mut lock(&share.logs).saved;
+        let position = saved.get_in(channel, log);
+        if position.is_none()
+            && let Some(old) = saved.get_on(Some(&share.holder), channel)
+        {
+            saved.retain(|_, _, position| position.log != old.log);
+            self.events.push(Event::Recreated { channel: channel.clone() });
+        }
+        position.map(Start::Resume)
+    }
+
+    /// After a complete list: the saved positions of this node are in use now, or their logs are deleted.
+    pub(super) fn forget_saved(&self) {
+        let Some(share) = &self.share else { return };
+        let Logs { read_at, saved, .. } = &mut *lock(&share.logs);
+        saved.retain(|holder, channel, position| match read_at.get(&position.log) {
+            Some(node) => *node != share.holder.node(),
+            None if holder.map(Holder::node) == Some(share.holder.node()) => {
+                self.events.push(Event::Left { channel: channel.clone(), is_deleted: true });
+                false
+            }
+            None => true,
+        });
+    }
+}

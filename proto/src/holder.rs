@@ -1,0 +1,56 @@
+//! The node that a record has come from.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::types::NodeId;
+
+/// A node of a cluster that has a channel. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder(Arc<(NodeId, Box<str>)>);
+
+impl Holder {
+    /// The node with this id and this name.
+    #[must_use]
+    pub fn new(node: NodeId, name: &str) -> Holder {
+        Holder(Arc::new((node, name.replace(char::is_control, "\u{fffd}").into())))
+    }
+
+    /// The node's id.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.0.0
+    }
+
+    /// Its name as a member. It may be empty, and other members may have the same.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.1
+    }
+}
+
+/// For people: the name, and the first eight digits of the id.
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = self.node().to_string();
+        match self.name() {
+            "" => write!(f, "node {id:.8}"),
+            name => write!(f, "{name} (node {id:.8})"),
+        }
+    }
+}
+
+impl NodeId {
+    /// The id of a node without a data directory, from random bytes.
+    #[must_use]
+    pub fn temporary(mut random: [u8; 16]) -> NodeId {
+        random[12..].fill(0);
+        NodeId(random)
+    }
+
+    /// Whether it is that of a node without a data directory. Such a node has no channels of its own, and never comes back.
+    #[must_use]
+    pub fn is_temporary(self) -> bool {
+        self.0.ends_with(&[0; 4])
+    }
+}
