@@ -18,7 +18,8 @@ use netchan_proto::limits::{
     CLOSE_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_CARRIED, MAX_MEMBER_DATAGRAM, SERVED_TIMEOUT,
 };
 use netchan_proto::wire::{
-    FRAME_HEADER_LEN, FrameHeader, FrameType, Message, PREFACE, Relayed, Request, StreamId, TokenRights,
+    FRAME_HEADER_LEN, FrameHeader, FrameType, Message, PREFACE, Relayed, Request, Serves, StreamId,
+    TokenRights,
 };
 use netchan_proto::{ErrorCode, Instant, Permissions, Rights, Side};
 
@@ -186,6 +187,7 @@ async fn introduce<Rt: Runtime>(
         }
     })
     .await?;
+    proven.announce(served_with(node, connection.peer_serves()));
     let inwards = Direction { unwritten: std::mem::take(connection.outbound()), ..Direction::default() };
     let outwards = Direction { unread: connection.take_unparsed(), ..Direction::default() };
     Ok((holder, inwards, outwards))
@@ -309,6 +311,18 @@ fn is_own(node: &NodeCore, header: &FrameHeader) -> bool {
     matches!(header.kind, FrameType::MEMBERS | FrameType::DATAGRAMS)
         && header.len as usize <= MAX_OWN_FRAME
         && node.cluster().is_some()
+}
+
+/// What this node and the holder serve between them. That is unknown if the holder announces nothing.
+fn served_with(node: &NodeCore, holder: &Serves) -> Serves {
+    let mut serves = holder.clone();
+    if !holder.types.is_empty() {
+        let is_added = |&kind: &FrameType| {
+            !holder.types.contains(&kind) && is_own(node, &FrameHeader { len: 0, kind, stream: StreamId(1) })
+        };
+        serves.types.extend(Serves::of_this_build().types.into_iter().filter(is_added));
+    }
+    serves
 }
 
 /// If the peer asks for the members with a channel, asks the holder whether it has it.

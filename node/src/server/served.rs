@@ -71,7 +71,7 @@ impl Served {
         let config = ConnectionConfig {
             side,
             node: node.id(),
-            roles: node.roles(),
+            roles: node.roles().and(Roles::ANNOUNCES),
             nonce: node.nonce(),
             token: tokens.main.clone(),
             grants: Arc::default(),

@@ -18,7 +18,7 @@ use crate::rights::Rights;
 use crate::types::NodeId;
 use crate::wire::{
     Auth, AuthMethod, FRAME_HEADER_LEN, FrameHeader, FrameType, Hello, Message, PREFACE, Reject, Relayed,
-    RelayedToken, Roles, StreamId, VERSION, Welcome,
+    RelayedToken, Roles, Serves, StreamId, VERSION, Welcome,
 };
 
 impl Connection {
@@ -80,6 +80,7 @@ impl Connection {
             | FrameType::AUTH
             | FrameType::RELAYED
             | FrameType::ERROR => self.decode(&header, payload)?,
+            _ if matches!(self.phase, Phase::Serves { .. }) => self.decode(&header, payload)?,
             kind => {
                 return Err(
                     self.fail(ErrorCode::PROTOCOL, &format!("{kind} before the end of the handshake"))
@@ -100,6 +101,12 @@ impl Connection {
             (Phase::Auth { hello, welcome, peer }, Message::Auth(auth)) => {
                 self.on_auth(&auth, &hello, &welcome, peer)
             }
+            (Phase::Serves { peer }, Message::Serves(serves)) => {
+                self.streams.set_max_watched(self.config.side, serves.channels);
+                self.peer_serves = serves;
+                Ok(Some(self.ready(peer)))
+            }
+            (Phase::Serves { .. }, Message::Ignorable { .. } | Message::GoAway(_)) => Ok(None),
             (_, message) => {
                 let kind = message.kind();
                 Err(self.fail(ErrorCode::PROTOCOL, &format!("unexpected {kind} in the handshake")))
@@ -151,7 +158,7 @@ impl Connection {
             self.phase = Phase::Auth { hello: hello_hash, welcome, peer };
             return Ok(None);
         }
-        Ok(Some(self.ready(peer, Permissions::ALL.into())))
+        Ok(self.admit(peer, Permissions::ALL.into()))
     }
 
     /// Whether this side accepts tokens that it does not use itself.
@@ -179,7 +186,7 @@ impl Connection {
                 // This side grants permissions by token, and the peer has not shown one.
                 let is_known = self.config.trusted || !self.has_grants();
                 let may = if is_known { Permissions::ALL } else { Permissions::NONE };
-                Ok(Some(self.ready(peer, may.into())))
+                Ok(self.admit(peer, may.into()))
             }
             (AuthMethod::Token, Some(token)) => {
                 let proof = proof(token, Side::Dialler, &hello, &welcome_hash, self.transport.binding());
@@ -222,17 +229,25 @@ impl Connection {
             self.send(StreamId::CONNECTION, &Message::Auth(Auth { side: Side::Listener, proof }));
         }
         self.proven = Some(token);
-        Ok(Some(self.ready(peer, rights)))
+        Ok(self.admit(peer, rights))
     }
 
-    fn ready(&mut self, peer: Peer, rights: Rights) -> Event {
+    fn admit(&mut self, peer: Peer, rights: Rights) -> Option<Event> {
         let peer = Peer { may: rights.everywhere(), ..peer };
-        self.phase = Phase::Ready;
-        self.peer = Some(peer);
         self.rights = rights;
         // A frame with an unused type, so that every implementation learns to ignore unknown frames.
         let grease = Message::grease(&self.config.nonce);
         self.send(StreamId::CONNECTION, &grease);
+        if self.config.roles.has(Roles::ANNOUNCES) && !self.stops_when_ready {
+            self.announce(Serves::of_this_build());
+        }
+        self.phase = Phase::Serves { peer };
+        (!peer.roles.has(Roles::ANNOUNCES)).then(|| self.ready(peer))
+    }
+
+    fn ready(&mut self, peer: Peer) -> Event {
+        self.phase = Phase::Ready;
+        self.peer = Some(peer);
         Event::Ready(peer)
     }
 }

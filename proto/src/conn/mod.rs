@@ -23,11 +23,15 @@ mod phase;
 mod publishing;
 mod rate_limit;
 mod receiving;
+mod requests;
+mod serves;
+mod shared_credit;
 mod stream_events;
 mod streams;
 mod transport;
 mod working;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +43,7 @@ use self::input::Input;
 pub use self::outbound::Outbound;
 use self::phase::Phase;
 use self::rate_limit::{RateLimit, is_limited};
+use self::shared_credit::SharedCredit;
 use self::streams::{InboundFlow, OutboundFlow, Refused, Stream, Streams};
 pub use self::transport::Transport;
 use crate::conn::auth::Token;
@@ -51,8 +56,8 @@ use crate::rights::Rights;
 pub use crate::types::Side;
 use crate::types::{Instant, NodeId};
 use crate::wire::{
-    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, GoAway, Message, PREFACE, Reply, Request,
-    Roles, StreamId, Watch, Watched, Work,
+    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, FrameType, GoAway, Message, PREFACE, Roles,
+    Serves, StreamId, Work,
 };
 
 /// The configuration of a connection.
@@ -133,6 +138,10 @@ pub struct Connection {
     #[debug(skip)]
     scratch: Vec<u8>,
     streams: Streams,
+    peer_serves: Serves,
+    /// Streams that were not sent because the peer does not serve their type, until that is reported.
+    unserved: VecDeque<(StreamId, FrameType)>,
+    shared: SharedCredit,
     started: Instant,
     last_received: Instant,
     /// Whether bytes have arrived since the connection was last idle.
@@ -147,6 +156,9 @@ impl Connection {
     pub fn new(config: ConnectionConfig, now: Instant) -> Connection {
         let mut connection = Connection {
             streams: Streams::new(config.side),
+            peer_serves: Serves::default(),
+            unserved: VecDeque::new(),
+            shared: SharedCredit::default(),
             transport: Transport::Plain,
             phase: Phase::Preface { hello: None },
             peer: None,
@@ -273,6 +285,9 @@ impl Connection {
         while !self.is_over() && !self.is_output_full() {
             if self.stops_when_ready && self.is_ready() {
                 return Ok(None);
+            }
+            if !self.unserved.is_empty() {
+                return Ok(self.take_unserved());
             }
             let Some((header, payload)) = self.next_frame()? else {
                 return if self.ended { Err(self.close(ConnectionError::Closed)) } else { Ok(None) };
@@ -424,40 +439,6 @@ impl Connection {
         }
     }
 
-    // ---- requests, replies, watches ----
-
-    /// Sends a request. [`Event::Reply`] or [`Event::StreamError`] answers it.
-    ///
-    /// # Errors
-    /// [`Full`] if there are too many open streams.
-    pub fn request(&mut self, request: Request) -> Result<StreamId, Full> {
-        let Some(reply) = request.kind().reply() else { return Err(Full) }; // every request has one
-        let id = self.streams.open(Stream::Requesting { reply }).ok_or(Full)?;
-        self.send(id, &Message::Request(request));
-        Ok(id)
-    }
-
-    /// Answers a request. [`stream_error`](Self::stream_error) refuses it.
-    pub fn reply(&mut self, id: StreamId, reply: Reply) {
-        self.send_on(id, &Message::Reply(reply));
-        self.streams.remove(id);
-    }
-
-    /// Asks for the channels that match a pattern, including those that are created later.
-    ///
-    /// # Errors
-    /// [`Full`] if there are too many open streams.
-    pub fn watch(&mut self, watch: &Watch) -> Result<StreamId, Full> {
-        let id = self.streams.open(Stream::Watching { closing: false }).ok_or(Full)?;
-        self.send(id, &Message::Watch(watch.clone()));
-        Ok(id)
-    }
-
-    /// Announces channels to a peer that has sent WATCH. If it sends CLOSE, answer with [`end`](Self::end).
-    pub fn watched(&mut self, id: StreamId, watched: &Watched) {
-        self.send_on(id, &Message::Watched(watched.clone()));
-    }
-
     // ---- frames ----
 
     fn on_frame(
@@ -474,6 +455,7 @@ impl Connection {
         };
         let is_free = match &message {
             Message::Credit(_) => self.streams.get_mut(id).is_some_and(Stream::earns_credit),
+            Message::SharedCredit(_) => self.shared.take_earned(),
             message => !is_limited(message.kind()),
         };
         if !is_free && !self.rate_limit.take(now) {
@@ -481,7 +463,8 @@ impl Connection {
         }
         match message {
             Message::Ping(token) => self.send(id, &Message::Pong(token)),
-            Message::Pong(_) | Message::Ignorable { .. } => {}
+            Message::Pong(_) | Message::Serves(_) | Message::Ignorable { .. } => {}
+            Message::SharedCredit(total) => self.shared.allow(total),
             Message::GoAway(go_away) => return Ok(Some(Event::GoAway(go_away))),
             Message::Error(error) if id == StreamId::CONNECTION => {
                 return Err(self.close(ConnectionError::Theirs { code: error.code, text: error.text }));
@@ -499,6 +482,14 @@ impl Connection {
     }
 
     fn on_stream_frame(&mut self, id: StreamId, message: Message) -> Result<Option<Event>, ConnectionError> {
+        match &message {
+            Message::Data(range) => self.shared.received += range.bytes.len() as u64,
+            Message::Watched(watched) => {
+                let total = self.streams.add_watched(self.config.side, watched.channels.len());
+                self.rate_limit.add_watched(watched.channels.len(), total);
+            }
+            _ => {}
+        }
         let opened = match &message {
             Message::Open(open) => {
                 let flow = OutboundFlow { limit: open.credit, ..OutboundFlow::default() };

@@ -14,6 +14,8 @@ pub(super) enum Phase {
     Welcome { hello: Hash },
     /// Both sides: waiting for the peer's AUTH.
     Auth { hello: Hash, welcome: Hash, peer: Peer },
+    /// Both sides: waiting for the SERVES of a peer that announces.
+    Serves { peer: Peer },
     /// The handshake is complete.
     Ready,
     /// The connection has ended.

@@ -13,9 +13,7 @@ impl Connection {
     /// [`Full`] if there are too many open streams.
     pub fn publish_open(&mut self, open: &PublishOpen) -> Result<StreamId, Full> {
         let stream = Stream::Publishing { flow: OutboundFlow::default(), opened: false, closing: false };
-        let id = self.streams.open(stream).ok_or(Full)?;
-        self.send(id, &Message::PublishOpen(open.clone()));
-        Ok(id)
+        self.open_stream(stream, &Message::PublishOpen(open.clone()))
     }
 
     /// Publisher: sends a range of the published batches, at most [`room`](Self::room) bytes.

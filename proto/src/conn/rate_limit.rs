@@ -19,31 +19,43 @@ pub(super) fn is_limited(kind: FrameType) -> bool {
     }
 }
 
-/// The number of control frames that the peer may send now: a token bucket that is full after four seconds.
+/// Frames per second that each watched channel adds to the limit: its stream has to be opened, moved and closed.
+const RATE_A_CHANNEL: u64 = 2;
+/// Seconds after which the bucket is full.
+const BURST: u64 = 4;
+/// What a frame takes from the bucket. Each nanosecond adds the rate.
+const COST: u64 = 1_000_000_000;
+
+/// The number of control frames that the peer may send now: a token bucket.
 #[derive(Debug)]
 pub(super) struct RateLimit {
-    nanos: u64,
+    level: u64,
+    /// Frames per second.
+    rate: u64,
     at: Instant,
 }
 
 impl RateLimit {
-    const FULL: u64 = 4_000_000_000;
-    const COST: u64 = 1_000_000_000 / MAX_CONTROL_RATE as u64;
-
     pub(super) fn full(now: Instant) -> RateLimit {
-        RateLimit { nanos: Self::FULL, at: now }
+        let rate = u64::from(MAX_CONTROL_RATE);
+        RateLimit { level: rate * BURST * COST, rate, at: now }
+    }
+
+    /// Raises the limit for `count` more watched channels; `total` channels count by now.
+    pub(super) fn add_watched(&mut self, count: usize, total: usize) {
+        self.rate = self.rate.max(u64::from(MAX_CONTROL_RATE) + RATE_A_CHANNEL * total as u64);
+        self.fill(count.min(total) as u64 * RATE_A_CHANNEL * BURST * COST);
+    }
+
+    fn fill(&mut self, amount: u64) {
+        self.level = self.level.saturating_add(amount).min(self.rate * BURST * COST);
     }
 
     pub(super) fn take(&mut self, now: Instant) -> bool {
-        let gained = now.0.saturating_sub(self.at.0);
+        self.fill(now.0.saturating_sub(self.at.0).saturating_mul(self.rate));
         self.at = self.at.max(now);
-        self.nanos = self.nanos.saturating_add(gained).min(Self::FULL);
-        match self.nanos.checked_sub(Self::COST) {
-            Some(left) => {
-                self.nanos = left;
-                true
-            }
-            None => false,
-        }
+        let left = self.level.checked_sub(COST);
+        self.level = left.unwrap_or(self.level);
+        left.is_some()
     }
 }

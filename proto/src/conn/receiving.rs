@@ -19,9 +19,7 @@ impl Connection {
     pub fn open(&mut self, open: &Open) -> Result<StreamId, Full> {
         let flow = InboundFlow { granted: open.credit, ..InboundFlow::default() };
         let stream = Stream::Receiving { flow, opened: false, closing: false, seeks: 0 };
-        let id = self.streams.open(stream).ok_or(Full)?;
-        self.send(id, &Message::Open(open.clone()));
-        Ok(id)
+        self.open_stream(stream, &Message::Open(open.clone()))
     }
 
     /// Receiver: continues from another position.
@@ -117,7 +115,10 @@ impl Connection {
             | Stream::Jobs { outbound: flow, opened: true, closing: false, .. },
         ) = self.streams.get_mut(id)
         {
-            self.traffic.frames_out += send_ranges(&mut self.out, FrameType::DATA, id, flow, range);
+            self.shared.sent += range.len() as u64;
+            let frames = send_ranges(&mut self.out, FrameType::DATA, id, flow, range);
+            self.traffic.frames_out += frames;
+            self.shared.earned += frames;
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::outbound::Outbound;
-use crate::limits::{MAX_DATA, MAX_STREAMS};
+use crate::limits::{MAX_DATA, MAX_MATCHES, MAX_STREAMS};
 use crate::types::Side;
 use crate::wire::{FrameType, StreamId, data_prefix};
 
@@ -90,6 +90,17 @@ pub(super) struct Streams {
     next: Option<StreamId>,
     /// The highest id that the peer has used.
     highest: StreamId,
+    own: Receiving,
+    peers: Receiving,
+}
+
+/// The streams on which one side receives channels. One for each watched channel does not count towards [`MAX_STREAMS`].
+#[derive(Debug, Default)]
+struct Receiving {
+    open: usize,
+    /// Channels in the WATCHED frames to that side, up to `max_watched`.
+    watched: usize,
+    max_watched: usize,
 }
 
 /// Why the peer cannot open a stream.
@@ -103,7 +114,52 @@ pub(super) enum Refused {
 
 impl Streams {
     pub(super) fn new(side: Side) -> Streams {
-        Streams { side, table: BTreeMap::new(), next: Some(StreamId::first(side)), highest: StreamId(0) }
+        Streams {
+            side,
+            table: BTreeMap::new(),
+            next: Some(StreamId::first(side)),
+            highest: StreamId(0),
+            own: Receiving::default(),
+            peers: Receiving::default(),
+        }
+    }
+
+    fn receiving(&mut self, receiver: Side) -> &mut Receiving {
+        if receiver == self.side { &mut self.own } else { &mut self.peers }
+    }
+
+    /// The count that `stream` belongs to, if it receives a channel.
+    fn count_of(&mut self, stream: &Stream) -> Option<&mut Receiving> {
+        match stream {
+            Stream::Receiving { .. } => Some(&mut self.own),
+            Stream::Sending { .. } => Some(&mut self.peers),
+            _ => None,
+        }
+    }
+
+    /// Sets the number of channels in the SERVES to `receiver`.
+    pub(super) fn set_max_watched(&mut self, receiver: Side, channels: u32) {
+        self.receiving(receiver).max_watched = (channels as usize).min(MAX_MATCHES);
+    }
+
+    /// Counts the channels in a WATCHED to `receiver`, and returns how many count by now.
+    pub(super) fn add_watched(&mut self, receiver: Side, channels: usize) -> usize {
+        let receiving = self.receiving(receiver);
+        receiving.watched = (receiving.watched + channels).min(receiving.max_watched);
+        receiving.watched
+    }
+
+    /// Adds a stream, unless there are too many.
+    fn insert(&mut self, id: StreamId, stream: Stream) -> bool {
+        let exempt = self.own.open.min(self.own.watched) + self.peers.open.min(self.peers.watched);
+        let has_room = self.table.len() < MAX_STREAMS + exempt;
+        match self.count_of(&stream) {
+            Some(count) if has_room || count.open < count.watched => count.open += 1,
+            None if has_room => {}
+            _ => return false,
+        }
+        self.table.insert(id, stream);
+        true
     }
 
     pub(super) fn get_mut(&mut self, id: StreamId) -> Option<&mut Stream> {
@@ -115,21 +171,20 @@ impl Streams {
     }
 
     pub(super) fn remove(&mut self, id: StreamId) {
-        self.table.remove(&id);
+        if let Some(count) = self.table.remove(&id).and_then(|stream| self.count_of(&stream)) {
+            count.open -= 1;
+        }
     }
 
     pub(super) fn clear(&mut self) {
         self.table.clear();
+        (self.own.open, self.peers.open) = (0, 0);
     }
 
     /// Opens a stream of this side; `None` if there are too many.
     pub(super) fn open(&mut self, stream: Stream) -> Option<StreamId> {
-        if self.table.len() >= MAX_STREAMS {
-            return None;
-        }
-        let id = self.next?;
+        let id = self.next.filter(|id| self.insert(*id, stream))?;
         self.next = id.next();
-        self.table.insert(id, stream);
         Some(id)
     }
 
@@ -139,11 +194,7 @@ impl Streams {
             return Err(Refused::Number);
         }
         self.highest = id;
-        if self.table.len() >= MAX_STREAMS {
-            return Err(Refused::TooMany);
-        }
-        self.table.insert(id, stream);
-        Ok(())
+        if self.insert(id, stream) { Ok(()) } else { Err(Refused::TooMany) }
     }
 
     /// Whether the stream `id` existed but has ended. Frames that the peer sent before it knew are ignored.

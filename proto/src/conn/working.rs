@@ -37,9 +37,7 @@ impl Connection {
     /// # Errors
     /// [`Full`] if there are too many open streams.
     pub fn work(&mut self, work: &Work) -> Result<StreamId, Full> {
-        let id = self.streams.open(Stream::own_jobs(work.credit)).ok_or(Full)?;
-        self.send(id, &Message::Work(work.clone()));
-        Ok(id)
+        self.open_stream(Stream::own_jobs(work.credit), &Message::Work(work.clone()))
     }
 
     /// Caller: asks to send jobs and get their results.
@@ -47,8 +45,6 @@ impl Connection {
     /// # Errors
     /// [`Full`] if there are too many open streams.
     pub fn call(&mut self, call: &Call) -> Result<StreamId, Full> {
-        let id = self.streams.open(Stream::own_jobs(call.credit)).ok_or(Full)?;
-        self.send(id, &Message::Call(call.clone()));
-        Ok(id)
+        self.open_stream(Stream::own_jobs(call.credit), &Message::Call(call.clone()))
     }
 }

@@ -45,6 +45,8 @@ impl Roles {
     pub const NO_ZSTD: Roles = Roles(32);
     /// Speaks TLS, but connects without it, since the peer seemed not to understand it.
     pub const FELL_BACK: Roles = Roles(64);
+    /// Sends SERVES after the handshake.
+    pub const ANNOUNCES: Roles = Roles(128);
 
     /// The roles by which a receiver announces the compressions that this build cannot read.
     #[must_use]

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `frame` | preface, frame header, frame types, stream ids |
 //! | `handshake`, `token_rights` | HELLO, WELCOME, REJECT, AUTH; RELAYED |
+//! | `serves` | SERVES: the requests that a node serves |
 //! | `control` | GOAWAY, ERROR |
 //! | `stream`, `start` | receiving a channel, and the position to start from |
 //! | `publish` | publishing to a channel |
@@ -35,6 +36,7 @@ mod params;
 mod parse;
 mod publish;
 mod request;
+mod serves;
 mod start;
 mod status;
 mod stream;
@@ -58,6 +60,7 @@ pub use params::KnownProducers;
 pub(crate) use parse::cut;
 pub use publish::{AckLevel, Note, NoteTooLong, PublishAck, PublishNote, PublishOpen, PublishOpened};
 pub use request::{Done, List, ListReply, LogInfo, NamePrefix};
+pub use serves::Serves;
 pub use start::Start;
 pub use status::{NodeStatus, ReaderInfo, ReaderKind, Readers, ReadersReply};
 pub use stream::{End, Gap, GapReason, Open, Opened, Progress, Range, Seek, Seeked, Truncated};

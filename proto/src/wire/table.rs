@@ -16,6 +16,7 @@ use super::members::{Datagrams, ListMembers, MembersReply};
 use super::parse::{Payload, Put};
 use super::publish::{PublishAck, PublishNote, PublishOpen, PublishOpened};
 use super::request::{Done, List, ListReply, LogInfo};
+use super::serves::Serves;
 use super::status::{NodeStatus, Readers, ReadersReply};
 use super::stream::{End, Gap, Open, Opened, Progress, Range, Seek, Seeked, Truncated};
 use super::watch::{Watch, Watched};
@@ -272,6 +273,10 @@ frames! {
         0x07 GOAWAY GoAway(GoAway);
         /// The connection is passed on from a peer that needs one of these tokens.
         0x09 RELAYED Relayed(Relayed);
+        /// The streams and requests that a node serves. May be ignored.
+        0x82 SERVES Serves(Serves);
+        /// The total of all DATA on the connection beyond which the peer begins no further batches. May be ignored.
+        0x83 SHARED_CREDIT SharedCredit(u64);
     }
     stream {
         /// Reading begins.

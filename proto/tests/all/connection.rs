@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation)]
 
 use crate::pair;
+mod serves;
 mod states;
 
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! Reactions to invalid and unusual frames of the peer, as far as connection.rs does not test them.
-use crate::pair::{Pair, config, connection, drain, feed, frame};
 use bytes::Bytes;
 use netchan_proto::batch::{BatchBuilder, Stamp, seal_batch};
 use netchan_proto::conn::{Connection, Event, Side};
@@ -9,6 +8,8 @@ use netchan_proto::{
     AsRecord, ChannelName, Digest, Durability, Epoch, ErrorCode, Instant, LogId, NodeId, Offset, ProducerId,
     Settings, Timestamp,
 };
+
+use crate::pair::{Pair, config, connection, drain, feed, frame};
 
 const NOW: Instant = Instant(0);
 const LOG: LogId = LogId([7; 16]);
@@ -258,7 +259,7 @@ fn an_unsupported_request_only_ends_its_stream() {
 /// NC-EXT-005, NC-HSK-025: HELLO with an unknown role, version and parameter.
 #[test]
 fn a_peer_with_a_newer_version_is_accepted() {
-    let hello = Hello { versions: vec![9, 1], roles: Roles(0xfff2), node: NodeId([5; 16]), nonce: [6; 16] };
+    let hello = Hello { versions: vec![9, 1], roles: Roles(0xff72), node: NodeId([5; 16]), nonce: [6; 16] };
     let mut bytes = frame(0, &Message::Hello(hello));
     bytes.extend_from_slice(&[0x34, 0x12, 3, 0, 1, 2, 3]);
     let len = u32::try_from(bytes.len() - FRAME_HEADER_LEN).unwrap();

@@ -216,10 +216,10 @@ fn bytes_and_frames_match_the_traffic_of_the_connections() {
     assert_eq!(counters.bytes_out(), Some(said));
     assert_eq!(counters.bytes_delivered(), Some(data as u64));
     assert_eq!(counters.records_delivered(), Some(1));
-    // WELCOME, grease, OPENED, DATA, and at most a PROGRESS.
+    // WELCOME, grease, SERVES, OPENED, DATA, and at most a PROGRESS.
     let ranges = link.reader(reader).ranges.len() as u64;
     let frames = counters.frames_out().unwrap();
-    assert!((3 + ranges..=4 + ranges).contains(&frames), "{frames} frames with {ranges} ranges");
+    assert!((4 + ranges..=5 + ranges).contains(&frames), "{frames} frames with {ranges} ranges");
     let heard = link.peer.traffic();
     assert_eq!((counters.bytes_in(), counters.frames_in()), (Some(heard.bytes_out), Some(heard.frames_out)));
     assert_eq!((heard.bytes_in, heard.frames_in), (said, frames));

@@ -639,6 +639,7 @@ pub(crate) fn has_params(kind: FrameType) -> bool {
         FrameType::HELLO,
         FrameType::WELCOME,
         FrameType::RELAYED,
+        FrameType::SERVES,
         FrameType::OPEN,
         FrameType::OPENED,
         FrameType::SEEKED,

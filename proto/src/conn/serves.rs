@@ -1,0 +1,45 @@
+//! Announces what this side serves, and opens only streams that the peer serves (spec/15-extending.md).
+
+use super::streams::Stream;
+use super::{Connection, Event, Full};
+use crate::error_code::ErrorCode;
+use crate::wire::{ErrorFrame, FrameType, Message, Serves, StreamId};
+
+impl Connection {
+    /// Sends SERVES. A side with the role [`ANNOUNCES`](crate::wire::Roles::ANNOUNCES) calls this if it
+    /// [stops when ready](Self::stop_when_ready); otherwise the handshake does.
+    pub fn announce(&mut self, serves: Serves) {
+        self.streams.set_max_watched(self.config.side.other(), serves.channels);
+        self.send(StreamId::CONNECTION, &Message::Serves(serves));
+    }
+
+    /// What the peer has announced. A stream or request of a type that is missing from its list is not sent, and ends with
+    /// [`Event::StreamError`] and the code UNSUPPORTED.
+    pub fn peer_serves(&self) -> &Serves {
+        &self.peer_serves
+    }
+
+    /// Opens a stream of this side with `message`.
+    pub(super) fn open_stream(&mut self, stream: Stream, message: &Message) -> Result<StreamId, Full> {
+        let served = &self.peer_serves.types;
+        if served.is_empty() || served.contains(&message.kind()) {
+            let id = self.streams.open(stream).ok_or(Full)?;
+            self.send(id, message);
+            return Ok(id);
+        }
+        // No method sends on the stream of a request.
+        let id = self.streams.open(Stream::Requesting { reply: FrameType::ERROR }).ok_or(Full)?;
+        self.unserved.push_back((id, message.kind()));
+        // No input will follow, so a deadline has to wake an owner that has polled already.
+        self.busy = true;
+        Ok(id)
+    }
+
+    /// The error for the next stream that was not sent.
+    pub(super) fn take_unserved(&mut self) -> Option<Event> {
+        let (id, kind) = self.unserved.pop_front()?;
+        self.streams.remove(id);
+        let text = format!("the node does not serve {kind} requests; upgrade it");
+        Some(Event::StreamError(id, ErrorFrame::new(ErrorCode::UNSUPPORTED, text)))
+    }
+}

@@ -1,0 +1,40 @@
+//! A node's announcement of the streams and requests that it serves (spec/15-extending.md).
+
+use nom::number::complete::le_u32;
+
+use super::frame::FrameType;
+use super::params::params;
+use super::parse::{Parsed, Put, bytes8};
+use crate::limits::MAX_MATCHES;
+
+/// SERVES: what a node can be asked for. The default announces nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Serves {
+    /// The frame types that open a stream there, requests included. Empty if they are not known.
+    pub types: Vec<FrameType>,
+    /// The number of watched channels that can be received on a connection besides its other streams.
+    pub channels: u32,
+}
+
+impl Serves {
+    /// What a node of this build serves: every type in the table of frames that opens a stream.
+    #[must_use]
+    pub fn of_this_build() -> Serves {
+        let types = FrameType::ALL.iter().copied().filter(|kind| kind.access().is_some()).collect();
+        Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX) }
+    }
+
+    pub(super) fn parse(input: &[u8]) -> Parsed<'_, Serves> {
+        let (input, types) = bytes8(input)?;
+        let (input, channels) = le_u32(input)?;
+        let (input, ()) = params(input)?;
+        Ok((input, Serves { types: types.iter().copied().map(FrameType).collect(), channels }))
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        let types: Vec<u8> = self.types.iter().take(u8::MAX.into()).map(|kind| kind.0).collect();
+        out.bytes8(&types);
+        out.u32(self.channels);
+    }
+}
