@@ -1,8 +1,7 @@
 //! The errors of the store. Each says what happened, to what, and whether to try again.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::types::InvalidName;
@@ -86,6 +85,11 @@ pub enum StoreError {
     /// The name of a partition would be invalid. Nothing was changed.
     #[error("{0}; nothing was changed")]
     Name(#[from] InvalidName),
+    /// [`renew_ids`](crate::renew_ids) was interrupted, and has to be called again. Nothing is lost.
+    #[error(
+        "the data directory was getting new ids, and that was interrupted; run `netchan repair --new-id` again"
+    )]
+    Renewing,
 }
 
 /// Why a record was not appended. Nothing of the record, or of the batch, was queued.

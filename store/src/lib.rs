@@ -12,6 +12,7 @@
 //! | [`StateLog`] | keys and values that are stored beside the channels |
 //! | [`verify`] | checks a data directory, also while a store has it open |
 //! | [`repair`] | sets damage aside, keeps what is intact, and declares the rest lost |
+//! | [`renew_ids`] | gives a copy of a data directory an identity of its own |
 //! | [`channels_ahead`] | the channels whose times are ahead of the clock |
 //! | [`channel_settings`] | a channel's settings, also while a store has it open |
 //! | [`disk`] | the file system, real or simulated |
@@ -41,6 +42,7 @@ mod offline;
 mod quarantine;
 
 mod clock;
+mod cluster_file;
 mod counters;
 mod cursor_entry;
 mod cursors;
@@ -56,6 +58,7 @@ mod store;
 mod sync;
 
 pub use clock::{Clock, SystemClock};
+pub use cluster_file::ClusterFile;
 pub use cursors::{CursorError, Cursors, GroupState, StoredGroup};
 pub use deprecated::*;
 pub use error::{AppendError, LogError, StoreError};
@@ -64,6 +67,7 @@ pub use log::{
     RolledBack, TailRead, Watermark, check_limits,
 };
 pub use netchan_proto::{LogOptions, Retention, WhenFull};
+pub use offline::renew::renew_ids;
 pub use offline::repair::repair;
 pub use offline::repair_log::{RepairReport, RepairStep, Unrepaired};
 pub use offline::verify::verify;

@@ -15,13 +15,14 @@ use netchan_proto::{
 
 use crate::disk::{Disk, Open, READ_ONLY};
 use crate::error::is_short_of_space;
-use crate::reserve;
-use crate::{LogOptions, Retention, StoreError, WhenFull};
+use crate::{LogOptions, Retention, StoreError, WhenFull, reserve};
 
 const META_MAGIC: [u8; 8] = *b"NCMETA03";
 /// Earlier versions, which are read but not written, with their number of bytes before the name.
 const OLD_VERSIONS: [([u8; 8], usize); 2] = [(*b"NCMETA02", 120), (*b"NCMETA01", 72)];
 const NODE_MAGIC: [u8; 8] = *b"NCNODE01";
+/// The file `node` while the ids of the data directory are being renewed.
+pub(crate) const RENEWING: &[u8] = b"NCRENEW1";
 /// Bytes of a meta file before the name.
 const META_FIXED: usize = 128;
 /// The largest meta file, in bytes.
@@ -150,6 +151,11 @@ pub(crate) fn encode_node(id: NodeId) -> Vec<u8> {
 
 pub(crate) fn decode_node(bytes: &[u8]) -> Option<NodeId> {
     Some(NodeId(unseal(bytes, NODE_MAGIC)?.get(8..)?.try_into().ok()?))
+}
+
+/// Returns true if a renewal of the ids has begun to replace the logs, and has not finished.
+pub(crate) fn is_renewing(disk: &dyn Disk) -> Result<bool, StoreError> {
+    Ok(read_small(disk, "node")?.is_some_and(|bytes| bytes == RENEWING))
 }
 
 pub(crate) fn seal(mut bytes: Vec<u8>) -> Vec<u8> {

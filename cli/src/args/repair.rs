@@ -9,6 +9,7 @@ Examples:
   netchan repair --dry-run              # shows what it would do, for all channels
   netchan repair app
   netchan repair ./data --json          # another data directory
+  netchan repair --new-id               # on a machine that was cloned with its data directory
   netchan repair && netchan verify";
 
 /// Repair damaged channels of this machine
@@ -27,6 +28,11 @@ pub(crate) struct Repair {
     /// Report what would be done, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Give a copied data directory, and its channels, ids of their own
+    ///
+    /// Records, cursors and groups stay. It needs free space for a copy of all channels. See docs/operating.md.
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) new_id: bool,
     /// Print a JSON object for each channel
     #[arg(long)]
     pub(crate) json: bool,

@@ -2,16 +2,18 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail};
 use netchan::Target;
 use netchan_proto::ChannelName;
-use netchan_store::{RepairReport, RepairStep, StoreError, repair};
+use netchan_store::{RepairReport, RepairStep, StoreError, renew_ids, repair};
 use serde_json::{Value, json};
 
 use super::data_dir::{self, BytesProgress, log_name, lost};
 use crate::args;
 use crate::exit::Exit;
+use crate::input::follow::SentLog;
 use crate::terminal::progress::suspend;
 use crate::terminal::status::Status;
 use crate::terminal::stdout::line;
@@ -19,6 +21,12 @@ use crate::terminal::units::{bytes, counted};
 
 pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     let (dir, name) = find(args)?;
+    if args.new_id {
+        if let Some(name) = name {
+            bail!("--new-id is for a whole data directory, and {name} is none");
+        }
+        return new_id(&dir, args.json, status);
+    }
     let disk = data_dir::open(&dir)?;
     let names: Vec<ChannelName> = name.into_iter().collect();
     let mut progress = BytesProgress::default();
@@ -34,9 +42,8 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     drop(progress);
     printed?;
     repaired.map_err(|error| match error {
-        StoreError::Locked { .. } => {
-            anyhow!("a node has {} open; stop it first: nothing was changed", dir.display())
-        }
+        StoreError::Locked { .. } => in_use(&dir),
+        StoreError::Renewing => error.into(),
         StoreError::NoChannel { name } => {
             anyhow!("there is no channel {name} in {}; netchan verify lists the existing ones", dir.display())
         }
@@ -57,6 +64,29 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     }
     status.warn("not everything could be repaired: the lines with LEFT say what to do");
     Ok(Exit::Error)
+}
+
+/// Gives the data directory new ids, and prints that of the node.
+fn new_id(dir: &Path, as_json: bool, status: Status) -> Result<Exit> {
+    let renewed = renew_ids(Arc::new(data_dir::open(dir)?), |ids| SentLog::translate(dir, ids));
+    let node = renewed.map_err(|error| match error {
+        StoreError::Locked { .. } => in_use(dir),
+        StoreError::Damaged { .. } => anyhow!("{error}. Run netchan repair without --new-id first"),
+        error => anyhow!(error)
+            .context("the ids were not renewed; no record is lost, and the command can be run again"),
+    })?;
+    match as_json {
+        true => line(format_args!("{}", json!({"node": node.to_string()})))?,
+        false => line(format_args!("{node}"))?,
+    }
+    status.tell(
+        "the node and its channels have new ids. A cloned machine also needs an /etc/machine-id of its own, if it sends files to other nodes",
+    );
+    Ok(Exit::Done)
+}
+
+fn in_use(dir: &Path) -> anyhow::Error {
+    anyhow!("a node has {} open; stop it first: nothing was changed", dir.display())
 }
 
 /// The data directory to repair, and the channel in it if one is named.

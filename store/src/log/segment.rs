@@ -147,13 +147,22 @@ impl SegmentHead {
     }
 
     /// The bytes of a whole head, with the producers; `None` if any of it is damaged.
-    pub(super) fn read_whole(file: &dyn DiskFile) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn read_whole(file: &dyn DiskFile) -> io::Result<Option<Vec<u8>>> {
         let Some(head) = SegmentHead::decode(&read_exactly(file, 0, HEAD_LEN)?) else { return Ok(None) };
         let bytes = read_exactly(file, 0, HEAD_LEN + head.producers_len.next_multiple_of(HEAD_LEN))?;
         let producers = bytes.get(HEAD_LEN..HEAD_LEN + head.producers_len);
         let is_whole = SegmentHead::decode(&bytes).as_ref() == Some(&head)
             && producers.is_some_and(|producers| crc32c(producers) == head.producers_crc);
         Ok(is_whole.then_some(bytes))
+    }
+
+    /// Makes the bytes of a valid head those of another log.
+    pub(crate) fn relink(bytes: &mut [u8], log: LogId, previous_crc: u32, digest: Option<Digest>) {
+        bytes[12..16].copy_from_slice(&previous_crc.to_le_bytes());
+        bytes[16..32].copy_from_slice(&log.0);
+        bytes[DIGEST_AT..LOST_TO_AT].copy_from_slice(&digest.map_or(0, Digest::get).to_le_bytes());
+        let crc = crc32c(&bytes[..CRC_AT]);
+        bytes[CRC_AT..HEAD_LEN].copy_from_slice(&crc.to_le_bytes());
     }
 
     /// Reads the producers after the fixed part; `None` if they are damaged.
@@ -334,9 +343,10 @@ pub(super) fn create(
 
 #[cfg(test)]
 mod tests {
+    use netchan_proto::ProducerId;
+
     use super::*;
     use crate::disk::{Fault, SimDisk};
-    use netchan_proto::ProducerId;
 
     fn encoded() -> Vec<u8> {
         let mut epochs = Epochs::default();

@@ -11,9 +11,12 @@
 //! | `segment_scan` | which parts of a segment are intact |
 //! | `repair_log` | the report of a repair, and its log lines |
 //! | `repair_segments`, `repair` | repairs the segments of a log; a data directory |
+//! | `copy_log`, `renew` | copies a log under another id; gives a data directory new ids |
 
 mod close_notes;
+mod copy_log;
 mod files;
+pub(crate) mod renew;
 pub(crate) mod repair;
 pub(crate) mod repair_log;
 mod repair_segments;

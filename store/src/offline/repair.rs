@@ -46,6 +46,9 @@ pub fn repair(
 ) -> Result<(), StoreError> {
     let lock = disk.try_lock("LOCK").map_err(failed("locking", "LOCK"))?;
     let _lock = lock.ok_or_else(|| StoreError::Locked { path: "LOCK".to_owned() })?;
+    if meta::is_renewing(disk)? {
+        return Err(StoreError::Renewing);
+    }
     let mut logs = find_logs(disk)?;
     for name in names {
         if !logs.iter().any(|log| log.name.as_ref() == Some(name)) {

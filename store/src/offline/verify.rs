@@ -15,6 +15,7 @@ use super::close_notes::close_notes;
 use super::files::{file_exists, has_entries, read_decoded, segment_bytes, segments};
 use super::verify_report::{VerifyProgress, VerifyReport};
 use super::verify_segment::{Chain, SegmentCheck};
+use crate::StoreError;
 use crate::disk::{Disk, Open};
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
@@ -44,6 +45,9 @@ pub fn verify(
     mut each: impl FnMut(VerifyReport),
     mut progress: impl FnMut(VerifyProgress<'_>),
 ) -> io::Result<()> {
+    if meta::is_renewing(disk).map_err(io::Error::other)? {
+        return Err(io::Error::other(StoreError::Renewing));
+    }
     let logs = find_logs(disk, names)?;
     let notes = close_notes(disk)?;
     let total = logs.iter().map(|(_, dir)| segment_bytes(disk, dir)).sum();

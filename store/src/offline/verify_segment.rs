@@ -354,7 +354,7 @@ pub(super) fn batch_at(window: &mut Window<'_>, id: &LogId, at: Location) -> io:
 }
 
 /// The number of bytes from `pos` to the last one that is not zero.
-fn len_without_zeros(file: &dyn DiskFile, pos: u64) -> io::Result<u64> {
+pub(super) fn len_without_zeros(file: &dyn DiskFile, pos: u64) -> io::Result<u64> {
     let (mut at, mut end) = (pos, pos);
     loop {
         let bytes = read_exactly(file, at, CHUNK)?;

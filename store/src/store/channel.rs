@@ -127,7 +127,7 @@ impl Store {
             size_limits::check(options)?;
         }
         channels.check_new(name, count)?;
-        let id = LogId(locked(&self.0.identities).next());
+        let id = LogId(self.new_id());
         let created = self.0.env.options.clock.now();
         let partitions = name.partition().and(options.partitions);
         let options = LogOptions { partitions, ..*options };

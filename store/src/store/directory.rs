@@ -8,20 +8,24 @@ use super::identity::Identities;
 use crate::disk::{Disk, Open};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
-use crate::quarantine;
-use crate::{LogOptions, StoreError};
+use crate::{LogOptions, StoreError, quarantine};
 
 /// The suffix of a directory that is being removed.
 const TRASH: &str = ".trash";
+/// The suffix of a directory with the copy of a log under a new id.
+pub(crate) const COPY: &str = ".new";
 
 /// A channel's directory.
-pub(super) fn path(id: LogId) -> String {
+pub(crate) fn path(id: LogId) -> String {
     format!("channels/{id}")
 }
 
 /// The node's identity. Creates one if there is none.
 pub(super) fn node(disk: &dyn Disk, identities: &mut Identities) -> Result<NodeId, StoreError> {
     if let Some(bytes) = meta::read_small(disk, "node")? {
+        if bytes == meta::RENEWING {
+            return Err(StoreError::Renewing);
+        }
         return meta::decode_node(&bytes).ok_or_else(|| StoreError::Damaged {
             path: "node".to_owned(),
             what: "its checksum is wrong; removing the file gives the node a new identity",
@@ -55,7 +59,7 @@ pub(super) fn state_meta(
 }
 
 /// The metas of all channels, in the order of their names. Removes directories whose creation or deletion was interrupted.
-pub(super) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
+pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
     // A process that created or deleted a channel may have been killed before it synced the directory.
     let is_read_only = disk.is_read_only();
     if !is_read_only {
@@ -197,12 +201,12 @@ pub(super) fn remove_uncreated(disk: &dyn Disk, id: LogId) {
 }
 
 /// Whether [`delete`] has renamed a channel's directory, though perhaps not durably.
-pub(super) fn is_moved(disk: &dyn Disk, id: LogId) -> bool {
+pub(crate) fn is_moved(disk: &dyn Disk, id: LogId) -> bool {
     disk.list(&path(id)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
 /// Renames a channel's directory durably, so that the channel no longer exists, and removes it.
-pub(super) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
+pub(crate) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
     let dir = path(id);
     let trash = format!("{dir}{TRASH}");
     if is_moved(disk, id) {
@@ -215,6 +219,18 @@ pub(super) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
         tracing::warn!(trash, %error, "cannot remove a deleted channel's files: the next start does");
     }
     Ok(())
+}
+
+/// The logs that have a copy under a new id.
+pub(crate) fn copies(disk: &dyn Disk) -> Result<Vec<LogId>, StoreError> {
+    let names = disk.list("channels").map_err(failed("listing", "channels"))?;
+    Ok(names.iter().filter_map(|name| name.strip_suffix(COPY)?.parse().ok()).collect())
+}
+
+/// Removes the copies of a renewal that was given up. One without its original is all that is left of the log, and stays.
+pub(crate) fn remove_copies(disk: &dyn Disk) -> Result<(), StoreError> {
+    let mut spare = copies(disk)?.into_iter().filter(|id| !is_moved(disk, *id));
+    spare.try_for_each(|id| remove_dir_all(disk, &(path(id) + COPY)))
 }
 
 /// Removes a directory with its files.

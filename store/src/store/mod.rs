@@ -38,7 +38,7 @@ use crate::{Commit, Cursors, StateLog, StoreError, StoreOptions, reserve};
 pub(crate) mod ahead;
 mod channel;
 mod creation_order;
-mod directory;
+pub(crate) mod directory;
 mod identity;
 mod list;
 mod partitions;
@@ -52,7 +52,7 @@ use identity::Identities;
 /// The state log's prefix for the notes of how logs ended when they were closed. The log's id follows.
 pub(crate) const DURABLE_KEY: &str = "store/durable/";
 
-fn close_note_key(id: LogId) -> Vec<u8> {
+pub(crate) fn close_note_key(id: LogId) -> Vec<u8> {
     format!("{DURABLE_KEY}{id}").into_bytes()
 }
 
@@ -88,8 +88,17 @@ impl Store {
     /// On a read-only file system the channels can be read, and every change fails. On a full one, too, they can be read and deleted.
     ///
     /// # Errors
-    /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`].
+    /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`], [`StoreError::Renewing`].
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Store, StoreError> {
+        Store::open_with(disk, options, false)
+    }
+
+    /// With `renews`, also opens a directory whose ids are half renewed. Only the state log may be used then.
+    pub(crate) fn open_with(
+        disk: Arc<dyn Disk>,
+        options: StoreOptions,
+        renews: bool,
+    ) -> Result<Store, StoreError> {
         let lock = disk
             .try_lock("LOCK")
             .map_err(failed("locking", "LOCK"))?
@@ -105,7 +114,11 @@ impl Store {
         let cache = LogCache::new(options.max_open_files, options.tail_budget);
         let disk: Arc<dyn Disk> = Arc::new(FewFiles::new(disk, Arc::clone(&cache)));
         let committer = Committer::new(Arc::clone(&options.clock), Arc::clone(&cache), options.idle_after);
-        let node = directory::node(&*disk, &mut identities)?;
+        let node = match directory::node(&*disk, &mut identities) {
+            Err(StoreError::Renewing) if renews => NodeId::NONE,
+            Ok(node) if !is_read_only => directory::remove_copies(&*disk).map(|()| node)?,
+            node => node?,
+        };
         let now = options.clock.now();
         let state_meta = directory::state_meta(&*disk, &mut identities, now)?;
         let mut metas = directory::channels(&*disk)?;
@@ -147,6 +160,11 @@ impl Store {
     /// The node's identity, which was created when the directory was first opened.
     pub fn node_id(&self) -> NodeId {
         self.0.node
+    }
+
+    /// A new identity for a node or a log.
+    pub(crate) fn new_id(&self) -> [u8; 16] {
+        locked(&self.0.identities).next()
     }
 
     /// The positions of receivers that the store keeps.

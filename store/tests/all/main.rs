@@ -30,6 +30,7 @@ mod reading;
 mod reading_without_writing;
 mod real_disk;
 mod recreated_channels;
+mod renewal;
 mod repair;
 mod retention;
 mod retention_pins;

@@ -2,8 +2,10 @@
 //!
 //! The file has three parts, separated by NUL bytes: a header, the path of the log, and a line for each file and each gap.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Write;
+use std::io;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -316,6 +318,20 @@ impl SentLog {
     pub(crate) fn save(&mut self) {
         let _ = self.saved.write(&self.encode(), false);
         self.saved_at = Some(Instant::now());
+    }
+
+    /// Moves the lists of a data directory to the new `ids` of their channels, durably. Blocks.
+    ///
+    /// # Errors
+    /// The data directory cannot be written.
+    pub(crate) fn translate(data_dir: &Path, ids: &BTreeMap<LogId, LogId>) -> io::Result<()> {
+        for mut list in SentLog::all(&SavedPlace::new(data_dir, "", ProducerId([0; 16]))) {
+            if let Some(&new) = ids.get(&list.channel) {
+                list.channel = new;
+                list.saved.write(&list.encode(), true)?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the oldest lists of this machine, if there are too many. Blocks.
