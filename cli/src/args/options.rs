@@ -58,6 +58,11 @@ pub(crate) struct Listen {
     /// ADDR is ADDRESS:PORT. An address beyond loopback requires a token or --insecure.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_LISTEN", value_parser = address_or_none)]
     pub(crate) listen: Option<String>,
+    /// Address at which members of the cluster reach this node, behind a port mapping
+    ///
+    /// ADDR is HOST:PORT, and leads to the port of --listen for TCP and UDP. See docs/operating.md.
+    #[arg(long, value_name = "ADDR", env = "NETCHAN_ADVERTISE", hide_short_help = true)]
+    pub(crate) advertise: Option<Remote>,
     /// Let other machines connect, and read --metrics, without a token
     #[arg(long, env = "NETCHAN_INSECURE")]
     pub(crate) insecure: bool,

@@ -17,6 +17,7 @@ Examples:
   netchan serve --listen 0.0.0.0:4747 --tls-ca ca.pem --tls-cert build7.pem --tls-key build7.key
   netchan serve --metrics 127.0.0.1:9747      # for Prometheus: http://127.0.0.1:9747/metrics
   netchan serve --listen 0.0.0.0:4747 --join build7:4747 --token s3cret
+  netchan serve --listen 0.0.0.0:9000 --advertise build7:4747 --token-file token   # in a container on build7
   netchan serve --lan --token-file token      # joins the nodes of the local network
   NETCHAN_TOKEN=s3cret netchan serve --listen 0.0.0.0:4747
   netchan serve --data-dir data --listen 0.0.0.0:4747 --token s3cret
@@ -50,7 +51,7 @@ pub(crate) struct Serve {
     ///
     /// `netchan recv app --via 'ssh build7 netchan serve --stdio'` starts it on another machine. No port is opened. No token is needed,
     /// because a user who can start the command can read the data directory anyway.
-    #[arg(long, conflicts_with_all = ["listen", "insecure", "metrics", "grant", "join", "lan"])]
+    #[arg(long, conflicts_with_all = ["listen", "advertise", "insecure", "metrics", "grant", "join", "lan"])]
     pub(crate) stdio: bool,
     #[command(flatten, next_help_heading = DEFAULTS)]
     pub(crate) keeping: Keeping,

@@ -13,15 +13,14 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::args;
 use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
-use crate::metrics;
 use crate::settings::node;
 use crate::settings::reload::reload;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::status::Status;
+use crate::{args, metrics};
 
 /// How often to try a data directory that another program has open.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -43,6 +42,9 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
     let node = start(&args).await?;
+    if args.listen.advertise.is_some() && args.listen.address().is_none() && !args.cluster.is_given() {
+        status.warn("--advertise has no effect without --listen, --join or --lan");
+    }
     let _metrics = metrics.serve(&node, status);
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     let has_limits = created(&args).retention != Retention::default();

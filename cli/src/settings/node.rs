@@ -1,5 +1,6 @@
 //! Nodes for a command: their data directory, token and addresses.
 
+use std::net::UdpSocket;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
@@ -10,8 +11,6 @@ use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
 use crate::settings::tokens::accepted;
 
-/// Where a node listens that joins others, which must reach it.
-const LISTEN_IN_CLUSTER: &str = "0.0.0.0:4747";
 /// Characters of the host's name that other members are told.
 const MAX_NAME: usize = 16;
 
@@ -101,7 +100,7 @@ pub(crate) async fn start_with(
         Some("none") => builder,
         Some(address) if listen.is_shared => builder.listen_if_free(address),
         Some(address) => builder.listen(address),
-        None if cluster.is_given() => builder.listen(LISTEN_IN_CLUSTER),
+        None if cluster.is_given() => builder.listen(listen_in_cluster(cluster)),
         None => builder.listen_if_free(DEFAULT_LISTEN),
     };
     // A node that joins none is a member too if others can reach it, so that they can join it.
@@ -113,8 +112,19 @@ pub(crate) async fn start_with(
     } else {
         builder
     };
+    let builder =
+        listen.advertise.iter().fold(builder, |builder, address| builder.advertise(address.to_string()));
     // Others could not reach a node that only goes through another program's, and leaving takes time.
     builder.join_as_holder(true).start().await.map_err(listen_error)
+}
+
+/// Where a node listens that joins others, which must reach it: for IPv6 too if they may have nothing else.
+fn listen_in_cluster(cluster: &Cluster) -> &'static str {
+    let needs_ipv6 = cluster.lan || cluster.join.iter().any(|seed| seed.host.contains(':'));
+    // The system has IPv6, and its sockets serve IPv4 as well.
+    let has_both =
+        || ["[::1]:0", "[::ffff:127.0.0.1]:0"].iter().all(|address| UdpSocket::bind(address).is_ok());
+    if needs_ipv6 && has_both() { "[::]:4747" } else { "0.0.0.0:4747" }
 }
 
 /// An error of starting to listen, with what the user can do. A starting node connects to nothing, so what cannot be reached is

@@ -23,6 +23,7 @@ mod end_to_end;
 mod event_times;
 mod faults;
 mod filters;
+mod fleets;
 mod follow;
 mod followed_directories;
 mod followed_files;

@@ -64,6 +64,16 @@ impl<Rt: Runtime> Members<Rt> {
             .unwrap_or_default()
     }
 
+    /// Looks for the cluster at `HOST:PORT` too, as if [`join`](crate::NodeBuilder::join) had named it. Returns at once;
+    /// [`next_event`](Self::next_event) reports the members that are found. If the node there is in another cluster with the same
+    /// token, the two become one.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Target`] if it is no address; [`ErrorKind::Config`] if the node has 64 other seeds.
+    pub fn add_seed(&self, address: impl AsRef<str>) -> Result<(), Error> {
+        self.runtime.add_seed(address.as_ref().parse()?)
+    }
+
     /// Returns the next change. The first ones report the members that there are, as [`MemberEvent::Joined`]. A program that
     /// is slow to ask sees the latest state of each member, and not what has passed.
     ///

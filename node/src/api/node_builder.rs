@@ -12,7 +12,7 @@ use crate::api::Node;
 use crate::core::tokens::Tokens;
 use crate::driver::node_runtime::Settings;
 use crate::driver::{Keepalive, NodeRuntime, Runtime, TlsMode};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::target::Remote;
 
 /// Settings of a node. Made by [`Node::builder`].
@@ -22,6 +22,7 @@ pub struct NodeBuilder<Rt> {
     settings: Settings,
     tokens: Tokens,
     seeds: Vec<Result<Remote, Error>>,
+    advertised: Option<Result<Remote, Error>>,
     adapter: PhantomData<fn() -> Rt>,
 }
 
@@ -38,6 +39,7 @@ impl<Rt> Default for NodeBuilder<Rt> {
             settings: Settings::default(),
             tokens: Tokens::new(),
             seeds: Vec::new(),
+            advertised: None,
             adapter: PhantomData,
         }
     }
@@ -77,7 +79,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
 
     /// Accepts connections of other nodes on `HOST:PORT`, while this node holds the data directory. Any
     /// address but loopback needs a [`token`](Self::token) or [`insecure`](Self::insecure). To listen while
-    /// another program holds the directory, call [`Node::hold`].
+    /// another program holds the directory, call [`Node::hold`]. A node without a data directory can listen only as a
+    /// [member](Self::join), and has no channels.
     pub fn listen(mut self, address: impl Into<String>) -> NodeBuilder<Rt> {
         (self.settings.listen, self.settings.must_listen) = (Some(address.into()), true);
         self
@@ -99,7 +102,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
 
     /// Adds a token with limited permissions. The main [`token`](Self::token) gives all permissions, and so
     /// do connections of the same user's programs on this machine. A request beyond the permissions fails
-    /// with [`ErrorKind::Permission`](crate::ErrorKind::Permission). A node has at most 15 such tokens. Several
+    /// with [`ErrorKind::Permission`]. A node has at most 15 such tokens. Several
     /// grants of one token are united.
     ///
     /// ```
@@ -205,10 +208,19 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// its name alone, wherever it is. Any member will do, and they are tried for ever, so all nodes can have the same list;
     /// the first node needs no other, and joins with an empty one. All members need the same [`token`](Self::token).
     ///
-    /// Members exchange datagrams over UDP, on the port that the node [listens](Self::listen) on.
+    /// Members exchange datagrams over UDP, on the port that the node [listens](Self::listen) on. A node with a data directory remembers them,
+    /// and looks for them after a restart too, unless it is then told to join only nodes that it did not know.
     pub fn join<S: AsRef<str>>(mut self, members: impl IntoIterator<Item = S>) -> NodeBuilder<Rt> {
         self.settings.joining.is_member = true;
         self.seeds.extend(members.into_iter().map(|member| member.as_ref().parse()));
+        self
+    }
+
+    /// The `HOST:PORT` at which other members reach this node, behind a port mapping as that of a container. It has to lead to the port
+    /// that the node [listens](Self::listen) on, for TCP and UDP. A name is resolved once, at the start. By default, members connect to
+    /// the address that the node's datagrams come from. It has no effect on a node that is no member, or does not listen.
+    pub fn advertise(mut self, address: impl AsRef<str>) -> NodeBuilder<Rt> {
+        self.advertised = Some(address.as_ref().parse());
         self
     }
 
@@ -270,8 +282,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// Opens the data directory and starts to listen.
     ///
     /// # Errors
-    /// [`ErrorKind::Locked`](crate::ErrorKind::Locked) if another program holds the data directory, or another node of this one, with its
-    /// senders and receivers. A node that was dropped is waited for, up to 10 s. [`ErrorKind::Config`](crate::ErrorKind::Config) for an
+    /// [`ErrorKind::Locked`] if another program holds the data directory, or another node of this one, with its
+    /// senders and receivers. A node that was dropped is waited for, up to 10 s. [`ErrorKind::Config`] for an
     /// address that needs a token; errors of the disk and the network.
     ///
     /// # Cancel safety
@@ -283,6 +295,12 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             netchan_store::check_limits(&settings.node.created)?;
             settings.tokens = self.tokens.check()?;
             settings.joining.seeds = self.seeds.into_iter().collect::<Result<_, _>>()?;
+            if let Some(address) = self.advertised.transpose()?.filter(|_| settings.joining.is_member) {
+                Rt::check()?;
+                let unknown =
+                    |error| Error::new(ErrorKind::Config, format!("cannot advertise {address}: {error}"));
+                settings.joining.advertised = Rt::resolve(address.clone()).await.map_err(unknown)?;
+            }
             Ok(Node(NodeRuntime::start(settings).await?))
         })
     }

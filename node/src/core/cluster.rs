@@ -55,8 +55,6 @@ struct State {
     look_ups: BTreeMap<ChannelName, LookUp>,
     /// A member has asked this node to leave.
     is_dismissed: bool,
-    /// Another running node has the same id.
-    has_double: bool,
     /// This node as a member with its next identity.
     successor: Option<Cluster>,
 }
@@ -90,7 +88,6 @@ impl Cluster {
             answering: None,
             look_ups: BTreeMap::new(),
             is_dismissed: false,
-            has_double: false,
             successor: None,
         };
         Cluster(Arc::new(Inner {
@@ -163,11 +160,6 @@ impl Cluster {
             state.end_look_ups(now);
             state.members.handle_timeout(now);
         }
-        if state.members.stats().same_id > 0 && !std::mem::replace(&mut state.has_double, true) {
-            tracing::warn!(
-                "another running node has this node's id, so that others mistake one for the other: was the data directory copied?"
-            );
-        }
         let woken = state.take_events(|address| lock(&self.0.routes).reached(address, now));
         if std::mem::take(&mut state.is_dismissed) {
             drop(state);
@@ -198,6 +190,12 @@ impl Cluster {
             state.waiting.push(cx.waker().clone());
         }
         Poll::Pending
+    }
+
+    /// Has the tasks that [wait](Self::poll) look again.
+    pub(crate) fn wake_waiting(&self) {
+        let waiting = std::mem::take(&mut lock(&self.0.state).waiting);
+        waiting.into_iter().for_each(Waker::wake);
     }
 
     /// Sends a message to a member. The result tells whether it arrived.

@@ -25,7 +25,8 @@ pub(super) async fn carry<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Clu
     let remote = Remote { host: to.ip().to_string(), port: to.port() };
     while let Some(runtime) = node.upgrade() {
         let mut timer = runtime.runtime().timer();
-        let port = runtime.local_addr().map_or(0, |address| address.port());
+        let advertised = runtime.settings.joining.advertised.first().copied();
+        let port = advertised.or(runtime.local_addr()).map_or(0, |address| address.port());
         let datagrams = cluster.take_carried(to);
         if datagrams.is_empty() {
             return;

@@ -1,6 +1,8 @@
 //! Runs this node as a member of a cluster: its UDP socket, the names of the seeds, and the answers to members that look for
 //! a channel.
 
+mod remembered;
+
 use std::collections::BTreeSet;
 use std::future::{pending, poll_fn};
 use std::io;
@@ -11,14 +13,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::limits::{MAX_MEMBER_DATAGRAM, MAX_SEEDS};
-use netchan_proto::members::{Config, Members, Timing};
+use netchan_proto::members::{Config, InvalidConfig, Members, Timing};
 use netchan_proto::wire::{ListMembers, MemberState, Reply, Request};
 use netchan_proto::{ChannelName, Instant, NodeId};
 
 use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
 use crate::driver::carry::carry;
-use crate::driver::lan::Lan;
+use crate::driver::lan::{Lan, with_scopes};
 use crate::driver::waiting::{pause, within};
 use crate::driver::{Datagrams, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
@@ -68,6 +70,8 @@ pub(crate) struct Joining {
     pub(crate) as_holder: bool,
     /// Whether to look for nodes of the local network.
     pub(crate) lan: bool,
+    /// The addresses at which others reach the port that this node listens on, if they are not its own.
+    pub(crate) advertised: Vec<SocketAddr>,
     pub(crate) name: String,
     pub(crate) timing: Timing,
 }
@@ -142,8 +146,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             timing: joining.timing,
             seed: [node.nonce(), node.nonce()].concat().try_into().unwrap_or_default(),
         };
-        let mut members =
-            Members::new(config, now()).map_err(|error| Error::new(ErrorKind::Config, error.to_string()))?;
+        let invalid = |error: InvalidConfig| Error::new(ErrorKind::Config, error.to_string());
+        let mut members = Members::new(config, now()).map_err(invalid)?;
+        if self.local_addr().is_some() {
+            members.advertise(now(), &joining.advertised).map_err(invalid)?;
+        }
         members.set_tokens(tokens.main.as_ref(), tokens.with_all_rights());
         let cluster = Cluster::new(members, self.local_addr().is_some(), Box::new(now));
         before.iter().for_each(|before| cluster.take_over(before));
@@ -156,9 +163,37 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             cluster.clone(),
             self.runtime().timer(),
         ));
+        let Some(dir) = &self.settings.data_dir else { return Ok(()) };
+        if node.store().is_some() {
+            self.spawn_until_shutdown(remembered::report_clones::<Rt>(cluster.clone(), dir.clone()));
+        }
+        if node.store().is_some() || self.local_addr().is_some() {
+            let (seeds, timer) = (joining.seeds.clone(), self.runtime().timer());
+            self.spawn_until_shutdown(remembered::remember_members::<Rt>(
+                cluster.clone(),
+                dir.clone(),
+                seeds,
+                timer,
+            ));
+        }
         if self.local_addr().is_some() {
             self.spawn_until_shutdown(answer(Arc::downgrade(self), cluster));
         }
+        Ok(())
+    }
+
+    /// See [`Members::add_seed`](crate::api::Members::add_seed).
+    pub(crate) fn add_seed(&self, seed: Remote) -> Result<(), Error> {
+        let mut seeds = lock(&self.seeds);
+        if !seeds.contains(&seed) {
+            if seeds.len() >= MAX_SEEDS {
+                return Err(Error::new(ErrorKind::Config, format!("a node has at most {MAX_SEEDS} seeds"))
+                    .about(seed));
+            }
+            seeds.push(seed);
+        }
+        drop(seeds);
+        self.node().cluster().inspect(Cluster::wake_waiting);
         Ok(())
     }
 
@@ -334,9 +369,10 @@ async fn exchange<Rt: Runtime>(
             let step = cluster.step();
             for datagram in step.datagrams {
                 // Lost datagrams are sent again, as those that the network loses.
-                let to = seen_from(socket.address.is_ipv6(), datagram.to);
-                if let Err(error) = (socket.send)(&datagram.bytes, to) {
-                    tracing::debug!(to = %datagram.to, %error, "sending a datagram failed");
+                for to in with_scopes(seen_from(socket.address.is_ipv6(), datagram.to)) {
+                    if let Err(error) = (socket.send)(&datagram.bytes, to) {
+                        tracing::debug!(to = %datagram.to, %error, "sending a datagram failed");
+                    }
                 }
                 if cluster.sent(&datagram)
                     && let Some(runtime) = node.upgrade()
@@ -381,15 +417,17 @@ async fn find_seeds<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Option<Cl
     let mut has_warned = false;
     let mut lan = node.upgrade().and_then(|runtime| runtime.look_around());
     let (mut resolved, mut resolve_at) = (Vec::new(), Instant::default());
+    let mut seeds = Vec::new();
     while let Some(runtime) = node.upgrade().filter(|_| !cluster.as_ref().is_some_and(Cluster::has_left)) {
         let mut timer = runtime.runtime().timer();
-        let (seeds, neighbours) = (runtime.settings.joining.seeds.clone(), runtime.neighbours());
+        let (named, neighbours) = (Arc::clone(&runtime.seeds), runtime.neighbours());
         // A node that is dropped while this waits is closed at once.
         drop(runtime);
-        if timer.now() >= resolve_at {
+        if timer.now() >= resolve_at || *lock(&named) != seeds {
+            seeds.clone_from(&lock(&named));
             let mut pause = RESOLVE_INTERVAL;
             resolved.clear();
-            for seed in seeds {
+            for seed in &seeds {
                 let Some(resolving) = node.upgrade().map(|runtime| runtime.resolve(seed.clone())) else {
                     return;
                 };
@@ -409,17 +447,21 @@ async fn find_seeds<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Option<Cl
         let mut addresses = resolved.clone();
         match &lan {
             Some(lan) => {
-                addresses.extend(lan.addresses());
-                runtime.set_neighbours(lan.addresses().collect());
+                // A member would be greeted again and again at those of its addresses that it does not use.
+                let ids = |members: &mut Members, _| members.members().map(|member| member.node).collect();
+                let members: BTreeSet<_> =
+                    cluster.as_ref().map(|cluster| cluster.with(ids)).unwrap_or_default();
+                addresses.extend(lan.addresses(&members));
+                runtime.set_neighbours(lan.addresses(&BTreeSet::new()));
             }
             None => addresses.extend(neighbours),
         }
-        let mut alone = None;
+        let mut is_alone = false;
         if let Some(cluster) = &cluster {
             cluster.with(|members, now| members.set_seeds(now, &addresses));
             let has_others = cluster.with(|members, _| members.members().next().is_some());
-            alone = (addresses.is_empty() && !has_others).then_some(cluster);
-            runtime.tell_this_machine(&addresses, alone.is_some());
+            is_alone = addresses.is_empty() && !has_others;
+            runtime.tell_this_machine(&addresses, is_alone);
         }
         drop(runtime);
         let mut changed = pin!(async {
@@ -429,8 +471,10 @@ async fn find_seeds<Rt: Runtime>(node: Weak<NodeRuntime<Rt>>, cluster: Option<Cl
             }
         });
         poll_fn(|cx| {
-            let first_member = |members: &mut Members| members.members().next().map(drop);
-            if alone.is_some_and(|cluster| cluster.poll(cx, first_member).is_ready()) {
+            let news = |members: &mut Members| {
+                (is_alone && members.members().next().is_some() || *lock(&named) != seeds).then_some(())
+            };
+            if cluster.as_ref().is_some_and(|cluster| cluster.poll(cx, news).is_ready()) {
                 return Poll::Ready(());
             }
             match changed.as_mut().poll(cx) {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use netchan_proto::Side;
 
 use crate::driver::connect::first_connected;
+use crate::driver::lan::with_scopes;
 use crate::driver::tls::{Dialled, Security};
 use crate::driver::{Accepted, BoxFuture, Connected, Keepalive, NodeRuntime, Runtime, TaskHandle};
 use crate::machine::DisconnectReason;
@@ -118,6 +119,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             let connecting = Rt::connect(address, keepalive);
             Box::pin(async move { Ok((connecting.await?, address)) })
         };
+        let addresses = addresses.into_iter().flat_map(with_scopes).collect();
         let (mut stream, address) = first_connected(addresses, connect, self.runtime().timer()).await?;
         if !self.tls().is_wanted(address.ip()) {
             return Ok(Connected { address: Some(address), ..Connected::new(stream, Side::Dialler) });

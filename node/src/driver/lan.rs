@@ -1,10 +1,11 @@
 //! Finds the nodes of the local network through multicast DNS (DNS-SD, `_netchan._tcp`), and lets them find this one.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
 
 use mdns_sd::{
-    DaemonStatus, EnabledIntf, IfKind, Membership, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo,
+    DaemonStatus, EnabledIntf, IfKind, Membership, Receiver, ScopedIp, ServiceDaemon, ServiceEvent,
+    ServiceInfo,
 };
 use netchan_proto::NodeId;
 use netchan_proto::limits::MAX_SEEDS;
@@ -83,9 +84,12 @@ impl Lan {
         }
     }
 
-    /// The addresses of all nodes found, apart from those that need the name of an interface.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.found.values().flatten().copied()
+    /// The addresses of all nodes found, except these nodes.
+    pub(super) fn addresses(&self, except: &BTreeSet<NodeId>) -> Vec<SocketAddr> {
+        let node = |name: &str| name.split_once('.')?.0.parse().ok();
+        let wanted =
+            self.found.iter().filter(|(name, _)| node(name).is_none_or(|node| !except.contains(&node)));
+        wanted.flat_map(|(_, addresses)| addresses).copied().collect()
     }
 
     /// Returns whether the addresses have changed.
@@ -93,13 +97,8 @@ impl Lan {
         match event {
             ServiceEvent::ServiceResolved(node) => {
                 let port = node.get_port();
-                let addresses = node.get_addresses().iter().map(mdns_sd::ScopedIp::to_ip_addr);
-                let is_usable = |ip: &IpAddr| match ip {
-                    IpAddr::V4(_) => true,
-                    IpAddr::V6(ip) => !ip.is_unicast_link_local(),
-                };
-                let mut addresses: Vec<_> =
-                    addresses.filter(is_usable).map(|ip| SocketAddr::new(ip, port)).collect();
+                let usable = node.get_addresses().iter().filter(|ip| is_usable(ip));
+                let mut addresses: Vec<_> = usable.map(|ip| SocketAddr::new(ip.to_ip_addr(), port)).collect();
                 addresses.sort();
                 if self.found.len() >= MAX_SEEDS && !self.found.contains_key(node.get_fullname()) {
                     return false;
@@ -110,6 +109,37 @@ impl Lan {
             _ => false,
         }
     }
+}
+
+/// Returns false for a link-local address, unless this machine has no other kind on that link: members pass addresses on to other links.
+fn is_usable(ip: &ScopedIp) -> bool {
+    let ScopedIp::V6(scoped) = ip else { return true };
+    let mut own = interfaces().filter(|(index, _)| *index == scoped.scope_id().index);
+    !is_link_local(ip.to_ip_addr()) || own.all(|(_, ip)| is_link_local(ip))
+}
+
+/// The address as the system needs it. Members tell a link-local address without an interface, so it is tried on each.
+pub(super) fn with_scopes(address: SocketAddr) -> Vec<SocketAddr> {
+    let unscoped = match address {
+        SocketAddr::V6(v6) if v6.scope_id() == 0 && is_link_local(address.ip()) => *v6.ip(),
+        _ => return vec![address],
+    };
+    let links: BTreeSet<u32> =
+        interfaces().filter(|(_, ip)| is_link_local(*ip)).map(|(index, _)| index).collect();
+    if links.is_empty() {
+        return vec![address];
+    }
+    links.into_iter().map(|link| SocketAddrV6::new(unscoped, address.port(), 0, link).into()).collect()
+}
+
+/// The addresses of this machine, each with the index of its interface.
+fn interfaces() -> impl Iterator<Item = (u32, IpAddr)> {
+    let all = if_addrs::get_if_addrs().unwrap_or_default();
+    all.into_iter().filter_map(|interface| Some((interface.index?, interface.ip())))
+}
+
+fn is_link_local(ip: IpAddr) -> bool {
+    matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
 /// Whether multicast DNS is sent and received on this interface.

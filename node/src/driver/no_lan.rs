@@ -1,5 +1,6 @@
 //! In place of `lan`, for a build without that feature: no node is ever found.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use netchan_proto::NodeId;
@@ -18,9 +19,11 @@ impl Lan {
         match *self {}
     }
 
-    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+    pub(super) fn addresses(&self, _: &BTreeSet<NodeId>) -> Vec<SocketAddr> {
         match *self {}
-        #[allow(unreachable_code)]
-        std::iter::empty()
     }
+}
+
+pub(super) fn with_scopes(address: SocketAddr) -> Vec<SocketAddr> {
+    vec![address]
 }

@@ -23,10 +23,12 @@ use crate::client::jobs::Closing;
 use crate::client::publisher::{PublisherCore, SendQueue};
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
+use crate::core::held::Holder;
+use crate::core::location::Location;
 use crate::core::node::NodeCore;
 use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
-use crate::core::{held, held::Holder, location, location::Location};
+use crate::core::{held, location};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
 use crate::driver::member_list::Named;
@@ -103,6 +105,8 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// For datagrams, on the same port.
     datagrams: OnceLock<Arc<Datagrams>>,
     pub(super) late_datagrams: Mutex<LateDatagrams>,
+    /// The seeds of the settings, and those that were added since.
+    pub(super) seeds: Arc<Mutex<Vec<Remote>>>,
     /// Nodes of the local network.
     neighbours: Mutex<Vec<SocketAddr>>,
     pub(super) look_ups: Arc<LookUps<Rt::TaskHandle>>,
@@ -129,8 +133,8 @@ struct Stop {
 impl<Rt: Runtime> NodeRuntime<Rt> {
     pub(crate) async fn start(settings: Settings) -> Result<Arc<NodeRuntime<Rt>>, Error> {
         Rt::check()?;
-        if settings.listen.is_some() && settings.data_dir.is_none() {
-            let what = "a node without a data directory cannot listen";
+        if settings.listen.is_some() && settings.data_dir.is_none() && !settings.joining.is_member {
+            let what = "a node without a data directory cannot listen, unless it joins a cluster";
             return Err(Error::new(ErrorKind::Config, what));
         }
         let tokens = Arc::new(CurrentTokens::new(settings.tokens.clone()));
@@ -148,6 +152,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Standby::of(settings.data_dir.as_deref()),
             )?),
             tokens,
+            seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
             settings,
             holding: OnceLock::new(),
             finding: Mutex::default(),
@@ -171,6 +176,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             && !runtime.settings.guest
         {
             runtime.open_directory(dir).await?;
+        }
+        if runtime.settings.data_dir.is_none() && runtime.settings.listen.is_some() {
+            let runtime = Arc::clone(&runtime);
+            Rt::spawn_blocking(move || runtime.listen_without_directory()).await??;
         }
         let joins_later = runtime.settings.joining.as_holder && runtime.node().store().is_none();
         if runtime.node().cluster().is_none() && !joins_later {
@@ -325,7 +334,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Err(_) => return,
         };
         match node.budget().admit(address.map(|at| at.ip().to_canonical()), trusted) {
-            Ok(permit) if node.store().is_none() => self.pass_on(stream, address, permit),
+            Ok(permit) if node.store().is_none() && self.settings.data_dir.is_some() => {
+                self.pass_on(stream, address, permit)
+            }
             Ok(permit) => {
                 let served = self.driven(served().with_permit(permit), stream);
                 self.spawn_served(address, async move { drop(served.await) });

@@ -9,6 +9,8 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 
 use super::Members;
+use super::config::InvalidConfig;
+use super::identity::{canonical, is_destination};
 use crate::limits::MAX_MEMBER_ADDRESSES;
 use crate::types::{Instant, NodeId};
 
@@ -42,6 +44,25 @@ impl Observed {
 }
 
 impl Members {
+    /// Tells the others to connect to the first three of these addresses, and not to where this node's datagrams come from. They
+    /// replace all others. An empty list changes nothing.
+    ///
+    /// # Errors
+    /// [`InvalidConfig::Address`] if nothing can be sent to one of them.
+    pub fn advertise(&mut self, now: Instant, addresses: &[SocketAddr]) -> Result<(), InvalidConfig> {
+        let addresses: Vec<_> =
+            addresses.iter().copied().map(canonical).take(MAX_MEMBER_ADDRESSES - 1).collect();
+        if let Some(&address) = addresses.iter().find(|address| !is_destination(**address)) {
+            return Err(InvalidConfig::Address { address });
+        }
+        if !addresses.is_empty() {
+            let now = self.local(now);
+            self.renew(now, 0, |me| (me.addresses, me.is_advertised) = (addresses, true));
+            self.settle(now);
+        }
+        Ok(())
+    }
+
     /// A member sees this node at this address.
     pub(super) fn observed_at(&mut self, now: Instant, seen: SocketAddr) {
         let observed = &mut self.observed.addresses;
@@ -49,7 +70,7 @@ impl Members {
             *at = now;
             return;
         }
-        if self.me.addresses.contains(&seen) {
+        if self.me.is_advertised || self.me.addresses.contains(&seen) {
             return;
         }
         // A node with the last epoch cannot tell what it has observed.
@@ -93,7 +114,7 @@ impl Members {
     /// The members that can tell this node an address, and theirs. Those on this machine only see a loopback address.
     fn observers(&self) -> impl Iterator<Item = (NodeId, SocketAddr)> {
         let has_address = !self.me.addresses.is_empty();
-        let members = self.peers.iter().filter(|peer| peer.is_alive());
+        let members = self.peers.iter().filter(|peer| peer.is_alive() && !self.me.is_advertised);
         let seen = members.filter_map(|peer| Some((peer.member.node, peer.path?)));
         seen.filter(move |(_, path)| !(has_address && path.ip().is_loopback()))
     }

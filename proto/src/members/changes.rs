@@ -115,6 +115,9 @@ impl Members {
         let (member, node) = (&update.member, update.member.node);
         if node == self.me.node {
             if member.session != self.session {
+                if update.state != State::Down {
+                    self.heard_of_session(now, member.session, member.epoch, Some(member));
+                }
                 self.outdo(now, member.epoch);
                 return false;
             }

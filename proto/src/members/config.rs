@@ -151,6 +151,7 @@ impl Config {
             session,
             name: self.name.clone(),
             addresses: self.addresses.iter().copied().map(canonical).collect(),
+            is_advertised: false,
         })
     }
 }

@@ -77,6 +77,8 @@ pub enum Event {
         /// The node.
         node: NodeId,
     },
+    /// The [clones](super::Members::clones) of this node have changed.
+    Clones,
 }
 
 /// The number of a message to one member.

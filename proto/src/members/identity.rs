@@ -21,6 +21,8 @@ pub struct Member {
     /// Where the node can be reached, in the order in which to try. Those that the node was configured with
     /// come first, then those that other members see it at.
     pub addresses: Vec<SocketAddr>,
+    /// It accepts connections only at `addresses`, wherever its datagrams come from. They are then 1 to 3.
+    pub(super) is_advertised: bool,
 }
 
 impl Member {

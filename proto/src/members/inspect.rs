@@ -38,7 +38,7 @@ pub fn inspect(key: &Key, datagram: &[u8]) -> Option<String> {
             }
             _ => list(updates),
         },
-        Body::Welcome { seen, epoch, session } => {
+        Body::Welcome { seen, epoch, session, .. } => {
             format!(", seen: \"{seen}\", known_epoch: {epoch}, known_session: {session}")
         }
         Body::Check { incarnation } => format!(", suspected: {incarnation}"),

@@ -53,7 +53,8 @@
 //! | `peers` | the table of the other nodes |
 //! | `swim` | the crate foca, which probes members and spreads news |
 //! | `checks` | members whose death was rumoured |
-//! | `seeds` | addresses at which the cluster is looked for |
+//! | `seeds`, `recall` | addresses at which the cluster is looked for; members of the earlier run |
+//! | `clones` | other running nodes with this node's id |
 //! | `mail`, `directory` | unconfirmed messages; which nodes have which channels |
 //! | `receive`, `send`, `upkeep` | datagrams in and out, and what happens from time to time |
 //! | `address`, `reach` | this node's addresses; those at which members answer |
@@ -65,6 +66,7 @@ mod address;
 mod changes;
 mod checks;
 mod clock;
+mod clones;
 mod config;
 mod directory;
 mod event;
@@ -78,6 +80,7 @@ mod messages;
 mod packet;
 mod peers;
 mod reach;
+mod recall;
 mod receive;
 mod routes;
 mod seeds;
@@ -92,24 +95,24 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rand::SeedableRng;
-use rand::rngs::Xoshiro256PlusPlus;
-use sha2::{Digest, Sha256};
-
-pub use config::{Config, InvalidConfig, Timing};
-pub use event::{Event, Message, MessageId, SendError, Stats, TooManyLookUps, Transmit, Undelivered};
-pub use identity::{Member, Standing};
-pub use inspect::inspect;
-pub use key::{Key, Opened};
-pub use routes::Routes;
-
 use address::Observed;
 use checks::Checks;
 use clock::Clock;
+use clones::OtherSession;
+pub use config::{Config, InvalidConfig, Timing};
 use directory::Directory;
+pub use event::{Event, Message, MessageId, SendError, Stats, TooManyLookUps, Transmit, Undelivered};
 use identity::{Identity, canonical, is_destination};
+pub use identity::{Member, Standing};
+pub use inspect::inspect;
+pub use key::{Key, Opened};
 use peers::Peers;
+use rand::SeedableRng;
+use rand::rngs::Xoshiro256PlusPlus;
+use recall::Recalled;
+pub use routes::Routes;
 use seeds::Seeds;
+use sha2::{Digest, Sha256};
 use swim::Swim;
 use sync::Sync;
 
@@ -139,6 +142,8 @@ pub struct Members {
     observed: Observed,
     peers: Peers,
     seeds: Seeds,
+    recalled: Recalled,
+    other_sessions: Vec<OtherSession>,
     checks: Checks,
     sync: Sync,
     directory: Directory,
@@ -195,6 +200,8 @@ impl Members {
             observed: Observed::new(now),
             peers: Peers::default(),
             seeds: Seeds::default(),
+            recalled: Recalled::default(),
+            other_sessions: Vec::new(),
             checks: Checks::default(),
             sync: Sync::new(now),
             directory: Directory::default(),
@@ -255,16 +262,15 @@ impl Members {
     }
 
     /// Where a node can be reached, in the order in which to try: the addresses that it was last seen at, and those that it
-    /// tells. Loopback addresses are left out unless it is known to be on this machine.
+    /// tells; or only those that it [advertises](Members::advertise). Loopback addresses are left out unless it is known to be on this machine.
     #[must_use]
     pub fn addresses(&self, node: NodeId) -> Vec<SocketAddr> {
         let Some(peer) = self.peers.get(node) else { return Vec::new() };
         let is_remote = |address: &SocketAddr| !address.ip().is_loopback();
-        let told = &peer.member.addresses;
         // One that was never seen may tell the loopback address of another machine, where this one has another node.
         let is_elsewhere = peer.seen().next().is_none() || peer.seen().any(|seen| is_remote(&seen));
-        let all = peer.seen().chain(told.iter().copied().filter(|told| !peer.is_seen_at(*told)));
-        all.filter(|address| !is_elsewhere || is_remote(address)).collect()
+        let all = peer.listens_at();
+        all.into_iter().filter(|address| !is_elsewhere || is_remote(address)).collect()
     }
 
     /// The next datagram to send.

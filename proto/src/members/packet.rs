@@ -100,6 +100,8 @@ pub(super) enum Body {
         seen: SocketAddr,
         epoch: u64,
         session: SessionId,
+        /// The description of that run, if it is another one.
+        other: Option<Member>,
     },
     Check {
         incarnation: u16,
@@ -231,6 +233,7 @@ impl Body {
                 seen: take_address(input)?,
                 epoch: input.try_get_u64_le()?,
                 session: SessionId(take_array(input)?),
+                other: take_member(input).ok(),
             },
             kind::CHECK => Body::Check { incarnation: input.try_get_u16_le()? },
             kind::HERE => Body::Here,
@@ -346,15 +349,17 @@ fn take_updates(input: &mut &[u8]) -> Result<Vec<Update>, Malformed> {
     (0..input.try_get_u16_le()?).map(|_| Update::take(input)).collect()
 }
 
-fn put_member(member: &Member, out: &mut Vec<u8>) {
+pub(super) fn put_member(member: &Member, out: &mut Vec<u8>) {
     out.put_slice(&member.node.0);
     out.put_u64_le(member.epoch);
     out.put_slice(&member.session.0);
     // Both lengths were checked when the member was made.
     out.put_u8(u8::try_from(member.name.len()).unwrap_or(0));
     out.put_slice(member.name.as_bytes());
-    out.put_u8(u8::try_from(member.addresses.len()).unwrap_or(0));
-    member.addresses.iter().for_each(|address| put_address(*address, out));
+    // A repeated address is the one mark that members of earlier releases pass on.
+    let addresses = member.addresses.iter().chain(member.addresses.last().filter(|_| member.is_advertised));
+    out.put_u8(u8::try_from(addresses.clone().count()).unwrap_or(0));
+    addresses.for_each(|address| put_address(*address, out));
 }
 
 fn take_member(input: &mut impl Buf) -> Result<Member, Malformed> {
@@ -370,8 +375,10 @@ fn take_member(input: &mut impl Buf) -> Result<Member, Malformed> {
     if node == NodeId::NONE || session == SessionId::NONE || !is_name(&name) || count > MAX_MEMBER_ADDRESSES {
         return Err(Malformed);
     }
-    let addresses = (0..count).map(|_| take_address(input)).collect::<Result<_, _>>()?;
-    Ok(Member { node, epoch, session, name, addresses })
+    let mut addresses = (0..count).map(|_| take_address(input)).collect::<Result<Vec<_>, _>>()?;
+    let is_advertised = matches!(addresses[..], [.., before, last] if before == last);
+    addresses.truncate(count - usize::from(is_advertised));
+    Ok(Member { node, epoch, session, name, addresses, is_advertised })
 }
 
 pub(super) fn put_address(address: SocketAddr, out: &mut Vec<u8>) {

@@ -85,12 +85,27 @@ impl Peer {
     /// Where to send datagrams: where its last ones came from, and unless it answers there also to all addresses that it
     /// tells.
     pub(super) fn destinations(&self) -> Vec<SocketAddr> {
-        let seen = self.seen();
-        if self.path.is_some() && self.is_alive() {
-            return seen.collect();
+        // The way back through an address translation may close at any time, while an advertised address stays.
+        if self.path.is_some() && self.is_alive() && !self.member.is_advertised {
+            return self.seen().collect();
         }
+        self.all_addresses()
+    }
+
+    /// The addresses that it was seen at, and then the others that it tells.
+    pub(super) fn all_addresses(&self) -> Vec<SocketAddr> {
         let told = self.member.addresses.iter().copied();
-        seen.chain(told.filter(|address| !self.is_seen_at(*address))).collect()
+        self.seen().chain(told.filter(|address| !self.is_seen_at(*address))).collect()
+    }
+
+    /// The addresses at which it may accept connections.
+    pub(super) fn listens_at(&self) -> Vec<SocketAddr> {
+        if self.member.is_advertised { self.member.addresses.clone() } else { self.all_addresses() }
+    }
+
+    /// Returns true if it advertises this address, and its answers come from another one.
+    pub(super) fn answers_elsewhere(&self, address: SocketAddr) -> bool {
+        self.member.is_advertised && self.is_alive() && self.path.is_some() && !self.is_seen_at(address)
     }
 
     /// Its newest datagram came from this address.
@@ -284,7 +299,14 @@ mod tests {
         let mut node = NodeId([1; 16]);
         node.0[..8].copy_from_slice(&(number as u64 + 1).to_be_bytes());
         let session = SessionId([1; 16]);
-        Arc::new(Member { node, epoch: 1, session, name: String::new(), addresses: vec![] })
+        Arc::new(Member {
+            node,
+            epoch: 1,
+            session,
+            name: String::new(),
+            addresses: vec![],
+            is_advertised: false,
+        })
     }
 
     #[test]

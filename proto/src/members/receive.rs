@@ -48,8 +48,16 @@ impl Members {
     fn admit(&mut self, now: Instant, from: SocketAddr, counter: u64, packet: &Packet) -> bool {
         let (sender, incarnation) = (&packet.head.from, packet.head.incarnation);
         if sender.node == self.me.node {
-            self.stats.same_id += u64::from(![self.session, self.session_before].contains(&sender.session));
+            self.handle_own_id(now, from, counter, packet);
             return false;
+        }
+        if let Body::Welcome { epoch, session, other, .. } = &packet.body
+            && packet.to == self.session
+        {
+            if self.is_stranger(sender.node, from) {
+                return false;
+            }
+            self.heard_of_session(now, *session, *epoch, other.as_ref());
         }
         let is_old = self.peers.is_old(sender);
         if is_old || packet.to != self.session {
@@ -105,6 +113,7 @@ impl Members {
         }
         if arrival == Some(Arrival::Newest) {
             peer.seen_at(from);
+            self.forget_sessions_at(from);
         }
         true
     }
@@ -132,7 +141,7 @@ impl Members {
                     self.compare(now, node, packet.digest);
                 }
             }
-            Body::Welcome { seen, epoch, session } => {
+            Body::Welcome { seen, epoch, session, .. } => {
                 self.welcomed(now, &from, seen, epoch, session);
             }
             _ if !self.is_member(node) => self.try_again(now, node),

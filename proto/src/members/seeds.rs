@@ -32,6 +32,10 @@ impl Seeds {
         }
     }
 
+    pub(super) fn contains(&self, address: SocketAddr) -> bool {
+        self.0.iter().any(|seed| seed.address == address)
+    }
+
     pub(super) fn next(&self) -> Option<Instant> {
         self.0.iter().map(|seed| seed.next).min()
     }

@@ -6,10 +6,10 @@ use bytes::{BufMut, Bytes};
 
 use super::Members;
 use super::event::Transmit;
-use super::identity::Identity;
-use super::packet::{Head, Packet, kind, put_address, written_head};
+use super::identity::{Identity, Member};
+use super::packet::{Head, Packet, kind, put_address, put_member, written_head};
 use super::reach::Way;
-use crate::limits::{MAX_MEMBER_DATAGRAM, MAX_MEMBER_OUTPUT, MAX_WELCOMES};
+use crate::limits::{MAX_MEMBER_ADDRESSES, MAX_MEMBER_DATAGRAM, MAX_MEMBER_OUTPUT, MAX_WELCOMES};
 use crate::types::{Instant, NodeId, SessionId};
 
 impl Members {
@@ -56,7 +56,12 @@ impl Members {
 
     /// Asks an unknown node for its identity.
     pub(super) fn greet(&mut self, address: SocketAddr) {
-        let content = self.content(SessionId::NONE, 0, kind::HELLO, |_| {});
+        self.greet_session(SessionId::NONE, address);
+    }
+
+    /// Sends HELLO to one run of a node.
+    pub(super) fn greet_session(&mut self, session: SessionId, address: SocketAddr) {
+        let content = self.content(session, 0, kind::HELLO, |_| {});
         self.transmit(NodeId::NONE, &[address], content, kind::HELLO, Way::Any);
     }
 
@@ -73,10 +78,21 @@ impl Members {
         }
         let sender = &packet.head.from;
         let (epoch, session) = self.peers.newest_run(sender.node).unwrap_or((0, SessionId::NONE));
+        let other =
+            self.peers.get(sender.node).filter(|peer| peer.is_alive() && session != sender.session).map(
+                |peer| {
+                    let addresses = peer.listens_at();
+                    Member {
+                        addresses: addresses.into_iter().take(MAX_MEMBER_ADDRESSES).collect(),
+                        ..Member::clone(&peer.member)
+                    }
+                },
+            );
         let content = self.content(sender.session, sender.epoch, kind::WELCOME, |out| {
             put_address(from, out);
             out.put_u64_le(epoch);
             out.put_slice(&session.0);
+            other.iter().for_each(|other| put_member(other, out));
         });
         self.transmit(sender.node, &[from], content, kind::WELCOME, Way::Any);
     }
@@ -115,7 +131,9 @@ impl Members {
             }
             self.stats.sent += 1;
             self.stats.sent_bytes += bytes.len() as u64;
-            let (bytes, is_question, is_test) = (bytes.clone(), kind::is_question(kind), way == Way::Udp);
+            let is_question = kind::is_question(kind)
+                && !self.peers.get(node).is_some_and(|peer| peer.answers_elsewhere(to));
+            let (bytes, is_test) = (bytes.clone(), way == Way::Udp);
             self.output.push_back(Transmit { to, node, bytes, is_question, is_test });
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::BufMut;
 use foca::State;
 
 use super::Members;
@@ -10,7 +11,6 @@ use super::identity::{Identity, Standing};
 use super::packet::kind;
 use crate::limits::MEMBER_MEMORY;
 use crate::types::Instant;
-use bytes::BufMut;
 
 /// How often it is checked what has become too old.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ impl Members {
             return Some(soon);
         }
         let retry = (self.peers.gone() > 0 || self.lacks_address()).then_some(self.retry_at);
-        let times = [self.seeds.next(), retry, self.directory.refresh_at()];
+        let times = [self.seeds.next(), self.recalled.seeds.next(), retry, self.directory.refresh_at()];
         times.into_iter().flatten().chain([self.expire_at]).min()
     }
 
@@ -79,9 +79,11 @@ impl Members {
         self.continue_sync(now);
         self.resend_messages(now);
         self.look_for_cluster(now);
+        self.look_for_recalled(now);
         if self.retry_at <= now {
             self.retry_at = now.plus(self.timing.retry_interval);
             self.retry(now);
+            self.check_clones(now);
             self.ask_for_address(now);
         }
         if self.directory.refresh_at().is_some_and(|at| at <= now) {

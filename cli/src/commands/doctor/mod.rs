@@ -22,9 +22,10 @@ use serde_json::json;
 use crate::args;
 use crate::exit::Exit;
 use crate::settings::{Settled, tokens};
+use crate::terminal::status;
+use crate::terminal::status::Plain;
 use crate::terminal::stdout::print;
 use crate::terminal::units::counted;
-use crate::terminal::{status, status::Plain};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
@@ -95,6 +96,7 @@ pub(crate) async fn run(args: args::Doctor, settled: &Settled) -> Result<Exit> {
         Ok(dir) => {
             let holder = disk::check(&dir, &mut all);
             all.extend(times::check(&dir));
+            all.extend(nodes::check_id(&dir, &holder));
             nodes::check_local(&args.home, &dir, holder, &mut all).await
         }
         Err(error) => {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use netchan::{ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
 use netchan_formats::time;
+use netchan_store::ClusterFile;
 use tokio::time::timeout;
 
 use super::Finding;
@@ -59,6 +60,27 @@ pub(crate) async fn check_local(
             None
         }
     }
+}
+
+/// Reports the nodes with the same id that this machine's node has noticed, and a change of the id that was interrupted.
+pub(crate) fn check_id(dir: &Path, holder: &Holder) -> Option<Finding> {
+    if std::fs::read(dir.join("node")).is_ok_and(|node| node == b"NCRENEW1") {
+        return Some(Finding::problem(
+            "id",
+            "the data directory has not got all its new ids",
+            "run `netchan repair --new-id` to its end",
+        ));
+    }
+    let clones = Some(ClusterFile::Clones.read(dir))
+        .filter(|text| !text.is_empty())?
+        .lines()
+        .collect::<Vec<_>>()
+        .join(", ");
+    let help = "the data directory was copied; stop the copy, and run `netchan repair --new-id` there";
+    Some(match holder {
+        Holder::Some(_) => Finding::problem("id", format!("this node has the same id as {clones}"), help),
+        _ => Finding::warning("id", format!("when this node last ran, it had the same id as {clones}"), help),
+    })
 }
 
 /// Whether datagrams pass between this machine's node and the other members.

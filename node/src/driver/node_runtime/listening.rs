@@ -134,17 +134,30 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
             Ok(socket) => socket,
         };
-        let mut listeners = Vec::from_iter(socket.map(|listener| (listener, true)));
-        if let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) {
-            match self.listen(address) {
-                Ok(listener) => listeners.push((listener, false)),
-                Err(error) if self.settings.must_listen || error.kind() == ErrorKind::Config => {
-                    return Err(error);
-                }
-                Err(error) => tracing::info!(%error, "nobody can call this node"),
+        Ok(socket.map(|listener| (listener, true)).into_iter().chain(self.port_listener()?).collect())
+    }
+
+    /// Listens on the configured address as a member without channels, and joins. Blocks.
+    pub(super) fn listen_without_directory(self: &Arc<Self>) -> Result<(), Error> {
+        let listener = self.port_listener()?;
+        self.join_cluster(&self.node())?;
+        listener.into_iter().for_each(|listener| self.accept(listener));
+        Ok(())
+    }
+
+    /// Listens on the configured address, unless this node does so already, or need not and cannot. Blocks.
+    fn port_listener(&self) -> Result<Option<TrustedListener<Rt>>, Error> {
+        let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) else {
+            return Ok(None);
+        };
+        match self.listen(address) {
+            Ok(listener) => Ok(Some((listener, false))),
+            Err(error) if self.settings.must_listen || error.kind() == ErrorKind::Config => Err(error),
+            Err(error) => {
+                tracing::info!(%error, "nobody can call this node");
+                Ok(None)
             }
         }
-        Ok(listeners)
     }
 
     /// Listens on `HOST:PORT`, if the settings allow it. Blocks.

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod finding;
+mod fleets;
 mod hostile;
 mod joining;
 mod leaving;
