@@ -144,7 +144,8 @@ impl Reconnect {
         let connection = self.connection()?;
         let frame = connection.poll_event(now).transpose()?;
         if let Ok(Frame::Ready(peer)) = &frame {
-            if expected.is_some_and(|expected| expected != peer.node) {
+            // Earlier releases do not tell their id if they require a token.
+            if peer.node != NodeId::NONE && expected.is_some_and(|expected| expected != peer.node) {
                 let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
                 self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
                 return Some(Err(closed));

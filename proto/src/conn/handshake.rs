@@ -103,6 +103,7 @@ impl Connection {
             }
             (Phase::Serves { peer }, Message::Serves(serves)) => {
                 self.streams.set_max_watched(self.config.side, serves.channels);
+                let peer = Peer { node: serves.node, ..peer };
                 self.peer_serves = serves;
                 Ok(Some(self.ready(peer)))
             }

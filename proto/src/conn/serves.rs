@@ -10,7 +10,7 @@ impl Connection {
     /// [stops when ready](Self::stop_when_ready); otherwise the handshake does.
     pub fn announce(&mut self, serves: Serves) {
         self.streams.set_max_watched(self.config.side.other(), serves.channels);
-        self.send(StreamId::CONNECTION, &Message::Serves(serves));
+        self.send(StreamId::CONNECTION, &Message::Serves(Serves { node: self.config.node, ..serves }));
     }
 
     /// What the peer has announced. A stream or request of a type that is missing from its list is not sent, and ends with

@@ -4,8 +4,9 @@ use nom::number::complete::le_u32;
 
 use super::frame::FrameType;
 use super::params::params;
-use super::parse::{Parsed, Put, bytes8};
+use super::parse::{Parsed, Put, array, bytes8};
 use crate::limits::MAX_MATCHES;
+use crate::types::NodeId;
 
 /// SERVES: what a node can be asked for. The default announces nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub struct Serves {
     pub types: Vec<FrameType>,
     /// The number of watched channels that can be received on a connection besides its other streams.
     pub channels: u32,
+    /// The node's id, which WELCOME omits if a token is required. The connection sets it.
+    pub node: NodeId,
 }
 
 impl Serves {
@@ -22,19 +25,24 @@ impl Serves {
     #[must_use]
     pub fn of_this_build() -> Serves {
         let types = FrameType::ALL.iter().copied().filter(|kind| kind.access().is_some()).collect();
-        Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX) }
+        Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX), node: NodeId::NONE }
     }
 
     pub(super) fn parse(input: &[u8]) -> Parsed<'_, Serves> {
         let (input, types) = bytes8(input)?;
         let (input, channels) = le_u32(input)?;
+        let (input, node) = array(input)?;
         let (input, ()) = params(input)?;
-        Ok((input, Serves { types: types.iter().copied().map(FrameType).collect(), channels }))
+        Ok((
+            input,
+            Serves { types: types.iter().copied().map(FrameType).collect(), channels, node: NodeId(node) },
+        ))
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         let types: Vec<u8> = self.types.iter().take(u8::MAX.into()).map(|kind| kind.0).collect();
         out.bytes8(&types);
         out.u32(self.channels);
+        out.all(&self.node.0);
     }
 }

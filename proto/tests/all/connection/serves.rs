@@ -19,7 +19,7 @@ fn announced(change: impl FnOnce(&mut Serves)) -> Pair {
     let (mut pair, mut serves) = (unannounced(), Serves::of_this_build());
     change(&mut serves);
     pair.listener.announce(serves);
-    assert!(matches!(pair.run().dialler[..], [Event::Ready(_)]));
+    assert!(matches!(pair.run().dialler[..], [Event::Ready(peer)] if peer.node == NodeId([2; 16])));
     pair
 }
 
@@ -52,7 +52,7 @@ fn either_side_announces_the_table_of_frames() {
     pair.run();
     for connection in [&mut pair.dialler, &mut pair.listener] {
         feed(connection, &frame(0, &Message::Serves(Serves::default())), Instant(0)).unwrap();
-        assert_eq!(connection.peer_serves(), &Serves::of_this_build());
+        assert_eq!(connection.peer_serves().types, Serves::of_this_build().types);
     }
     let late = unannounced().dialler.handle_timeout(Instant(0).plus(HANDSHAKE_TIMEOUT));
     assert_eq!(late.unwrap_err().code(), Some(ErrorCode::TIMEOUT));
