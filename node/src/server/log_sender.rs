@@ -9,6 +9,8 @@
 //!
 //! DATA frames end where batches end as far as credit allows: a receiver need not copy a batch that comes in one frame.
 
+mod waiting;
+
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -20,6 +22,7 @@ use netchan_proto::wire::{End, ErrorFrame, Gap, GapReason, Progress, StreamId};
 use netchan_proto::{Compression, ErrorCode, Instant, Offset};
 use netchan_store::{Log, LogError, Part, TailRead, Watermark};
 
+pub(super) use self::waiting::Wait;
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded, filter_part, filter_tail_batch};
 use super::job_result::JobResult;
@@ -27,7 +30,6 @@ use super::read_memory::ReadPermit;
 use super::run::{BytePosition, Room, Run};
 use super::shared::{Shared, Step};
 use crate::core::stats::{SentBatches, StreamProgress};
-use crate::wake::Ready;
 
 /// Bytes that a stream sends before the next one has its turn.
 const TURN_BYTES: usize = MAX_DATA;
@@ -50,6 +52,10 @@ pub(super) struct LogSender {
     reads_ahead: bool,
     /// Everything was sent; the stream is woken when there is more.
     at_tail: bool,
+    /// Bytes of the log that it may still begin with while other streams wait.
+    allowance: usize,
+    /// The last turn ended before a batch that it was not allowed to begin.
+    is_held_back: bool,
     /// Which records to send, if not all.
     filter: Option<FilterState>,
     /// Where to continue after a gap that is not reported yet, and why.
@@ -73,7 +79,6 @@ enum TailFilter {
 /// The state of one turn.
 struct Turn<'a> {
     shared: &'a mut Shared,
-    ready: &'a Ready,
     /// Bytes that may still be sent in this turn.
     bytes_left: usize,
     filter_steps: u64,
@@ -130,6 +135,8 @@ impl LogSender {
             loading: None,
             reads_ahead: false,
             at_tail: false,
+            allowance: 0,
+            is_held_back: false,
             filter,
             pending_gap: None,
             last_progress: None,
@@ -142,12 +149,12 @@ impl LogSender {
     ///
     /// # Errors
     /// The frame that ends the stream.
-    pub(super) fn turn(&mut self, ready: &Ready, shared: &mut Shared) -> Result<Step, ErrorFrame> {
-        if self.at_tail && !ready.take() && !self.is_skip_due(shared.now) {
+    pub(super) fn turn(&mut self, is_woken: bool, shared: &mut Shared) -> Result<Step, ErrorFrame> {
+        if self.at_tail && !is_woken && !self.is_skip_due(shared.now) {
             return Ok(Step::Idle);
         }
-        self.at_tail = false;
-        let mut turn = Turn { shared, ready, bytes_left: TURN_BYTES, filter_steps: 0, has_moved: false };
+        (self.at_tail, self.is_held_back) = (false, false);
+        let mut turn = Turn { shared, bytes_left: TURN_BYTES, filter_steps: 0, has_moved: false };
         for _ in 0..TURN_STEPS {
             match self.step(&mut turn)? {
                 Flow::Continue => {}
@@ -177,7 +184,19 @@ impl LogSender {
             return Ok(Flow::Pause);
         }
         match self.log.read_tail(self.next.offset) {
-            TailRead::Batch(bytes, header) => self.send_tail_batch(&bytes, &header, room, turn),
+            TailRead::Batch(..) | TailRead::NotCached
+                if self.next.skip == 0 && !self.may_begin(turn.shared) =>
+            {
+                self.is_held_back = true;
+                Ok(Flow::Pause)
+            }
+            TailRead::Batch(bytes, header) => {
+                let flow = self.send_tail_batch(&bytes, &header, room, turn)?;
+                if !matches!(flow, Flow::Pause) || self.loading.is_some() {
+                    self.allowance = self.allowance.saturating_sub(bytes.len());
+                }
+                Ok(flow)
+            }
             TailRead::End => self.wait_for_records(turn.shared),
             TailRead::Sealed(_) | TailRead::Gap { .. } if self.has_unreported() => {
                 self.queue_skip(turn.shared.now);
@@ -258,8 +277,7 @@ impl LogSender {
                     return Ok(Flow::Continue);
                 }
                 self.at_tail = true;
-                turn.ready.set();
-                turn.shared.driver.wake();
+                self.waker.wake_by_ref();
                 return Ok(Flow::Yield);
             }
             TailFilter::Queued => return Ok(Flow::Pause),
@@ -386,6 +404,7 @@ impl LogSender {
             return Flow::Pause;
         };
         turn.has_moved = true;
+        self.allowance = 0;
         match self.read_cached(permit, turn.shared) {
             None => Flow::Continue,
             Some(permit) => {
@@ -537,6 +556,7 @@ impl LogSender {
     /// Has a job read what follows the run, if the data is not in memory and there is memory to spare.
     fn read_ahead(&mut self, next: BytePosition, shared: &mut Shared) {
         if self.reads_ahead
+            && self.may_begin(shared)
             && self.ahead.is_none()
             && self.loading.is_none()
             && matches!(self.log.read_tail(next.offset), TailRead::NotCached)
@@ -560,30 +580,6 @@ impl LogSender {
         }
         if let Some((permit, loaded)) = self.ahead.take() {
             self.start(permit, loaded, shared);
-        }
-    }
-
-    /// Releases the memory of what was read. What was sent of it is remembered, and not sent again.
-    fn release_run(&mut self, shared: &Shared) {
-        self.ahead = None;
-        self.loading = None;
-        let Some(run) = self.run.take() else { return };
-        let Some((filter, _)) = self.filter.as_mut().zip(run.filtered) else {
-            self.next.skip = run.sent;
-            return;
-        };
-        // Filtering again from another offset would write other bytes, so the rest of a batch that was begun is kept.
-        let mut sent_to = run.sent_to;
-        if run.batch_left > 0 {
-            let rest = Bytes::copy_from_slice(&run.bytes[..run.batch_left]);
-            let reservation = shared.budget.node().reserve(rest.len());
-            sent_to = run.batch.next.or(sent_to);
-            let done = SentBatches { records: run.batch.records, next: sent_to };
-            filter.send_first(rest, done, Some(reservation));
-        }
-        if let Some(sent_to) = sent_to {
-            filter.set_covered(sent_to, None);
-            self.next = BytePosition::start_of(sent_to);
         }
     }
 
@@ -618,11 +614,6 @@ impl LogSender {
         if let Some(filter) = &mut self.filter {
             filter.queue_skip(self.next.offset, now);
         }
-    }
-
-    /// When the receiver is to be told about records that were filtered out, if nothing else is sent.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.filter.as_ref().filter(|_| self.at_tail).and_then(|filter| filter.deadline(self.next.offset))
     }
 
     /// Whether all records in the log were sent, including those that are not visible yet.

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `served` | the connection: frames to streams, turns, shutdown |
 //! | `shared` | what its streams share |
+//! | `read_streams`, `stream_waker` | the order in which streams that read have their turns |
 //! | `read_stream`, `log_sender`, `filtering` | a stream that reads: its requests, its batches, its filter |
 //! | `publish_stream` | a stream that publishes |
 //! | `watch_stream` | a stream that reports which channels exist |
@@ -38,10 +39,12 @@ mod outcomes;
 mod publish_stream;
 mod read_memory;
 mod read_stream;
+mod read_streams;
 mod requests;
 mod run;
 mod served;
 mod shared;
+mod stream_waker;
 mod visible;
 mod watch_stream;
 mod work;

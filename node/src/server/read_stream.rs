@@ -13,19 +13,19 @@ use netchan_proto::subscription::awaited::Awaited;
 use netchan_proto::wire::{
     End, ErrorFrame, Gap, GapReason, Open, Opened, ReaderKind, Seek, Seeked, StreamId, Truncated,
 };
-use netchan_proto::{ChannelName, Compression, ErrorCode, Filter, Instant, Offset, Roles, Start, Timestamp};
+use netchan_proto::{ChannelName, Compression, ErrorCode, Filter, Offset, Roles, Start, Timestamp};
 use netchan_store::{Log, LogError, Store};
 
 use super::error_frame::error_frame;
 use super::filtering::{FilterState, LoadError, Loaded};
 use super::job_result::{JobResult, Resolved};
-use super::log_sender::LogSender;
+use super::log_sender::{LogSender, Wait};
 use super::read_memory::ReadPermit;
 use super::run::BytePosition;
 use super::shared::{Shared, Step};
+use super::stream_waker::StreamWaker;
 use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;
-use crate::wake::Ready;
 
 /// Finds out where reading begins in a log. Blocks.
 fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, LogError> {
@@ -79,8 +79,6 @@ enum State {
     /// The channel does not exist yet.
     Absent,
     Sending(Box<LogSender>),
-    /// END or ERROR was sent.
-    Over,
 }
 
 /// A stream that reads.
@@ -99,7 +97,9 @@ pub(super) struct ReadStream {
     /// SEEK frames without a reply. A job handles the first.
     seeks: VecDeque<Seek>,
     state: State,
-    ready: Arc<Ready>,
+    /// It was woken since it last looked for its channel or for records.
+    is_woken: bool,
+    stream_waker: Arc<StreamWaker>,
     waker: Waker,
     listed: ListedStream,
     /// Known once the start is found.
@@ -111,8 +111,12 @@ pub(super) struct ReadStream {
 }
 
 impl ReadStream {
-    pub(super) fn new(id: StreamId, open: Open, shared: &mut Shared) -> ReadStream {
-        let ready = Ready::new(&shared.driver);
+    pub(super) fn new(
+        id: StreamId,
+        open: Open,
+        stream_waker: Arc<StreamWaker>,
+        shared: &mut Shared,
+    ) -> ReadStream {
         let listed = shared.list_stream(ReaderKind::Reads, &open.name);
         listed.progress().credit.set(open.credit);
         let stream = ReadStream {
@@ -126,8 +130,9 @@ impl ReadStream {
             log: None,
             seeks: VecDeque::new(),
             state: State::Resolving,
-            waker: Waker::from(Arc::clone(&ready)),
-            ready,
+            waker: Waker::from(Arc::clone(&stream_waker)),
+            stream_waker,
+            is_woken: true,
             listed,
             registration: None,
             awaited: Awaited::default(),
@@ -137,8 +142,10 @@ impl ReadStream {
         stream
     }
 
-    pub(super) fn id(&self) -> StreamId {
-        self.id
+    /// Its waker was woken.
+    pub(super) fn on_woken(&mut self) {
+        self.stream_waker.on_taken();
+        self.is_woken = true;
     }
 
     /// Has a job open the log, and find the start.
@@ -269,7 +276,7 @@ impl ReadStream {
         }
         let holds_back = !self.awaited.is_empty() && !shared.node.is_stopping();
         if self.listed.progress().hold_back_end(holds_back) && !holds_back {
-            self.ready.set();
+            self.is_woken = true;
         }
     }
 
@@ -297,7 +304,7 @@ impl ReadStream {
             self.start = Start::ZERO;
         }
         self.state = State::Absent;
-        self.ready.set();
+        self.is_woken = true;
         Step::Moved
     }
 
@@ -316,34 +323,31 @@ impl ReadStream {
         }
     }
 
-    /// Marks the stream as over, to be removed later.
-    pub(super) fn mark_over(&mut self) {
-        self.state = State::Over;
-    }
-
-    pub(super) fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
-    }
-
     /// Whether all records that are in the log now were sent.
     pub(super) fn is_drained(&self) -> bool {
         match &self.state {
             State::Resolving => false,
-            State::Absent | State::Over => true,
+            State::Absent => true,
             State::Sending(sender) => sender.is_drained(),
         }
     }
 
-    /// The memory that the filter's regular expressions take, in bytes.
-    pub(super) fn filter_bytes(&self) -> usize {
-        self.filter.as_ref().map_or(0, Filter::regex_bytes)
+    pub(super) fn filter(&self) -> Option<&Filter> {
+        self.filter.as_ref()
     }
 
-    /// When it needs a turn, if it is not woken before.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        match &self.state {
-            State::Sending(sender) => sender.deadline(),
-            _ => None,
+    /// Sets whether it may begin some batches although other streams wait.
+    pub(super) fn set_may_begin(&mut self, may_begin: bool) {
+        if let State::Sending(sender) = &mut self.state {
+            sender.set_may_begin(may_begin);
+        }
+    }
+
+    /// What it waits for, after a turn in which it did nothing.
+    pub(super) fn wait(&mut self, shared: &Shared) -> Wait {
+        match &mut self.state {
+            State::Sending(sender) => sender.wait(shared),
+            State::Resolving | State::Absent => Wait::Wake(None),
         }
     }
 
@@ -362,12 +366,12 @@ impl ReadStream {
     /// Does what it can, up to the limits of a turn.
     pub(super) fn turn(&mut self, shared: &mut Shared) -> Step {
         match &mut self.state {
-            State::Resolving | State::Over => return Step::Idle,
+            State::Resolving => return Step::Idle,
             State::Absent => return self.check_channel(shared),
             State::Sending(_) => self.request_confirmations(shared),
         }
         let State::Sending(sender) = &mut self.state else { return Step::Idle };
-        match sender.turn(&self.ready, shared) {
+        match sender.turn(std::mem::take(&mut self.is_woken), shared) {
             Ok(step) => {
                 if step == Step::Moved {
                     self.on_credit(shared);
@@ -382,7 +386,9 @@ impl ReadStream {
     fn check_channel(&mut self, shared: &mut Shared) -> Step {
         let Some(store) = &self.store else { return Step::Idle };
         let mut context = Context::from_waker(&self.waker);
-        if !self.ready.take() || store.poll_created(&self.name, &mut context) == Poll::Pending {
+        if !std::mem::take(&mut self.is_woken)
+            || store.poll_created(&self.name, &mut context) == Poll::Pending
+        {
             return Step::Idle;
         }
         self.state = State::Resolving;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
-use netchan_proto::limits::{CLOSE_TIMEOUT, SERVED_TIMEOUT, WATCH_SCANS};
-use netchan_proto::wire::{End, ErrorFrame, StreamId};
+use netchan_proto::limits::{CLOSE_TIMEOUT, MAX_SLOTS, MAX_STREAMS, SERVED_TIMEOUT, WATCH_SCANS};
+use netchan_proto::wire::{End, ErrorFrame, Open, StreamId};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
 
 use super::call_stream::CallStream;
@@ -18,7 +18,7 @@ use super::job_result::JobResult;
 use super::job_streams::{JobStream, JobStreams};
 use super::publish_stream::PublishStream;
 use super::read_memory::ReadMemory;
-use super::read_stream::ReadStream;
+use super::read_streams::ReadStreams;
 use super::shared::{Shared, Step};
 use super::watch_stream::WatchStream;
 use super::work_stream::WorkStream;
@@ -31,19 +31,15 @@ use crate::wake::DriverWaker;
 
 /// Frames that one call of `work` handles.
 const WORK_EVENTS: usize = 512;
-/// Rounds through the readers in one call of `work`. The output buffer is full after a few.
-const WORK_ROUNDS: usize = 64;
 
 /// One served connection.
 #[derive(Debug)]
 pub struct Served {
     shared: Shared,
-    readers: Vec<ReadStream>,
+    readers: ReadStreams,
     publishers: Vec<PublishStream>,
     watchers: Vec<WatchStream>,
     job_streams: JobStreams,
-    /// The reader that goes first in the next round.
-    first_reader: usize,
     /// The watcher that goes first in the next call of `work`.
     first_watcher: usize,
     /// When the connection is closed although it has something to do, because the node stops.
@@ -89,18 +85,18 @@ impl Served {
             driver,
             large_batch: None,
             readers: 0,
+            has_queued_readers: false,
             now,
             stats: node.stats().connection(),
             traffic: Traffic::default(),
             peer: Arc::from(""),
         };
         Served {
+            readers: ReadStreams::new(&shared.driver),
             shared,
-            readers: Vec::new(),
             publishers: Vec::new(),
             watchers: Vec::new(),
             job_streams: JobStreams::default(),
-            first_reader: 0,
             first_watcher: 0,
             drain_until: None,
             ended: None,
@@ -144,6 +140,9 @@ impl Served {
             if self.shared.connection.is_ready() {
                 self.shared.connection.go_away(drain);
             }
+            // They stop holding back the end of a sealed log.
+            self.readers.wake_all();
+            self.readers.serve(&mut self.shared);
             // Groups are saved before the connection ends, so that jobs under way do not count as failed.
             self.job_streams.wake();
             self.job_streams.turn(&mut self.shared);
@@ -156,7 +155,7 @@ impl Served {
     #[must_use]
     pub fn is_drained(&self) -> bool {
         !self.shared.jobs.is_busy()
-            && self.readers.iter().all(ReadStream::is_drained)
+            && self.readers.is_drained()
             && self.publishers.iter().all(PublishStream::is_drained)
             && self.job_streams.is_drained()
     }
@@ -214,7 +213,7 @@ impl Served {
 
     fn on_job_result(&mut self, stream: StreamId, result: JobResult) {
         let shared = &mut self.shared;
-        let reader = reader(&mut self.readers, stream);
+        let reader = self.readers.wake(stream);
         let publisher = publisher(&mut self.publishers, stream);
         let step = match (result, reader, publisher) {
             (JobResult::Resolved(resolved), Some(reader), _) => reader.on_resolved(resolved, shared),
@@ -270,14 +269,14 @@ impl Served {
         let shared = &mut self.shared;
         let (readers, publishers) = (&mut self.readers, &mut self.publishers);
         let (stream, step) = match event {
-            Event::OpenRequest(id, open) => return self.readers.push(ReadStream::new(id, open, shared)),
-            Event::SeekRequest(id, seek) => (id, reader(readers, id).map(|it| it.on_seek(seek, shared))),
+            Event::OpenRequest(id, open) => return self.open_reader(id, open),
+            Event::SeekRequest(id, seek) => (id, readers.wake(id).map(|it| it.on_seek(seek, shared))),
             Event::CloseRequest(id) if self.watchers.iter().any(|watcher| watcher.id() == id) => {
                 shared.connection.end(id, End::Closed);
                 return self.watchers.retain(|watcher| watcher.id() != id);
             }
             Event::CloseRequest(id) if self.job_streams.on_close(id, shared) => return,
-            Event::CloseRequest(id) => (id, reader(readers, id).map(|it| it.on_close(shared))),
+            Event::CloseRequest(id) => (id, readers.wake(id).map(|it| it.on_close(shared))),
             Event::PublishRequest(id, open) => {
                 let others = self.publishers.len();
                 return self.publishers.push(PublishStream::new(id, open, others, shared));
@@ -288,7 +287,7 @@ impl Served {
             }
             Event::PublishCloseRequest(id) => (id, publisher(publishers, id).map(PublishStream::on_close)),
             Event::Request(id, request) => return requests::start(shared, id, request),
-            Event::Received(id, end) => (id, reader(readers, id).map(|it| it.on_received(end, shared))),
+            Event::Received(id, end) => (id, readers.wake(id).map(|it| it.on_received(end, shared))),
             Event::WatchRequest(id, watch) => {
                 shared.stats.requests.add(1);
                 let watcher = WatchStream::new(id, &watch, shared);
@@ -307,7 +306,7 @@ impl Served {
             }
             Event::Credit(id) => {
                 self.job_streams.on_credit(id);
-                (id, reader(readers, id).map(|it| it.on_credit(shared)))
+                (id, readers.wake(id).map(|it| it.on_credit(shared)))
             }
             // Replies to frames that this side never sends.
             _ => return,
@@ -329,7 +328,7 @@ impl Served {
         );
         let watches = matches!(event, Event::WatchRequest(..));
         // A receiver by pattern needs one stream that watches and one that reads.
-        let has_stream = self.readers.len() + self.publishers.len() + self.job_streams.len() > 0;
+        let has_stream = !self.readers.is_empty() || self.publishers.len() + self.job_streams.len() > 0;
         let is_further = (opens && has_stream) || (watches && !self.watchers.is_empty());
         let peer = self.shared.connection.peer();
         let error = if let Some(error) = self.shared.rights().refusal(access.right, channel) {
@@ -382,38 +381,18 @@ impl Served {
         }
     }
 
-    /// Rounds through the readers, each for a short turn, until none can do anything or the output buffer is full.
-    fn serve_readers(&mut self) {
-        for _ in 0..WORK_ROUNDS {
-            let count = self.readers.len();
-            self.shared.readers = count;
-            let mut has_moved = false;
-            let mut is_over = false;
-            for index in 0..count {
-                let reader = &mut self.readers[(self.first_reader + index) % count];
-                let step = reader.turn(&mut self.shared);
-                has_moved |= step != Step::Idle;
-                if step == Step::Over {
-                    reader.mark_over();
-                    is_over = true;
-                }
-            }
-            if is_over {
-                let Shared { read_memory, jobs, .. } = &mut self.shared;
-                self.readers.retain(|reader| {
-                    if reader.is_over() {
-                        read_memory.forget(reader.id());
-                        jobs.forget(reader.id());
-                    }
-                    !reader.is_over()
-                });
-            }
-            if !has_moved {
-                return;
-            }
-            self.first_reader = self.first_reader.wrapping_add(1);
+    /// Opens a stream that reads. Those of a pattern over many channels have a limit of their own, so that they leave the node's
+    /// memory to the data.
+    fn open_reader(&mut self, id: StreamId, open: Open) {
+        let counted = self.readers.counted();
+        let needs_permit =
+            counted >= MAX_SLOTS && !self.watchers.is_empty() && self.readers.shares(open.filter.as_ref());
+        let permit = needs_permit.then(|| self.shared.budget.node().take_stream()).flatten();
+        if permit.is_none() && (needs_permit || counted >= MAX_STREAMS) {
+            let text = "the node serves as many streams as its memory allows; try again later";
+            return self.shared.refuse(id, ErrorFrame::new(ErrorCode::TOO_MANY_STREAMS, text));
         }
-        self.shared.driver.wake();
+        self.readers.open(id, open, permit, &mut self.shared);
     }
 
     /// Gives some of the watchers a short turn each.
@@ -435,7 +414,7 @@ impl Served {
     }
 
     fn forget(&mut self, stream: StreamId) {
-        self.readers.retain(|reader| reader.id() != stream);
+        self.readers.remove(stream);
         self.job_streams.forget(stream, self.shared.now);
         self.shared.read_memory.forget(stream);
         self.shared.jobs.forget(stream);
@@ -463,13 +442,13 @@ impl Served {
     fn update_budget(&mut self) {
         let queued = self.job_streams.queued();
         let usage = Usage {
-            streams: self.readers.len()
+            streams: self.readers.counted()
                 + self.publishers.len()
                 + self.watchers.len()
                 + self.job_streams.len()
                 + self.shared.jobs.len(),
             patterns: self.watchers.iter().map(WatchStream::bytes).sum::<usize>()
-                + self.readers.iter().map(ReadStream::filter_bytes).sum::<usize>(),
+                + self.readers.filter_bytes(),
             unappended: self.unappended_bytes() - queued,
             awaits_input: self.publishers.iter().all(PublishStream::awaits_input),
             queued,
@@ -498,7 +477,7 @@ impl Served {
     }
 
     fn end(&mut self, why: DisconnectReason) {
-        self.readers.clear();
+        self.readers = ReadStreams::new(&self.shared.driver);
         self.publishers.clear();
         self.watchers.clear();
         self.job_streams.clear(self.shared.now);
@@ -511,10 +490,6 @@ impl Served {
         let last_words_until = self.shared.now.plus(CLOSE_TIMEOUT);
         self.ended.get_or_insert(Ended { why, last_words_until });
     }
-}
-
-fn reader(readers: &mut [ReadStream], id: StreamId) -> Option<&mut ReadStream> {
-    readers.iter_mut().find(|reader| reader.id() == id)
 }
 
 fn publisher(publishers: &mut [PublishStream], id: StreamId) -> Option<&mut PublishStream> {
@@ -542,7 +517,7 @@ impl Machine for Served {
             self.serve_publishers();
             self.job_streams.turn(&mut self.shared);
             self.pass_on_large(large_batch);
-            self.serve_readers();
+            self.readers.serve(&mut self.shared);
             self.serve_watchers();
             self.drain();
         }
@@ -561,7 +536,7 @@ impl Machine for Served {
         }
         let connection = self.shared.connection.deadline().map(|(at, _)| at);
         let publishers = self.publishers.iter().filter_map(PublishStream::deadline);
-        let readers = self.readers.iter().filter_map(ReadStream::deadline);
+        let readers = self.readers.deadline();
         let budget = self.shared.budget.deadline();
         publishers
             .chain(readers)

@@ -39,6 +39,8 @@ pub(super) struct Shared {
     pub(super) large_batch: Option<StreamId>,
     /// The number of streams that read.
     pub(super) readers: usize,
+    /// Some of them wait for a place in the round.
+    pub(super) has_queued_readers: bool,
     pub(super) now: Instant,
     pub(super) stats: ConnectionStats,
     /// The connection's traffic that is counted already.

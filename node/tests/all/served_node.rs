@@ -5,6 +5,7 @@ use std::task::Waker;
 
 use netchan_node::{Machine, Served};
 use netchan_proto::conn::Connection;
+use netchan_proto::wire::Serves;
 use netchan_proto::{Instant, Side};
 
 use crate::test_node::TestNode;
@@ -14,6 +15,9 @@ use crate::wire::{NodeEnd, WakeCount};
 pub(crate) struct ServedNode {
     pub node: Arc<TestNode>,
     pub served: Option<Served>,
+    /// It announces no streams for watched channels, like an earlier release.
+    pub is_old: bool,
+    must_announce: bool,
     woken: Arc<WakeCount>,
     waker: Waker,
 }
@@ -21,13 +25,16 @@ pub(crate) struct ServedNode {
 impl ServedNode {
     pub(crate) fn new(node: impl Into<Arc<TestNode>>) -> ServedNode {
         let (woken, waker) = WakeCount::new();
-        ServedNode { node: node.into(), served: None, woken, waker }
+        ServedNode { node: node.into(), served: None, is_old: false, must_announce: false, woken, waker }
     }
 }
 
 impl NodeEnd for ServedNode {
     fn accept(&mut self, now: Instant) {
         self.served = Some(Served::new(&self.node.core, Side::Listener, false, now));
+        let is_old = self.is_old;
+        self.must_announce = is_old;
+        self.connection().unwrap().stop_when_ready(is_old);
     }
 
     fn disconnect(&mut self) {
@@ -40,6 +47,11 @@ impl NodeEnd for ServedNode {
         loop {
             let before = self.woken.count();
             served.work(now, &self.waker);
+            let connection = served.connection().unwrap();
+            if connection.is_ready() && std::mem::take(&mut self.must_announce) {
+                connection.announce(Serves::default());
+                connection.stop_when_ready(false);
+            }
             let mut worked = false;
             while let Some(job) = served.take_job() {
                 job.run();

@@ -1,11 +1,11 @@
 //! The channels that match, as the node reports them (WATCH), and where reading begins in each.
 
-use netchan_proto::limits::{MAX_MATCHES, SLOT_TIME};
+use netchan_proto::limits::{MAX_MATCHES, MAX_SLOTS, SLOT_TIME};
 use netchan_proto::wire::{Watch, Watched, WatchedChannel};
 use netchan_proto::{ChannelName, Instant, LogId, Start};
 
 use super::state::{ChannelState, MatchingChannel};
-use super::{ChannelPositions, PatternCore, Received};
+use super::{ChannelPositions, MAX_OPENS, PatternCore, Received};
 use crate::client::receiver::options::Next;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
@@ -32,6 +32,11 @@ impl PatternCore {
     }
 
     pub(super) fn on_watched(&mut self, watched: Watched, now: Instant) {
+        if self.announced_slots() > MAX_SLOTS {
+            // Such a node accepts the frames that open the channels it reports: one for the cursor, one for the stream.
+            let known = (self.channels.len() + watched.channels.len()).min(self.announced_slots());
+            self.opens_left = (self.opens_left + 2 * watched.channels.len()).min(MAX_OPENS + 2 * known);
+        }
         for created in watched.channels {
             let name = created.name.clone();
             if (self.options.follow || !self.is_listed)

@@ -134,7 +134,20 @@ impl PatternCore {
     pub fn channel_of(&self, log: LogId) -> Option<&ChannelName> {
         let mut channels = self.channels.iter();
         let has_log = |position: Position| position.log == log;
+        // Programs mostly commit the record that they were given last.
+        let last = self.slots.get(self.last_slot).and_then(Option::as_ref);
+        if let Some(last) = last.filter(|last| last.position().is_some_and(has_log)) {
+            return Some(&last.name);
+        }
         channels.find(|(_, channel)| self.position_of(channel).is_some_and(has_log)).map(|(name, _)| name)
+    }
+
+    /// The slots whose commit has no outcome yet.
+    pub(super) fn committing_slots(&self) -> impl Iterator<Item = usize> {
+        self.commits.unanswered.iter().filter_map(|name| match self.channels.get(name)?.state {
+            ChannelState::Active(slot) => Some(slot),
+            _ => None,
+        })
     }
 
     /// Takes the outcomes that are known, and sends the next commits.

@@ -21,6 +21,7 @@ impl PatternCore {
             Some(Err(error)) => self.on_failure(&error, now),
             None => return false,
         }
+        self.grant_shared();
         true
     }
 
@@ -29,12 +30,11 @@ impl PatternCore {
             Frame::Ready(peer) => {
                 self.events.push(Event::Connected { node: peer.node });
                 self.connections += 1;
-                self.opens_left = MAX_OPENS - self.active;
+                (self.opens_left, self.max_active) = (MAX_OPENS, self.announced_slots());
+                self.grant_shared();
                 if matches!(self.phase, Phase::Reading) {
                     self.begin_watching(now);
-                    for channel in self.slots.iter_mut().flatten() {
-                        channel.subscription.begin(&mut self.reconnect);
-                    }
+                    self.to_reopen = (0..self.slots.len()).collect();
                     self.open_queued(now);
                 }
                 self.send_commits(now);
@@ -65,9 +65,14 @@ impl PatternCore {
         let is_progress = matches!(frame, Frame::Progress(..));
         let has_data = matches!(frame, Frame::Data(..) | Frame::Gap(..) | Frame::Truncated(..));
         let opened = match &frame {
-            Frame::Opened(_, opened) => Some((opened.log, opened.next)),
+            Frame::Opened(id, opened) => {
+                channel.opened = Some(*id);
+                Some((opened.log, opened.next))
+            }
             _ => None,
         };
+        let is_one_too_many =
+            matches!(&frame, Frame::StreamError(_, error) if error.code == ErrorCode::TOO_MANY_STREAMS);
         let had_position = channel.subscription.position().is_some();
         let is_about_cursor = matches!(frame, Frame::Reply(..) | Frame::StreamError(..));
         if let Err(failure) = channel.subscription.on_frame(frame, &mut self.reconnect, now) {
@@ -92,6 +97,13 @@ impl PatternCore {
         };
         if !is_progress || self.slots[slot].as_ref().is_some_and(has_ended) {
             self.make_ready(slot, has_data);
+        }
+        self.reindex(slot);
+        if is_one_too_many {
+            self.on_too_many_streams(slot);
+        }
+        if opened.is_some() || is_about_cursor {
+            self.open_queued(now);
         }
     }
 
@@ -186,10 +198,13 @@ impl PatternCore {
         (self.watch, self.is_listing) = (None, false);
         self.forget_commit_requests();
         self.large_batch_slot = None;
-        for channel in self.slots.iter_mut().flatten() {
-            channel.retry_pending = false;
+        self.to_reopen.clear();
+        for slot in 0..self.slots.len() {
+            let Some(channel) = &mut self.slots[slot] else { continue };
+            (channel.retry_pending, channel.opened) = (false, None);
             channel.subscription.set_allows_large_batch(false);
             channel.subscription.on_stream_lost();
+            self.reindex(slot);
         }
     }
 }

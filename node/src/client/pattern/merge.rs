@@ -8,12 +8,11 @@
 
 use std::time::Duration;
 
-use netchan_proto::limits::MAX_SLOTS;
 use netchan_proto::{Instant, Offset};
 
 use super::PatternCore;
 use super::options::Received;
-use super::state::{ActiveChannel, Head};
+use super::state::Head;
 use crate::client::receiver::options::Next;
 
 impl PatternCore {
@@ -25,30 +24,13 @@ impl PatternCore {
                 return Some(next);
             }
             // The earliest record of all may be in a channel that is not open yet.
-            self.can_merge |= self.is_listed && (self.queue.is_empty() || self.active == MAX_SLOTS);
+            self.can_merge |= self.is_listed && (self.queue.is_empty() || self.active >= self.max_active);
             if !self.can_merge {
                 return None;
             }
-            let mut first: Option<(usize, &ActiveChannel, &Head)> = None;
-            let (mut has_empty, mut has_initial) = (false, false);
-            for (slot, channel) in self.slots.iter().enumerate() {
-                let Some(channel) = channel else { continue };
-                let Some(head) = &channel.merge.head else {
-                    has_empty = true;
-                    has_initial |= !channel.retry_pending && channel.has_initial_records();
-                    continue;
-                };
-                let is_first = first.is_none_or(|(_, other, earliest)| {
-                    (head.record.timestamp, &channel.name) < (earliest.record.timestamp, &other.name)
-                });
-                if is_first {
-                    first = Some((slot, channel, head));
-                }
-            }
-            let (slot, _, head) = first?;
-            if has_initial {
-                return None;
-            }
+            let (_, &slot) = self.index.heads.first_key_value().filter(|_| self.index.behind == 0)?;
+            let head = self.slots[slot].as_ref()?.merge.head.as_ref()?;
+            let has_empty = self.index.heads.len() < self.active;
             let deadline = head.arrived.plus(window);
             if has_empty && now < deadline {
                 self.merge_deadline = Some(deadline);
@@ -60,35 +42,34 @@ impl PatternCore {
             }
             let channel = self.slots[slot].as_mut()?;
             let Head { record, arrived } = channel.merge.head.take()?;
-            self.last_arrival = arrived;
-            return Some(Next::Record(Received { channel: channel.name.clone(), record }));
+            let channel = channel.name.clone();
+            (self.last_arrival, self.last_slot) = (arrived, slot);
+            self.make_ready(slot, true);
+            self.reindex(slot);
+            return Some(Next::Record(Received { channel, record }));
         }
     }
 
     /// After [`Next::Idle`]: whether a record is held back, or one that existed at the start is still to come.
     pub(crate) fn is_behind(&self) -> bool {
-        let is_behind = |channel: &ActiveChannel| {
-            channel.merge.head.is_some() || (!channel.retry_pending && channel.has_initial_records())
-        };
-        !self.can_merge || self.slots.iter().flatten().any(is_behind)
+        !self.can_merge || !self.index.heads.is_empty() || self.index.behind > 0
     }
 
     /// Fills the heads of all ready channels that have records. Gives what is to be reported at once.
     fn fill_heads(&mut self, now: Instant) -> Option<Next<Received>> {
-        let mut index = 0;
-        while let Some(&slot) = self.ready.get(index) {
-            if self.slots[slot].as_ref().is_some_and(|channel| channel.merge.head.is_some()) {
-                index += 1;
-            } else if let Some(next) = self.fill_head(slot, now) {
+        while let Some(&slot) = self.ready.front() {
+            if let Some(next) = self.fill_head(slot, now) {
                 return Some(next);
             }
         }
         None
     }
 
-    /// Takes the next record of a ready channel as its head, if it has none.
+    /// Takes the next record of a ready channel as its head, if it has none. It is ready again once that is given out.
     pub(super) fn fill_head(&mut self, slot: usize, now: Instant) -> Option<Next<Received>> {
         if self.slots[slot].as_ref()?.merge.head.is_some() {
+            self.make_idle(slot);
+            self.reindex(slot);
             return None;
         }
         match self.next_of(slot, now)? {
@@ -96,6 +77,8 @@ impl PatternCore {
                 let channel = self.slots[slot].as_mut()?;
                 let arrived = channel.merge.arrived_at(channel.subscription.given_bytes(), now);
                 channel.merge.head = Some(Head { record, arrived });
+                self.make_idle(slot);
+                self.reindex(slot);
                 // Its batch is complete, and another channel may wait to receive a large one.
                 self.update_large_batch_slot(slot);
                 None

@@ -10,7 +10,9 @@
 //! | `positions` | positions in several channels |
 //! | `state` | what is known about each channel |
 //! | `channels` | the matching channels, as the node reports them |
-//! | `slots` | which channels are active, and which one may receive a large batch |
+//! | `slots` | opening streams, and the credit that they share |
+//! | `index` | look-ups and totals over the active channels |
+//! | `turns` | nodes that do not serve a stream for each channel |
 //! | `frames` | frames, and failures of streams and connections |
 //! | `cursors` | commits in several channels, and whether cursors were used before |
 //! | `merge` | records in the order of their times |
@@ -19,23 +21,27 @@
 mod channels;
 mod cursors;
 mod frames;
+mod index;
 mod merge;
 mod options;
 mod positions;
 mod share;
 mod slots;
 mod state;
+mod turns;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
+use std::time::Duration;
 
 use netchan_proto::batch::RecordView;
 use netchan_proto::conn::Connection;
-use netchan_proto::limits::{MAX_CONTROL_RATE, SLOT_TURN};
+use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_SLOTS, SLOT_TURN};
 use netchan_proto::wire::{Roles, StreamId};
 use netchan_proto::{ChannelName, Instant, Partitions, Pattern, Position, Side, Start};
 
 use self::cursors::CursorCommits;
+use self::index::Index;
 pub use self::options::{MERGE_WINDOW, PatternOptions, Received};
 pub use self::positions::ChannelPositions;
 pub(crate) use self::share::Logs;
@@ -56,6 +62,9 @@ const OPENS_PER_TURN: usize = MAX_CONTROL_RATE as usize / 2;
 const MAX_OPENS: usize = 4 * OPENS_PER_TURN;
 /// Frames to handle after a channel's turn, so that other channels get records for theirs.
 const FRAMES_PER_TURN: usize = 16;
+/// Channels that ask at once whether their end time is over, and the time until the next ones do.
+const END_CHECKS: usize = 128;
+const END_CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug)]
 enum Phase {
@@ -86,7 +95,17 @@ pub struct PatternCore {
     channels: BTreeMap<ChannelName, MatchingChannel>,
     /// The active channels, by slot.
     slots: Vec<Option<ActiveChannel>>,
+    free_slots: BTreeSet<usize>,
     active: usize,
+    /// Channels that the node serves at the same time.
+    max_active: usize,
+    index: Index,
+    /// Slots whose streams are to be opened again.
+    to_reopen: BTreeSet<usize>,
+    /// The slot that has given a record last. Only a hint.
+    last_slot: usize,
+    /// No channel asks about its end time before this.
+    end_checks_from: Instant,
     /// Slots to ask for records, in turn.
     ready: VecDeque<usize>,
     /// Records that the first of them has given in this turn.
@@ -132,7 +151,13 @@ impl PatternCore {
             is_end_time_over: false,
             channels: BTreeMap::new(),
             slots: Vec::new(),
+            free_slots: BTreeSet::new(),
             active: 0,
+            max_active: MAX_SLOTS,
+            index: Index::default(),
+            to_reopen: BTreeSet::new(),
+            last_slot: 0,
+            end_checks_from: Instant(0),
             ready: VecDeque::new(),
             given_in_turn: 0,
             queue: VecDeque::new(),
@@ -181,6 +206,8 @@ impl PatternCore {
             if self.is_done() {
                 self.finish();
             } else if self.pending.is_empty() && !self.take_frame(now) {
+                debug_assert!(self.is_indexed());
+                self.grant_shared();
                 return Next::Idle;
             }
         }
@@ -234,7 +261,9 @@ impl PatternCore {
         }
         self.channels.clear();
         self.slots.clear();
-        self.active = 0;
+        self.free_slots.clear();
+        self.to_reopen.clear();
+        (self.active, self.index) = (0, Index::default());
         self.ready.clear();
         self.given_in_turn = 0;
         self.queue.clear();
@@ -270,8 +299,7 @@ impl PatternCore {
     pub fn is_settled(&self) -> bool {
         self.is_settled
             || !matches!(self.phase, Phase::Reading)
-            || (self.is_listed
-                && self.slots.iter().flatten().all(|channel| channel.subscription.is_settled()))
+            || (self.is_listed && self.index.unsettled == 0)
     }
 
     /// The next record of the channel whose turn it is.
@@ -304,7 +332,10 @@ impl PatternCore {
             if let Some(record) = channel.subscription.next_record(&mut self.reconnect) {
                 break Next::Record(record);
             }
-            match channel.subscription.advance(&mut self.reconnect) {
+            let advanced = channel.subscription.advance(&mut self.reconnect);
+            self.reindex(slot);
+            self.grant_shared();
+            match advanced {
                 Ok(None) => {}
                 Ok(Some(next)) => break next,
                 Err(failure) => self.on_stream_failure(slot, failure, now),
@@ -313,7 +344,7 @@ impl PatternCore {
         match next {
             Next::Record(record) => {
                 let channel = self.slots[slot].as_mut()?;
-                channel.last_record = now;
+                (channel.last_record, self.last_slot) = (now, slot);
                 return Some(Next::Record(Received { channel: channel.name.clone(), record }));
             }
             Next::Error(error) => match error.kind() {
@@ -329,13 +360,8 @@ impl PatternCore {
             },
             Next::Over => self.end_channel(slot, false, now),
             Next::Idle => {
-                if let Some(channel) = &mut self.slots[slot] {
-                    (channel.is_ready, channel.has_data) = (false, false);
-                }
-                if self.ready.front() == Some(&slot) {
-                    self.given_in_turn = 0;
-                }
-                self.ready.retain(|&ready| ready != slot);
+                self.make_idle(slot);
+                self.reindex(slot);
                 self.update_large_batch_slot(slot);
             }
         }
@@ -345,17 +371,32 @@ impl PatternCore {
     /// Handles the ends and errors of channels that have no records, so that they are noticed even while nobody asks for
     /// records.
     fn end_channels_without_data(&mut self, now: Instant) {
-        let has_no_data = |slot: &usize| self.slots[*slot].as_ref().is_some_and(|channel| !channel.has_data);
-        let slots: Vec<usize> = self.ready.iter().copied().filter(has_no_data).collect();
-        for slot in slots {
-            if self.pending.is_empty() {
-                let next = match self.options.merge {
-                    Some(_) => self.fill_head(slot, now),
-                    None => self.next_of(slot, now),
-                };
-                self.pending.extend(next);
-            }
+        while self.pending.is_empty()
+            && let Some(&slot) = self.index.without_data.first()
+        {
+            let next = match self.options.merge {
+                Some(_) => self.fill_head(slot, now),
+                None => self.next_of(slot, now),
+            };
+            self.pending.extend(next);
         }
+    }
+
+    /// When to ask the node next whether the time is over at which reading ends, and for which slot.
+    fn next_end_check(&self) -> Option<(Instant, usize)> {
+        self.index.end_checks.first().map(|&(at, slot)| (at.max(self.end_checks_from), slot))
+    }
+
+    /// That time is over in all channels at once, so the questions are spread out.
+    fn check_end_times(&mut self, now: Instant) {
+        for _ in 0..END_CHECKS {
+            let Some((_, slot)) = self.next_end_check().filter(|(at, _)| *at <= now) else { return };
+            if let Some(channel) = &mut self.slots[slot] {
+                channel.subscription.check_end_time(&mut self.reconnect, now);
+            }
+            self.reindex(slot);
+        }
+        self.end_checks_from = now.plus(END_CHECK_PAUSE);
     }
 
     fn is_done(&self) -> bool {
@@ -427,17 +468,14 @@ impl Machine for PatternCore {
 
     fn deadline(&self) -> Option<Instant> {
         let next_turn = self.next_turn.filter(|_| self.reconnect.is_up());
-        let end_checks =
-            self.slots.iter().flatten().filter_map(|channel| channel.subscription.end_check_at());
+        let end_checks = self.next_end_check().map(|(at, _)| at);
         let own = self.reconnect.deadline().into_iter().chain(next_turn).chain(self.merge_deadline);
         own.chain(end_checks).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
         self.merge_deadline.take_if(|at| *at <= now);
-        for channel in self.slots.iter_mut().flatten() {
-            channel.subscription.check_end_time(&mut self.reconnect, now);
-        }
+        self.check_end_times(now);
         self.take_turns(now);
         match self.reconnect.handle_timeout(now) {
             Passed::Nothing => {}

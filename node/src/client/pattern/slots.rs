@@ -1,7 +1,6 @@
-//! The active channels: which channels have a slot and a stream, when slots change hands, and which slot may receive a batch
-//! larger than its window.
+//! The active channels: opening their streams, and the credit that they share.
 
-use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, MAX_SLOTS, SLOT_TIME, SMALL_WINDOW};
+use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, SLOT_TIME, SMALL_WINDOW};
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, Start};
 
@@ -15,16 +14,42 @@ use crate::event::{Event, Events, Source};
 
 /// Channels that get the whole window. Those opened while so many are active get a small one.
 const FULL_WINDOW_SLOTS: usize = 8;
-/// Slots that change hands per turn: both streams are open until the peer has handled the close of the old one.
-const SWAPS_PER_TURN: usize = 64;
+/// Channels that wait for OPENED at the same time. Each takes a disk job of the node.
+const MAX_OPENING: usize = 128;
 
 impl PatternCore {
-    /// Opens queued channels while there are slots for them.
-    pub(super) fn open_queued(&mut self, now: Instant) {
-        while self.active < MAX_SLOTS
-            && self.opens_left > 0
-            && self.reconnect.connection().is_some_and(|connection| connection.is_ready())
+    fn may_open(&self) -> bool {
+        self.opens_left > 0 && self.index.opening.len() < MAX_OPENING && self.reconnect.is_ready()
+    }
+
+    /// Opens the streams that active channels have lost.
+    fn reopen(&mut self, now: Instant) {
+        while self.may_open()
+            && let Some(slot) = self.to_reopen.pop_first()
         {
+            // The node may allow fewer streams than on the last connection.
+            if self.active > self.max_active && self.requeue(slot) {
+                continue;
+            }
+            let Some(channel) = &mut self.slots[slot] else { continue };
+            let subscription = &mut channel.subscription;
+            if !subscription.has_begun() {
+                self.opens_left = self.opens_left.saturating_sub(frames_to_open(subscription));
+                subscription.begin(&mut self.reconnect);
+            }
+            (channel.retry_pending, channel.since) =
+                (subscription.is_reading() && !subscription.has_begun(), now);
+            if channel.retry_pending {
+                self.next_turn.get_or_insert(now.plus(SLOT_TIME));
+            }
+            self.reindex(slot);
+        }
+    }
+
+    /// Opens the streams of channels that have none, as fast as the node allows.
+    pub(super) fn open_queued(&mut self, now: Instant) {
+        self.reopen(now);
+        while self.active < self.max_active && self.may_open() {
             let Some(name) = self.queue.pop_front() else { break };
             self.subscribe(&name);
             let Some(channel) = self.channels.get_mut(&name) else { continue };
@@ -32,9 +57,7 @@ impl PatternCore {
             let Some(mut subscription) = channel.paused.take() else { continue };
             subscription.resume();
             subscription.set_allows_large_batch(false);
-            // A cursor is taken first.
-            let frames = if subscription.needs_cursor() { 2 } else { 1 };
-            self.opens_left = self.opens_left.saturating_sub(frames);
+            self.opens_left = self.opens_left.saturating_sub(frames_to_open(&subscription));
             subscription.begin(&mut self.reconnect);
             if !subscription.has_begun() {
                 // As many streams are open as allowed: the peer has not confirmed the end of some.
@@ -42,13 +65,14 @@ impl PatternCore {
                 self.queue.push_front(name);
                 break;
             }
-            let slot = self.slots.iter().position(Option::is_none).unwrap_or(self.slots.len());
+            let slot = self.free_slots.pop_first().unwrap_or(self.slots.len());
             if slot == self.slots.len() {
                 self.slots.push(None);
             }
             self.slots[slot] = Some(ActiveChannel {
                 name: name.clone(),
                 subscription: *subscription,
+                opened: None,
                 start,
                 is_ready: false,
                 has_data: false,
@@ -62,8 +86,9 @@ impl PatternCore {
             if !std::mem::replace(&mut channel.has_joined, true) {
                 self.events.push(Event::Joined { channel: name, log: channel.log });
             }
+            self.reindex(slot);
         }
-        if !self.queue.is_empty() {
+        if !self.queue.is_empty() || !self.to_reopen.is_empty() {
             self.next_turn.get_or_insert(now.plus(SLOT_TIME));
         }
     }
@@ -88,22 +113,26 @@ impl PatternCore {
         channel.paused = Some(Box::new(subscription));
     }
 
+    /// The slot that reads on `stream`, or has sent a request about its cursor there.
     pub(super) fn slot_of(&self, stream: StreamId) -> Option<usize> {
-        let has_stream = |channel: &ActiveChannel| {
-            channel.subscription.stream_id() == Some(stream) || channel.subscription.is_cursor_request(stream)
+        let has_asked = |slot: &usize| {
+            self.slots[*slot].as_ref().is_some_and(|channel| channel.subscription.is_cursor_request(stream))
         };
-        self.slots.iter().position(|channel| channel.as_ref().is_some_and(has_stream))
+        let asking = || self.index.opening.iter().copied().chain(self.committing_slots()).find(has_asked);
+        self.index.streams.get(&stream).copied().or_else(asking)
     }
 
     /// Frees the slot of a channel.
-    fn free_slot(&mut self, slot: usize) -> Option<ActiveChannel> {
+    pub(super) fn free_slot(&mut self, slot: usize) -> Option<ActiveChannel> {
+        self.make_idle(slot);
         let channel = self.slots[slot].take()?;
         self.active -= 1;
-        self.ready.retain(|&ready| ready != slot);
+        self.free_slots.insert(slot);
+        self.to_reopen.remove(&slot);
+        self.reindex(slot);
         self.given_in_turn = 0;
         if self.large_batch_slot == Some(slot) {
-            self.large_batch_slot = None;
-            self.choose_large_batch_slot();
+            self.choose_large_batch_slot(slot);
         }
         Some(channel)
     }
@@ -142,17 +171,19 @@ impl PatternCore {
             return;
         }
         self.next_turn = None;
-        self.opens_left = (self.opens_left + OPENS_PER_TURN).min(MAX_OPENS);
-        let is_up = self.reconnect.is_up();
-        if self.options.follow && is_up && !self.queue.is_empty() && self.active == MAX_SLOTS {
-            self.swap_slots(now);
-        }
-        for channel in self.slots.iter_mut().flatten().filter(|channel| channel.retry_pending) {
-            if is_up && now.since(channel.since) >= SLOT_TIME {
-                channel.subscription.begin(&mut self.reconnect);
+        self.opens_left = (self.opens_left + OPENS_PER_TURN).min(MAX_OPENS).max(self.opens_left);
+        if self.reconnect.is_ready() {
+            if self.options.follow && !self.queue.is_empty() && self.active >= self.max_active {
+                self.swap_slots(now);
             }
-            if channel.subscription.has_begun() {
-                (channel.retry_pending, channel.since) = (false, now);
+            self.max_active = self.announced_slots();
+        }
+        let may_retry = self.to_reopen.is_empty();
+        for (slot, channel) in self.slots.iter().enumerate() {
+            let Some(channel) = channel.as_ref().filter(|channel| channel.retry_pending) else { continue };
+            // Those that are due already go first, or the first slots would use up every turn.
+            if may_retry && now.since(channel.since) >= SLOT_TIME {
+                self.to_reopen.insert(slot);
             } else {
                 self.next_turn.get_or_insert(now.plus(SLOT_TIME));
             }
@@ -164,45 +195,12 @@ impl PatternCore {
         self.open_queued(now);
     }
 
-    /// Frees slots for queued channels: of the channels that have had theirs for a whole turn, the idlest first.
-    fn swap_slots(&mut self, now: Instant) {
-        let later_start = self.later_start();
-        let may_go = |channel: &ActiveChannel| {
-            now.since(channel.since) >= SLOT_TIME
-                && channel.merge.head.is_none()
-                && !channel.subscription.is_taking_cursor()
-        };
-        let mut candidates: Vec<_> = self
-            .slots
-            .iter()
-            .enumerate()
-            .filter_map(|(slot, channel)| {
-                channel.as_ref().filter(|channel| may_go(channel)).map(|channel| (channel.last_record, slot))
-            })
-            .collect();
-        candidates.sort_unstable();
-        for (_, slot) in candidates.into_iter().take(self.queue.len().min(SWAPS_PER_TURN)) {
-            if let Some(channel) = &mut self.slots[slot] {
-                channel.subscription.close_stream(&mut self.reconnect);
-            }
-            let Some(ActiveChannel { name, subscription, start, .. }) = self.free_slot(slot) else {
-                continue;
-            };
-            if let Some(channel) = self.channels.get_mut(&name) {
-                let recreated = channel.recreated.take();
-                channel.log = recreated.unwrap_or(channel.log);
-                channel.has_joined &= recreated.is_none();
-                let start = match (recreated, subscription.position()) {
-                    (Some(_), _) => later_start,
-                    (None, Some(position)) => Start::Resume(position),
-                    (None, None) => start,
-                };
-                channel.state = ChannelState::Queued(start);
-                if recreated.is_none() {
-                    channel.keep(subscription, &mut self.reconnect);
-                }
-                self.queue.push_back(name);
-            }
+    /// Grants the credit that all channels share. Merging needs a record of every channel, so it cannot have such a limit.
+    pub(super) fn grant_shared(&mut self) {
+        let window =
+            self.options.window.saturating_mul(FULL_WINDOW_SLOTS as u64).saturating_add(SHARED_WINDOW);
+        if let Some(connection) = self.reconnect.connection().filter(|_| self.options.merge.is_none()) {
+            connection.grant_shared(window, self.index.held);
         }
     }
 
@@ -210,21 +208,21 @@ impl PatternCore {
     /// passes that on when it has none.
     pub(super) fn update_large_batch_slot(&mut self, slot: usize) {
         let Some(channel) = &mut self.slots[slot] else { return };
-        match (channel.subscription.has_large_batch(), self.large_batch_slot) {
+        match (self.index.large_batches.contains(&slot), self.large_batch_slot) {
             (false, Some(current)) if current == slot => {
                 channel.subscription.set_allows_large_batch(false);
-                self.large_batch_slot = None;
-                self.choose_large_batch_slot();
+                self.choose_large_batch_slot(slot);
             }
             (true, None) => self.allow_large_batch(slot),
             _ => {}
         }
     }
 
-    fn choose_large_batch_slot(&mut self) {
-        let has_large_batch = |channel: &ActiveChannel| channel.subscription.has_large_batch();
-        let next = self.slots.iter().position(|channel| channel.as_ref().is_some_and(has_large_batch));
-        if let Some(slot) = next {
+    /// Passes the permission for a large batch on to the next slot after `last` that needs it.
+    fn choose_large_batch_slot(&mut self, last: usize) {
+        self.large_batch_slot = None;
+        let waiting = &self.index.large_batches;
+        if let Some(&slot) = waiting.range(last + 1..).chain(waiting.range(..last)).next() {
             self.allow_large_batch(slot);
         }
     }
@@ -245,11 +243,28 @@ impl PatternCore {
             self.ready.push_back(slot);
         }
     }
+
+    /// Takes a channel out of that queue. It is nearly always at one of the ends.
+    pub(super) fn make_idle(&mut self, slot: usize) {
+        let Some(channel) = self.slots[slot].as_mut().filter(|channel| channel.is_ready) else { return };
+        (channel.is_ready, channel.has_data) = (false, false);
+        if self.ready.front() == Some(&slot) {
+            self.ready.pop_front();
+            self.given_in_turn = 0;
+        } else if let Some(index) = self.ready.iter().rposition(|ready| *ready == slot) {
+            self.ready.remove(index);
+        }
+    }
+}
+
+/// A cursor is taken before the stream is opened.
+fn frames_to_open(subscription: &ChannelSubscription) -> usize {
+    1 + usize::from(subscription.needs_cursor())
 }
 
 impl MatchingChannel {
     /// Keeps the subscription of a channel without a slot if it has a cursor, which may have to be moved.
-    fn keep(&mut self, mut subscription: ChannelSubscription, reconnect: &mut Reconnect) {
+    pub(super) fn keep(&mut self, mut subscription: ChannelSubscription, reconnect: &mut Reconnect) {
         if subscription.has_cursor() {
             subscription.pause(reconnect);
             self.paused = Some(Box::new(subscription));
@@ -272,3 +287,4 @@ fn subscribe(options: &PatternOptions, name: &ChannelName, start: Start, window:
     // Programs get the events of the pattern; those of one channel are only logged.
     ChannelSubscription::new(options, Events::new(name, Source::Receiver))
 }
+const SHARED_WINDOW: u64 = 8 << 20;

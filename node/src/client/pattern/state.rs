@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, LogId, Offset, Position, Record, Start};
 
 use crate::client::receiver::subscription::ChannelSubscription;
@@ -58,6 +59,8 @@ impl MatchingChannel {
 pub(super) struct ActiveChannel {
     pub(super) name: ChannelName,
     pub(super) subscription: ChannelSubscription,
+    /// The last stream on which OPENED has arrived over this connection.
+    pub(super) opened: Option<StreamId>,
     /// Where reading was to begin.
     pub(super) start: Start,
     /// It is in the queue to be asked for records, and there may be some.

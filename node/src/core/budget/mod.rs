@@ -19,6 +19,7 @@ mod connections;
 mod limits;
 #[cfg(all(test, loom))]
 mod models;
+mod streams;
 mod wait_queue;
 
 use std::net::IpAddr;
@@ -31,6 +32,7 @@ use netchan_store::BufferPool;
 use self::connections::ConnectionSlots;
 pub(crate) use self::connections::{ConnectionPermit, Rejected, TOO_MANY_HANDSHAKES};
 pub use self::limits::Limits;
+pub(crate) use self::streams::StreamPermit;
 pub(crate) use self::wait_queue::Waiter;
 use self::wait_queue::{Resource, WaitQueue};
 use crate::sync::{AtomicUsize, Mutex, MutexGuard};
@@ -58,6 +60,8 @@ struct Inner {
     closing_bytes: AtomicUsize,
     /// Connections that wait for memory.
     memory_waits: AtomicUsize,
+    /// Streams with a [`StreamPermit`].
+    streams: AtomicUsize,
     jobs: AtomicUsize,
     /// Jobs that apply a filter.
     filter_jobs: AtomicUsize,
@@ -78,6 +82,7 @@ impl Budget {
             buffers: BufferPool::default(),
             closing_bytes: AtomicUsize::new(0),
             memory_waits: AtomicUsize::new(0),
+            streams: AtomicUsize::new(0),
             jobs: AtomicUsize::new(0),
             filter_jobs: AtomicUsize::new(0),
             large_filter: Mutex::new(()),

@@ -306,11 +306,17 @@ fn the_cursor_of_a_channel_that_was_created_again_moves_to_its_first_record() {
 
 /// NC-PAT-031
 #[test]
-fn channels_without_a_slot_are_committed() {
+fn many_channels_are_committed_with_a_slot_or_without() {
+    commit_many_channels(false);
+    commit_many_channels(true);
+}
+
+fn commit_many_channels(is_old: bool) {
     let names: Vec<String> = (0..3 * MAX_SLOTS).map(|number| format!("logs/{number:03}")).collect();
     let node = Arc::new(TestNode::new());
     names.iter().for_each(|name| fill(&node, name, 2));
     let mut run = Run::new(&node, options(Start::Earliest));
+    run.served.is_old = is_old;
     let mut received = 0;
     for _ in 0..12 {
         received += run.take(usize::MAX).values().map(|(_, count)| count).sum::<u64>();

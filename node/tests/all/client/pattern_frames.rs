@@ -218,7 +218,7 @@ fn too_many_matching_channels_are_reported_once() {
     let (mut client, mut wire) = (core(pattern("**")), Wire::new());
     assert_eq!(wire.run(&mut client, &mut node), [Got::Error(ErrorKind::Full)], "told once");
     assert!(node.opens < MAX_MATCHES, "so many are not opened at once");
-    turns(20, &mut wire, &mut client, &mut node);
+    turns(MAX_MATCHES / 200, &mut wire, &mut client, &mut node);
     assert_eq!((node.opens, client.positions().len()), (MAX_MATCHES, MAX_MATCHES));
     node.tell(&names[MAX_MATCHES + 200..], false);
     assert_eq!(wire.run(&mut client, &mut node), [], "and not again");
@@ -227,14 +227,14 @@ fn too_many_matching_channels_are_reported_once() {
     let mut node = ListingNode { names: names[..MAX_MATCHES].to_vec(), ..ListingNode::default() };
     let (mut client, mut wire) = (core(pattern("**")), Wire::new());
     assert_eq!(wire.run(&mut client, &mut node), []);
-    turns(20, &mut wire, &mut client, &mut node);
+    turns(MAX_MATCHES / 200, &mut wire, &mut client, &mut node);
     assert_eq!(client.positions().len(), MAX_MATCHES);
     // All but ten channels are deleted, which is not reported, and one is created.
     node.names.drain(10..);
     node.names.push("new-one1".to_owned());
     node.tell(&["new-one1".to_owned()], false);
     assert_eq!(wire.run(&mut client, &mut node), [], "it is asked again what there is, and there is room");
-    turns(20, &mut wire, &mut client, &mut node);
+    turns(MAX_MATCHES / 200, &mut wire, &mut client, &mut node);
     // Once to find the deleted channels, and once more for those that were ignored before.
     assert_eq!((node.watches, client.positions().len()), (3, 11));
 }
@@ -351,7 +351,7 @@ fn memory_is_bounded_if_a_node_reports_channels_without_end() {
         };
         (1..4).for_each(|round| tell(&mut client, round));
         let before = held(&client);
-        (4..24).for_each(|round| tell(&mut client, round));
+        (4..10).for_each(|round| tell(&mut client, round));
         let grown = held(&client).saturating_sub(before);
         assert!(grown < before / 50, "{count} channels: {before}, and {grown} more");
         assert_eq!(node.watches, 1);

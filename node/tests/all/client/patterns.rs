@@ -1,5 +1,7 @@
 //! Receivers by pattern with a served node, over a wire that can be cut anywhere.
 
+mod many;
+
 use std::collections::BTreeMap;
 
 use netchan_node::{
@@ -201,9 +203,9 @@ fn channels_with_records_take_turns() {
     assert!(runs.len() > 3 * 1000 / SLOT_TURN / 2, "{runs:?}");
 }
 
-/// NC-PAT-021
+/// NC-PAT-034
 #[test]
-fn more_channels_than_slots_take_turns() {
+fn channels_of_an_earlier_release_take_turns() {
     const CHANNELS: usize = MAX_SLOTS + 70;
     let node = TestNode::new();
     let names: Vec<String> = (0..CHANNELS).map(|number| format!("logs/{number:03}")).collect();
@@ -213,6 +215,7 @@ fn more_channels_than_slots_take_turns() {
     let mut served = ServedNode::new(node);
     let mut wire = Wire::new();
     let mut client = core(pattern("logs/*"));
+    served.is_old = true;
     let mut got = wire.run(&mut client, &mut served);
     assert_eq!(by_channel(&got).len(), MAX_SLOTS, "as many as may be open");
     assert!(client.deadline().is_some_and(|at| at <= wire.now.plus(SLOT_TIME)));
