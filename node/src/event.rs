@@ -131,6 +131,16 @@ pub enum Event {
         /// The node.
         holder: Holder,
     },
+    /// For a receiver or worker of a name without an address: another member has a channel of that name too, which is not used.
+    /// Reported once for each member, within about ten seconds. `all()` of a [receiver](crate::PatternBuilder::all) or a
+    /// [worker](crate::api::WorkerBuilder::all) uses them all.
+    #[non_exhaustive]
+    OtherHolder {
+        /// The member.
+        holder: Holder,
+        /// Where it is reached.
+        address: std::net::SocketAddr,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -268,6 +278,9 @@ impl Events {
                 tracing::info!(%channel, ?source, %holder, %why, "a node cannot be reached; trying again");
             }
             Event::HolderBack { holder } => tracing::info!(%channel, ?source, %holder, "a node is back"),
+            Event::OtherHolder { holder, address } => {
+                tracing::info!(%channel, ?source, %holder, %address, "another member has a channel of this name, which is not used");
+            }
             Event::Missed { .. } => {}
         }
     }

@@ -211,6 +211,16 @@ pub const MAX_CALL_MEMORY: usize = 4 << 20;
 pub const MAX_NODE_CALL_MEMORY: usize = 64 << 20;
 /// See [`MAX_NODE_CALL_MEMORY`].
 pub const MIN_CALL_MEMORY: usize = 256 << 10;
+/// Logs that one worker has at the same time.
+pub const MAX_WORKER_LOGS: usize = 4096;
+/// Logs of a worker on one connection. Each may need two of [`MAX_STREAMS`].
+pub const MAX_LINK_LOGS: usize = 120;
+/// Time that a worker of many logs waits for a job of the log whose turn it is.
+pub const TURN_TIME: Duration = Duration::from_millis(500);
+/// Time that a worker of many logs by key gives the other workers to reach a log, before it takes jobs of it.
+pub const GATHER_TIME: Duration = Duration::from_secs(2);
+/// Time that the program of a worker of many logs waits for a node that is away.
+pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Bytes of a worker's name.
 pub const MAX_WORKER_NAME: usize = 64;
 /// Bytes of the reason why a job has failed.

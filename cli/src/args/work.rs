@@ -31,6 +31,7 @@ Stop:
 Examples:
   netchan work jobs -- wc -c
   netchan work jobs --no-follow -- wc -c    # the jobs that are there now
+  netchan work jobs --all --no-follow -- wc -c    # those of all nodes
   netchan work jobs -j 4 -- sh -c 'tr a-z A-Z | rev'
   netchan work build7:4747/jobs --group billing --wait 30s -- wc -c
   netchan work jobs --retries 1 --timeout 30s --lease 1m -- wc -c
@@ -42,13 +43,14 @@ Examples:
 /// Each record is a job that one worker of a group gets. Start `netchan work` as often as you like, on any machine: the workers of a
 /// group share the jobs, and none is lost if one of them is killed.
 ///
-/// It ends when the channel is sealed and all jobs are done. With --no-follow the channel need not be sealed.
+/// It ends when the channel is sealed and all jobs are done. With --no-follow the channel need not be sealed. With --all or a
+/// pattern it waits for further channels, unless --no-follow is given.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = WORK_HELP)]
 pub(crate) struct Work {
     /// Channel with the jobs: NAME, HOST:PORT/NAME or @PLACE/NAME
     ///
-    /// A channel with partitions needs workers for each of them: NAME@0, NAME@1 and so on.
+    /// NAME includes all its partitions, and NAME@0 is one of them. A pattern such as 'jobs/*' selects several channels.
     #[arg(value_name = "CHANNEL")]
     pub(crate) target: String,
     /// Command to run for each job, with its arguments
@@ -57,6 +59,11 @@ pub(crate) struct Work {
     /// Jobs to work on at the same time
     #[arg(short = 'j', long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=4096))]
     pub(crate) jobs: u16,
+    /// Take the jobs of every node of the cluster that has the channel, or one that matches
+    ///
+    /// Nodes may come and go meanwhile. Their logs take turns within the limit of -j. See docs/workers.md.
+    #[arg(long)]
+    pub(crate) all: bool,
     /// End when the group has finished the jobs that the channel has now
     ///
     /// This includes their retries, and jobs that other workers have. Jobs that arrive meanwhile may be run too.

@@ -46,7 +46,7 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     let node = node.start().await?;
     if target.remote.is_none() {
         let found = tokio::select! {
-            found = members::elsewhere(&node, &args.cluster, &target.name, status) => found,
+            found = members::with_cursor(&node, &args.cluster, &target.name, Some(&args.group), status) => found,
             exit = stop.wait() => return Ok(exit),
         };
         target.remote = match found {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
 use netchan_formats::time;
-use netchan_proto::ChannelName;
+use netchan_proto::{ChannelName, CursorName};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Cluster;
 use crate::connect::existing;
+use crate::terminal::events::warn_of_holders;
 use crate::terminal::status::Status;
 
 /// How long members get to say that they have a channel, and how often to look.
@@ -44,6 +45,20 @@ pub(crate) async fn elsewhere(
     name: &ChannelName,
     status: Status,
 ) -> Result<Option<Remote>> {
+    with_cursor(node, cluster, name, None, status).await
+}
+
+/// Like [`elsewhere`], but of several members the one that has had the cursor or group for longest, as receivers and workers choose.
+///
+/// # Errors
+/// Those of [`list`].
+pub(crate) async fn with_cursor(
+    node: &Node,
+    cluster: &Cluster,
+    name: &ChannelName,
+    cursor: Option<&CursorName>,
+    status: Status,
+) -> Result<Option<Remote>> {
     match node.info(format!("./{name}")).await {
         Err(error) if existing::is_elsewhere(&error) => {}
         _ => return Ok(None),
@@ -52,7 +67,13 @@ pub(crate) async fn elsewhere(
     if found.len() > 1 {
         warn_of_namesakes(node, name, &found, status).await;
     }
-    Ok(found.iter().find_map(address).map(|address| address.parse()).transpose()?)
+    let mut created = Vec::new();
+    for at in found.iter().filter(|_| found.len() > 1 && cursor.is_some()).filter_map(address) {
+        let cursors = node.cursors(format!("{at}/{name}")).await.unwrap_or_default();
+        created.extend(cursors.iter().find(|it| Some(&it.key.cursor) == cursor).map(|it| (it.created, at)));
+    }
+    let oldest = created.into_iter().min().map(|(_, at)| at);
+    Ok(oldest.or_else(|| found.iter().find_map(address)).map(|address| address.parse()).transpose()?)
 }
 
 /// Warns if the `holders` of a name have different channels.
@@ -73,10 +94,7 @@ async fn warn_of_namesakes(node: &Node, name: &ChannelName, holders: &[MemberInf
     if let Ok(channels) = timeout(ANSWER_TIME, find).await
         && channels.len() > 1
     {
-        status.warn(format_args!(
-            "several nodes have a channel {name}, and only one of them is used: to choose it, write {}",
-            channels.join(" or ")
-        ));
+        warn_of_holders(name.as_str(), &channels.join(" or "), status);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Status lines for the events of a connection, and for missing records.
 
+use std::sync::Once;
+
 use netchan::{Durability, Error, ErrorKind, Event};
 
 use crate::exit::Exit;
@@ -70,9 +72,24 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
         Event::Left { channel, .. } => {
             status.say_often("left", format_args!("receiving from {channel} ended"));
         }
+        Event::OtherHolder { address, .. } => {
+            let name = target.trim_start_matches("./");
+            warn_of_holders(name, &format!("its address, as in {address}/{name}"), status);
+        }
         // A receiver returns gaps and roll-backs in order with its records: see `print_missing`.
         _ => {}
     }
+}
+
+/// Warns once that other nodes have a channel of this name. `choices` says how to name one of them.
+pub(crate) fn warn_of_holders(name: &str, choices: &str, status: Status) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        status.warn(format_args!(
+            "several nodes have a channel {name}, and only one of them is used. With --all, recv, work, copy and load use them \
+             all; to choose one, write {choices}"
+        ));
+    });
 }
 
 /// The library's message without the node's address and the channel's name at its beginning: the caller prints `target` there.

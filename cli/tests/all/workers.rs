@@ -1,5 +1,7 @@
 //! `netchan work` and `call`: several processes share the records of a channel, also when some of them are killed.
 
+mod one_name;
+
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -460,7 +462,7 @@ fn a_worker_says_why_jobs_are_not_done() {
     assert_eq!(dir.run("work jobs --group billing -- cat").success().stderr, "");
     says("work jobs --group late -- cat", 1, "netchan copy jobs.results NEW");
     send(&dir, "parts --partitions 2 --seal --listen none", &["a", "b"]);
-    says("work parts -- cat", 1, "netchan work parts@0");
+    says("work parts@2 -- cat", 1, "netchan info parts");
     says("work parts@0 --retries 0 -- false", 0, "moved to parts.dead");
     assert_eq!(records(&dir, "parts.dead").len(), 1);
 }

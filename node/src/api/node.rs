@@ -104,7 +104,8 @@ impl<Rt: Runtime> Node<Rt> {
     }
 
     /// Prepares a worker for a channel: `NAME` on this machine, or `HOST:PORT/NAME`. The workers of a
-    /// [group](WorkerBuilder::group) share the channel's records.
+    /// [group](WorkerBuilder::group) share the channel's records, in all its partitions. A pattern in place of
+    /// the name selects several channels, and [`all`](WorkerBuilder::all) those of the whole cluster.
     pub fn worker(&self, target: impl AsRef<str>) -> WorkerBuilder<Rt> {
         WorkerBuilder::new(Arc::clone(&self.0), target.as_ref())
     }

@@ -10,9 +10,12 @@ use crate::api::Receiver;
 use crate::api::handles::Handles;
 use crate::api::source::Source;
 use crate::client::GiveUp;
+use crate::client::chosen_log::ChosenLog;
 use crate::client::receiver::{ReceiverCore, ReceiverOptions, Wanted};
+use crate::driver::by_name::{ByName, Finder};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
+use crate::event::{self, Events};
 use crate::target::Target;
 
 /// Settings of a receiver. Made by [`Node::receiver`](crate::Node::receiver).
@@ -138,12 +141,27 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
 
 impl<Rt: Runtime> ReceiverBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
+        let (chosen, mut events) = (ChosenLog::default(), None);
+        let new_events = |options: &ReceiverOptions| Events::new(&options.name, event::Source::Receiver);
         let by_name = |runtime: &Arc<NodeRuntime<Rt>>, options: &ReceiverOptions| {
-            let waits = options.wait && options.follow;
-            runtime.connector_by_name(&options.name, waits, options.cursor.is_some())
+            let log = match options.start {
+                Start::Resume(position) if options.cursor.is_none() => Some(position.log),
+                _ => None,
+            };
+            events = Some(new_events(options));
+            let wanted = ByName {
+                name: options.name.clone(),
+                waits: options.wait && options.follow,
+                looks_first: options.cursor.is_some() || log.is_some(),
+                log,
+                cursor: options.cursor.clone(),
+                events: events.clone(),
+            };
+            Finder::new(runtime, wanted, &chosen).connector()
         };
         let (runtime, options, connector) = self.0.resolve(by_name).await?;
-        let core = ReceiverCore::new(&runtime.node(), options);
+        let events = events.unwrap_or_else(|| new_events(&options));
+        let core = ReceiverCore::keeping_to(chosen, events, &runtime.node(), options);
         let receiver = Receiver::settled(runtime, core, connector).await;
         match receiver.unreported_failure() {
             Some(error) if error.kind() == ErrorKind::Content => Err(error),

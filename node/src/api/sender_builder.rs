@@ -6,15 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_proto::settings::Setting;
-use netchan_proto::{ChannelName, Compression, Durability, Partitions, ProducerId, Settings, Side};
+use netchan_proto::{
+    ChannelName, Compression, CursorName, Durability, Partitions, ProducerId, Settings, Side,
+};
 use netchan_store::{LogOptions, Retention};
 
 use crate::api::handles::Handles;
 use crate::api::sender::{Callers, Sender};
 use crate::client::GiveUp;
+use crate::client::chosen_log::ChosenLog;
 use crate::client::publisher::{PublisherCore, PublisherOptions};
 use crate::client::receiver::Wanted;
+use crate::core::groups::DEFAULT_GROUP;
 use crate::core::node::agree;
+use crate::driver::by_name::{ByName, Finder};
 use crate::driver::{ConnectWith, Connected, Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::job::Job;
@@ -37,6 +42,7 @@ pub struct SenderBuilder<Rt: Runtime> {
     partitions: Option<Partitions>,
     producer: Option<ProducerId>,
     create: bool,
+    in_cluster: bool,
     content: Option<Wanted>,
     give_up: Option<GiveUp>,
 }
@@ -52,6 +58,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             partitions: None,
             producer: None,
             create: true,
+            in_cluster: false,
             content: None,
             give_up: None,
         }
@@ -109,6 +116,16 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { create, ..self }
     }
 
+    /// Looks for a channel that this machine does not have on the other members of its cluster, as a worker does. The sender
+    /// then sends to that member and [calls](crate::Sender::call) its workers, whichever address it has later. A channel
+    /// that is nowhere is [created](Self::create) on this machine. By default a name without an address always means this
+    /// machine's channel.
+    ///
+    /// [`open`](Self::open) fails if the cluster or that member cannot be asked.
+    pub fn in_cluster(self) -> SenderBuilder<Rt> {
+        SenderBuilder { in_cluster: true, ..self }
+    }
+
     /// Stops trying to reach the node of the channel after this time without a connection: at the start, and
     /// after each loss. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
     /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. By
@@ -156,6 +173,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             partitions: self.partitions,
             producer: self.producer,
             create: self.create,
+            in_cluster: self.in_cluster,
             content: self.content.clone(),
             give_up: self.give_up,
         }
@@ -190,12 +208,24 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         if self.way.is_none() {
             self.runtime.require_port(&self.text).await?;
         }
-        let callers = self.way.is_none().then(|| Callers::new(&self.runtime, remote.as_ref(), &name));
+        let (is_named_alone, chosen) = (self.way.is_none() && remote.is_none(), ChosenLog::default());
+        let member = match self.in_cluster && is_named_alone {
+            true => find_member(&self.runtime, &name, &chosen).await?,
+            false => None,
+        };
+        let (runtime, is_elsewhere) = (Arc::clone(&self.runtime), member.is_some());
+        let connector = move || match &member {
+            Some(member) => member.connector(),
+            None => runtime.connector(remote.clone()),
+        };
+        let callers = self.way.is_none().then(|| {
+            Callers::new(&self.runtime, connector.clone(), is_elsewhere.then(|| chosen.clone()), &name)
+        });
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));
         }
-        if self.way.is_none() && remote.is_none() && self.runtime.holds().await? {
+        if is_named_alone && !is_elsewhere && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
             let (content, settings) = (self.content.clone(), self.settings.clone());
             let log = Rt::spawn_blocking(move || {
@@ -227,7 +257,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         }
         let way = match self.way {
             Some(way) => way,
-            None => self.runtime.connector(remote)?,
+            None => connector()?,
         };
         let node = self.runtime.node();
         let producer = self.producer.unwrap_or_else(|| ProducerId(node.nonce()));
@@ -243,11 +273,30 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             ..PublisherOptions::new(name, producer)
         };
         let (core, publisher) = PublisherCore::new(&node, publishing);
-        self.runtime.publish(core, way);
+        self.runtime.publish(core.keeping_to(chosen), way);
         Ok(match callers {
             Some(callers) => Sender::remote(publisher).calling(callers),
             None => Sender::remote(publisher),
         })
+    }
+}
+
+/// Chooses another member that has the channel, if this machine does not have it.
+async fn find_member<Rt: Runtime>(
+    runtime: &Arc<NodeRuntime<Rt>>,
+    name: &ChannelName,
+    chosen: &ChosenLog,
+) -> Result<Option<Arc<Finder<Rt>>>, Error> {
+    // Of several holders, the one that workers choose.
+    let cursor = Some(CursorName::new(DEFAULT_GROUP)?);
+    let wanted =
+        ByName { name: name.clone(), waits: false, looks_first: true, log: None, cursor, events: None };
+    let finder = Finder::new(runtime, wanted, chosen);
+    match finder.choose_member().await? {
+        false if runtime.settings.data_dir.is_none() => {
+            Err(Error::new(ErrorKind::NoChannel, "no member of the cluster has this channel").about(name))
+        }
+        is_found => Ok(is_found.then_some(finder)),
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Owns reconnecting and resuming. All of it is driven as a [`Machine`](crate::Machine), without a runtime.
 
+pub(crate) mod chosen_log;
 pub mod holders;
 pub mod jobs;
 pub mod pattern;

@@ -483,6 +483,21 @@ impl JobGroup {
         lock(&self.state).group.working(worker, number, attempt, now)
     }
 
+    /// Renews the lease of a job that a worker has begun, or that `waits` in it. Returns whether the group has to be
+    /// [saved](Self::save) for that.
+    pub(crate) fn renew(&self, worker: WorkerId, number: u64, waits: bool, now: Instant) -> bool {
+        let mut state = lock(&self.state);
+        let waited = state.group.is_waiting(number);
+        if waits {
+            state.group.waiting(worker, number, now);
+        } else {
+            state.group.working(worker, number, 0, now);
+        }
+        let has_changed = number < UNSTORED && state.group.is_waiting(number) != waited;
+        state.version += u64::from(has_changed);
+        has_changed
+    }
+
     /// Takes jobs from a worker that did not answer in time, and hands those out again whose delay is over.
     pub(crate) fn handle_timeout(&self, worker: WorkerId, now: Instant) {
         if self.deadline(worker).is_some_and(|deadline| deadline <= now) {

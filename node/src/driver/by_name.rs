@@ -1,20 +1,24 @@
-//! Receives a channel that was given by its name alone, wherever it is: on this machine, or else on a member of the cluster.
+//! Connects to a channel that was given by its name alone, wherever it is: on this machine, or else on a member of the cluster.
+//!
+//! Once a client has opened a log, all its connections lead to that log. [`choice`] decides among several holders of the name.
+
+mod choice;
 
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use netchan_proto::subscription::backoff::Backoff;
+use netchan_proto::limits::MAX_LOOK_UPS;
 use netchan_proto::wire::{MemberInfo, Reply, Request};
-use netchan_proto::{ChannelName, Instant, LogId, NodeId};
+use netchan_proto::{ChannelName, CursorName, Holder, Instant, LogId, NodeId};
 
-use crate::client::request::PendingRequest;
-use crate::driver::client_driver::drive;
-use crate::driver::{BoxFuture, Connected, Connector, NodeRuntime, Runtime};
+use crate::client::chosen_log::{ChosenLog, Expected, ServedLog};
+use crate::driver::{Connected, Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
+use crate::event::{Event, Events};
 use crate::machine::DisconnectReason;
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -31,213 +35,266 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// The longest one for programs that connect to other nodes for each look.
 const REMOTE_PAUSE: Duration = Duration::from_secs(1);
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause between two looks for other holders of the name.
+const OTHERS_PAUSE: Duration = Duration::from_secs(10);
 
-/// A member that has the channel.
+/// Cloned for each client of this program that looks for other holders. They leave most of a node's look-ups to those that have no
+/// channel yet.
+static LOOKING_FOR_OTHERS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
+
+/// The channel that a client wants.
+#[derive(Debug)]
+pub(crate) struct ByName {
+    pub(crate) name: ChannelName,
+    /// The client waits for a channel that does not exist.
+    pub(crate) waits: bool,
+    /// It looks on other members before it waits here: a node also stores the cursors of channels that it does not have yet.
+    pub(crate) looks_first: bool,
+    /// The log of its position.
+    pub(crate) log: Option<LogId>,
+    /// Its cursor or group.
+    pub(crate) cursor: Option<CursorName>,
+    /// Gets [`Event::OtherHolder`].
+    pub(crate) events: Option<Events>,
+}
+
+/// Where a connection leads.
 #[derive(Clone, Debug)]
-struct Place {
-    node: NodeId,
-    addresses: Vec<SocketAddr>,
-    /// The receiver has been connected to it. It then stays with its log: the same name on another node is another channel.
-    is_used: bool,
-    /// That log, once it is known. Several members have it if they pass connections on to the same program.
-    log: Option<LogId>,
-    /// Members that have another one.
+enum Place {
+    Here,
+    Member { addresses: Vec<SocketAddr>, node: NodeId },
+}
+
+/// Finds the channel of one client, for each of its connections.
+pub(crate) struct Finder<Rt: Runtime> {
+    runtime: Arc<NodeRuntime<Rt>>,
+    wanted: ByName,
+    chosen: ChosenLog,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Where the last connection led.
+    place: Option<Place>,
+    /// The holders that were found while the client waited elsewhere.
+    found: Vec<MemberInfo>,
+    /// Members that were reported to have another log.
     others: BTreeSet<NodeId>,
 }
 
-/// Where a receiver's channel is, if that is another node.
-type Found = Arc<Mutex<Option<Place>>>;
+impl<Rt: Runtime> Finder<Rt> {
+    pub(crate) fn new(runtime: &Arc<NodeRuntime<Rt>>, wanted: ByName, chosen: &ChosenLog) -> Arc<Finder<Rt>> {
+        let (runtime, chosen) = (Arc::clone(runtime), chosen.clone());
+        Arc::new(Finder { runtime, wanted, chosen, state: Mutex::default() })
+    }
 
-impl<Rt: Runtime> NodeRuntime<Rt> {
-    /// Makes connections to the node that has the channel. `waits`: the receiver waits for a channel that does not exist. With a
-    /// cursor it looks on other members before it waits here: a node also stores the cursors of channels that it does not have yet.
+    /// Makes connections to the node that has the channel.
     ///
     /// # Errors
     /// The node has neither a data directory nor a cluster.
-    pub(crate) fn connector_by_name(
-        self: &Arc<Self>,
-        name: &ChannelName,
-        waits: bool,
-        has_cursor: bool,
-    ) -> Result<Connector<Rt::Stream>, Error> {
-        let joining = &self.settings.joining;
-        let may_ask = self.node().cluster().is_some() || joining.lan || !joining.seeds.is_empty();
-        if self.settings.data_dir.is_none() && !may_ask {
-            return self.connector(None);
+    pub(crate) fn connector(self: &Arc<Self>) -> Result<Connector<Rt::Stream>, Error> {
+        let joining = &self.runtime.settings.joining;
+        let may_ask = self.runtime.node().cluster().is_some() || joining.lan || !joining.seeds.is_empty();
+        if !self.has_directory() && !may_ask {
+            return self.runtime.connector(None);
         }
-        let (runtime, name, found) = (Arc::clone(self), name.clone(), Found::default());
-        let begins_here = waits && !has_cursor;
-        let mut patience = match begins_here {
-            true => Duration::ZERO,
-            false if joining.lan => LAN_PATIENCE,
-            false => PATIENCE,
-        };
+        let (finder, mut patience) = (Arc::clone(self), self.patience());
         Ok(Box::new(move || {
-            let (runtime, name, found) = (Arc::clone(&runtime), name.clone(), Arc::clone(&found));
-            let until = runtime.now().plus(patience);
-            if runtime.settings.data_dir.is_none() {
+            let until = finder.runtime.now().plus(patience);
+            if !finder.has_directory() {
                 patience = if patience < PATIENCE { PATIENCE } else { LONG_PATIENCE };
             }
-            Box::pin(async move { runtime.connect_by_name(&name, until, waits, begins_here, found).await })
+            Box::pin(Arc::clone(&finder).connect(until))
         }))
     }
 
-    async fn connect_by_name(
-        self: Arc<Self>,
-        name: &ChannelName,
-        until: Instant,
-        waits: bool,
-        begins_here: bool,
-        found: Found,
-    ) -> Result<Connected<Rt::Stream>, DisconnectReason> {
-        let has_directory = self.settings.data_dir.is_some();
-        let known = lock(&found).clone();
-        // A receiver that waits begins here at once, and looks further meanwhile. For others a node that cannot be asked says why
-        // when it is connected to.
-        if known.is_none() && has_directory && (begins_here || self.has_channel(name).await.unwrap_or(true)) {
-            return self.connect_here(name, waits, found).await;
-        }
-        let elsewhere = match known {
-            Some(place) if place.is_used => Some(self.where_now(name, place).await),
-            Some(place) => Some(place),
-            None => match self.find_elsewhere(name, Some(until)).await {
-                Ok(found) => found,
-                Err(error) if !waits => return Err(DisconnectReason::Failed(error.for_good())),
-                Err(error) if !has_directory => return Err(DisconnectReason::Io(error.to_string())),
-                Err(_) => None,
-            },
-        };
-        if let Some(place) = elsewhere {
-            let connected = self.dial_member(place.addresses.clone()).await;
-            let place = Place { is_used: place.is_used || connected.is_ok(), ..place };
-            *lock(&found) = place.is_used.then(|| place.clone());
-            let moved = Some(self.moves_on(name.clone(), place, found));
-            return connected.map(|connected| Connected { moved, ..connected });
-        }
-        if !has_directory {
-            let what = format!("no member of the cluster has the channel {name} yet");
-            return Err(io::Error::new(io::ErrorKind::NotFound, what).into());
-        }
-        // The node of this machine says that there is no such channel, or waits for it.
-        self.connect_here(name, waits, found).await
-    }
-
-    /// Connects to this machine's node. A receiver that `waits` moves when the channel is found on another one.
-    async fn connect_here(
-        self: Arc<Self>,
-        name: &ChannelName,
-        waits: bool,
-        found: Found,
-    ) -> Result<Connected<Rt::Stream>, DisconnectReason> {
-        let here =
-            self.connector(None).map_err(|error| DisconnectReason::Final(error.to_string()))?().await?;
-        let moved = waits.then(|| self.moves(name.clone(), found));
-        Ok(Connected { moved, ..here })
-    }
-
-    /// Ready when the channel is found on another node; never if this machine has it.
-    fn moves(self: Arc<Self>, name: ChannelName, found: Found) -> BoxFuture<()> {
-        Box::pin(async move {
-            if self.has_here(&name).await {
-                return pending().await;
-            }
-            let Ok(Some(place)) = self.find_elsewhere(&name, None).await else { return pending().await };
-            *lock(&found) = Some(place);
-        })
-    }
-
-    /// Notes which log a member has, while the receiver is connected to it. Ready when the receiver has to go on elsewhere: there is
-    /// no such channel where it is connected, as the member's answer was outdated, or another node has its address now.
-    fn moves_on(self: Arc<Self>, name: ChannelName, mut place: Place, found: Found) -> BoxFuture<()> {
-        Box::pin(async move {
-            let mut backoff = Backoff::new(self.node().seed());
-            loop {
-                match self.log_at(&name, place.addresses.clone()).await {
-                    Ok(None) => {}
-                    Err(error) if error.is_retryable() => {
-                        self.pause(backoff.next_wait()).await;
-                        continue;
-                    }
-                    log => {
-                        if let Some(place) = &mut *lock(&found) {
-                            place.log = place.log.or(log.ok().flatten());
-                        }
-                        return pending().await;
-                    }
-                }
-                self.pause(REMOTE_PAUSE).await;
-                let next = match place.log {
-                    Some(_) => Some(self.where_now(&name, place.clone()).await),
-                    None => self.find_elsewhere(&name, None).await.unwrap_or_default(),
-                };
-                match next {
-                    Some(next) if next.addresses == place.addresses => place = next,
-                    // The channel may exist here by now, and the receiver read it.
-                    next if matches!(self.log_at(&name, place.addresses.clone()).await, Ok(None)) => {
-                        *lock(&found) = next;
-                        return;
-                    }
-                    _ => {}
-                }
-            }
-        })
-    }
-
-    /// The log that a member has under this name, if there is one.
+    /// Chooses the log of another member now. Returns false if this machine has the channel, or no member does.
     ///
     /// # Errors
-    /// The member cannot be asked, or the name stands for several logs.
-    async fn log_at(
-        self: &Arc<Self>,
-        name: &ChannelName,
-        addresses: Vec<SocketAddr>,
-    ) -> Result<Option<LogId>, Error> {
-        let runtime = Arc::clone(self);
-        let connector: Connector<Rt::Stream> = Box::new(move || {
-            let (runtime, addresses) = (Arc::clone(&runtime), addresses.clone());
-            Box::pin(async move { runtime.dial_member(addresses).await })
-        });
-        let request = PendingRequest::new(&self.node(), Request::Stat(name.clone()), name.to_string());
-        match drive(Arc::clone(self), request, connector, PendingRequest::take_replies).await {
-            Ok(replies) => Ok(replies.into_iter().find_map(|reply| match reply {
-                Reply::Stat(info) => Some(info.id),
-                _ => None,
-            })),
-            Err(error) if error.kind() == ErrorKind::NoChannel => Ok(None),
-            Err(error) => Err(error),
+    /// The cluster or that member cannot be asked.
+    pub(crate) async fn choose_member(self: &Arc<Self>) -> Result<bool, Error> {
+        let name = &self.wanted.name;
+        let place = self.first_place(self.runtime.now().plus(self.patience())).await;
+        let Some(Place::Member { addresses, .. }) = place.map_err(|why| why.to_error(name))? else {
+            return Ok(false);
+        };
+        let holding = self.ask(addresses.clone()).await?;
+        self.chosen.set(ServedLog { node: holding.node, log: holding.log.unwrap_or(LogId::NONE) }, name)?;
+        lock(&self.state).place = Some(Place::Member { addresses, node: holding.node });
+        Ok(true)
+    }
+
+    fn has_directory(&self) -> bool {
+        self.runtime.settings.data_dir.is_some()
+    }
+
+    /// Whether the client begins to wait here at once, and looks further meanwhile.
+    fn begins_here(&self) -> bool {
+        self.wanted.waits && !self.wanted.looks_first
+    }
+
+    fn patience(&self) -> Duration {
+        match self.begins_here() {
+            true => Duration::ZERO,
+            false if self.runtime.settings.joining.lan => LAN_PATIENCE,
+            false => PATIENCE,
         }
     }
 
-    /// The same node with its present addresses, as far as they are known. If it does not have the channel any more, another
-    /// member with the same log.
-    async fn where_now(self: &Arc<Self>, name: &ChannelName, mut place: Place) -> Place {
-        let members = self.list_members(None, Some(name)).await.unwrap_or_default();
-        let (same, others): (Vec<_>, Vec<_>) =
-            members.into_iter().partition(|member| member.node == place.node);
-        if let Some(Place { addresses, .. }) = first_reachable(same) {
-            return Place { addresses, ..place };
-        }
-        if place.log.is_none() {
-            return place;
-        }
-        for other in others.into_iter().filter_map(|other| first_reachable(vec![other])) {
-            if place.others.contains(&other.node) {
-                continue;
+    async fn connect(self: Arc<Self>, until: Instant) -> Result<Connected<Rt::Stream>, DisconnectReason> {
+        let last = lock(&self.state).place.clone();
+        let place = match self.chosen.get().zip(last) {
+            Some((opened, Place::Member { addresses, .. })) => {
+                self.where_now(opened, addresses).await.map_err(io::Error::other)?
             }
-            match self.log_at(name, other.addresses.clone()).await {
-                Ok(log) if log == place.log => {
-                    return Place { node: other.node, addresses: other.addresses, ..place };
-                }
-                Ok(Some(_)) => {
-                    place.others.insert(other.node);
-                }
-                _ => {}
+            Some((_, Place::Here)) => Place::Here,
+            None => self.first_place(until).await?.ok_or_else(|| {
+                let what = format!("no member of the cluster has the channel {} yet", self.wanted.name);
+                io::Error::new(io::ErrorKind::NotFound, what)
+            })?,
+        };
+        lock(&self.state).place = Some(place.clone());
+        let connected = match &place {
+            Place::Here => {
+                self.chosen.expect(Expected::ThisMachine);
+                let connector = self.runtime.connector(None);
+                connector.map_err(|error| DisconnectReason::Final(error.to_string()))?().await?
             }
-        }
-        place
+            Place::Member { addresses, node } => {
+                self.chosen.expect(Expected::Node(*node));
+                self.runtime.dial_member(addresses.clone()).await?
+            }
+        };
+        let moved = async move {
+            if !self.is_elsewhere(&place).await {
+                self.report_others().await;
+                pending::<()>().await;
+            }
+        };
+        Ok(Connected { moved: Some(Box::pin(moved)), ..connected })
     }
 
-    /// The member of the cluster that has the channel. Looks until there is one, or until a look that began after `until`. `None` if
+    /// Where a client connects to that has opened no log yet. Without a holder that is this machine's node, which says that there is
+    /// no such channel, or waits for it.
+    async fn first_place(self: &Arc<Self>, until: Instant) -> Result<Option<Place>, DisconnectReason> {
+        let ByName { name, waits, .. } = &self.wanted;
+        let mut holders = std::mem::take(&mut lock(&self.state).found);
+        if holders.is_empty() {
+            // A node that cannot be asked says why when it is connected to.
+            if self.has_directory()
+                && (self.begins_here() || self.runtime.has_channel(name).await.unwrap_or(true))
+            {
+                return self.here_or_with_position().await.map(Some);
+            }
+            holders = match self.runtime.find_elsewhere(name, Some(until)).await {
+                Ok(holders) => holders,
+                Err(error) if !waits => return Err(DisconnectReason::Failed(error.for_good())),
+                Err(error) if !self.has_directory() => return Err(DisconnectReason::Io(error.to_string())),
+                Err(_) => Vec::new(),
+            };
+        }
+        match self.choose(&holders).await {
+            Ok(place) => Ok(place.or(self.has_directory().then_some(Place::Here))),
+            Err(error) if error.is_retryable() || (*waits && error.kind() == ErrorKind::OtherLog) => {
+                Err(DisconnectReason::Io(error.to_string()))
+            }
+            Err(error) => Err(DisconnectReason::Failed(error.about(name))),
+        }
+    }
+
+    /// This machine's channel comes first, unless the client's position is in the log of another member.
+    async fn here_or_with_position(self: &Arc<Self>) -> Result<Place, DisconnectReason> {
+        let Some(log) = self.wanted.log else { return Ok(Place::Here) };
+        if self.runtime.node().store().is_some() && !self.knows_cluster() {
+            return Ok(Place::Here);
+        }
+        let here = Arc::clone(&self.runtime).request(Request::Stat(self.wanted.name.clone()), None).await;
+        if !matches!(here.as_deref(), Ok([Reply::Stat(info)]) if info.id != log) {
+            return Ok(Place::Here);
+        }
+        let found = self.with_log(log, &[]).await;
+        found
+            .map(|found| found.unwrap_or(Place::Here))
+            .map_err(|error| DisconnectReason::Failed(error.about(&self.wanted.name)))
+    }
+
+    fn knows_cluster(&self) -> bool {
+        self.runtime.node().cluster().is_some() || !self.runtime.other_nodes().is_empty()
+    }
+
+    /// Looks further while the client waits at a node without the channel. That may be a member whose answer was outdated, or another
+    /// node at its address. Returns true when the client has to move, and false when it stays for good.
+    async fn is_elsewhere(self: &Arc<Self>, place: &Place) -> bool {
+        let name = &self.wanted.name;
+        while self.chosen.get().is_none() {
+            match place {
+                Place::Here if !self.wanted.waits || self.runtime.has_here(name).await => return false,
+                Place::Here => {}
+                Place::Member { .. } => self.runtime.pause(REMOTE_PAUSE).await,
+            }
+            if self.chosen.get().is_some() {
+                break;
+            }
+            let found = self.runtime.find_elsewhere(name, None).await.unwrap_or_default();
+            let is_missing = match place {
+                Place::Here if found.is_empty() => return false,
+                Place::Here => true,
+                Place::Member { addresses, .. } => {
+                    found.first().is_none_or(|first| first.addresses != *addresses)
+                        && self.ask(addresses.clone()).await.is_ok_and(|holding| holding.log.is_none())
+                }
+            };
+            if is_missing && self.chosen.get().is_none() {
+                lock(&self.state).found = found;
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Reports each member once that has another log of the name. Returns if there is no cluster.
+    async fn report_others(self: &Arc<Self>) {
+        let (Some(events), looking) = (&self.wanted.events, Arc::clone(&LOOKING_FOR_OTHERS)) else { return };
+        let is_alone = self.runtime.node().store().is_some() && !self.knows_cluster();
+        if (is_alone && !self.runtime.settings.joining.lan) || Arc::strong_count(&looking) > MAX_LOOK_UPS / 4
+        {
+            return;
+        }
+        let mut pause = LONGEST_PAUSE;
+        loop {
+            self.runtime.pause(pause).await;
+            pause = (pause * 2).min(OTHERS_PAUSE);
+            let Some(opened) = self.chosen.get() else { continue };
+            let mut holders = match self.holders().await {
+                Err(error) if !error.is_retryable() && !self.runtime.settings.joining.lan => return,
+                holders => holders.unwrap_or_default(),
+            };
+            holders.retain(|holder| {
+                holder.node != opened.node && !lock(&self.state).others.contains(&holder.node)
+            });
+            for holding in self.ask_all(&holders, |_| false).await.0 {
+                let listed = holders.iter().find(|holder| holder.node == holding.node);
+                if let Some(listed) = listed
+                    && let Some(&address) = listed.addresses.first()
+                    && holding.log.is_some_and(|log| log != opened.log)
+                    && lock(&self.state).others.insert(holding.node)
+                {
+                    events
+                        .push(Event::OtherHolder { holder: Holder::new(listed.node, &listed.name), address });
+                }
+            }
+        }
+    }
+
+    /// The members that are known to have the channel.
+    async fn holders(&self) -> Result<Vec<MemberInfo>, Error> {
+        self.runtime.list_members(None, Some(&self.wanted.name)).await.map(reachable)
+    }
+}
+
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    /// The members of the cluster that have the channel. Looks until there is one, or until a look that began after `until`. None if
     /// this machine has the channel by then, and with `until` also if there is no cluster.
     ///
     /// # Errors
@@ -246,7 +303,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self: &Arc<Self>,
         name: &ChannelName,
         until: Option<Instant>,
-    ) -> Result<Option<Place>, Error> {
+    ) -> Result<Vec<MemberInfo>, Error> {
         let (mut pause, mut asked_at) = (FIRST_PAUSE, None);
         let has_lan = self.settings.joining.lan;
         // Without a cluster of its own, each look connects to other nodes.
@@ -263,10 +320,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             }
             let mut failed = None;
             match found {
-                Ok(members) => match first_reachable(members) {
-                    None => pause = (pause * 2).min(if connects { REMOTE_PAUSE } else { LONGEST_PAUSE }),
+                Ok(members) => match reachable(members) {
+                    found if found.is_empty() => {
+                        pause = (pause * 2).min(if connects { REMOTE_PAUSE } else { LONGEST_PAUSE })
+                    }
                     found if until.is_some() || !self.has_here(name).await => return Ok(found),
-                    _ => return Ok(None),
+                    _ => return Ok(Vec::new()),
                 },
                 // Another program of this machine may join a cluster later, and the local network takes a moment.
                 Err(error) if error.kind() == ErrorKind::Unsupported && self.other_nodes().is_empty() => {
@@ -278,7 +337,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                             pause = FIRST_PAUSE;
                         }
                         Some(_) if has_lan => pause = LONGEST_PAUSE,
-                        Some(_) => return Ok(None),
+                        Some(_) => return Ok(Vec::new()),
                     }
                 }
                 Err(error) if until.is_some() && !error.is_retryable() && !has_lan => return Err(error),
@@ -291,11 +350,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 }
             }
             if until.is_some_and(|until| looked_at >= until) {
-                return failed.map_or(Ok(None), Err);
+                return failed.map_or(Ok(Vec::new()), Err);
             }
             self.pause(pause).await;
             if self.has_here(name).await {
-                return Ok(None);
+                return Ok(Vec::new());
             }
         }
     }
@@ -305,16 +364,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 }
 
-/// The first member that can be reached: the one with the lowest id, as members are listed in that order. A node on this machine that replied has no address: whether it has the channel is
-/// known before.
-fn first_reachable(members: Vec<MemberInfo>) -> Option<Place> {
-    members.into_iter().find_map(|MemberInfo { node, state, addresses, .. }| {
-        (state.is_running() && !addresses.is_empty()).then(|| Place {
-            node,
-            addresses,
-            is_used: false,
-            log: None,
-            others: BTreeSet::new(),
-        })
-    })
+/// The members that can be connected to, by ascending id. A node on this machine that replied has no address: whether it has the
+/// channel is known before.
+fn reachable(mut members: Vec<MemberInfo>) -> Vec<MemberInfo> {
+    members.retain(|member| member.state.is_running() && !member.addresses.is_empty());
+    members
 }

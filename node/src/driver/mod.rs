@@ -4,7 +4,7 @@
 //! Owns the [`Runtime`] trait, which is all that a runtime has to implement, and the loop that polls a machine. Knows
 //! nothing of records, and nothing of the handles that programs hold.
 
-mod by_name;
+pub(crate) mod by_name;
 mod carry;
 pub(crate) mod client_driver;
 mod clients;
@@ -16,6 +16,7 @@ mod lan;
 mod member_list;
 pub(crate) mod node_runtime;
 pub(crate) mod pattern_driver;
+pub(crate) mod pool_driver;
 pub(crate) mod read_size;
 mod relay;
 pub(crate) mod roster;

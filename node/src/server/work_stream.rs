@@ -112,6 +112,8 @@ struct Working {
     /// The time of its last turn.
     now: Instant,
     is_draining: bool,
+    /// The attempts of one of its jobs have changed without an answer.
+    must_save: bool,
     /// So much is queued for it that it gets no more jobs.
     is_busy: bool,
     /// It gets no more jobs before the peer has read what it was told.
@@ -261,6 +263,7 @@ impl WorkStream {
             lease,
             now: shared.now,
             is_draining: false,
+            must_save: false,
             is_busy: false,
             waits_for_output: false,
             is_finished: false,
@@ -394,8 +397,12 @@ impl Working {
     ) -> Result<(), ErrorFrame> {
         match message {
             JobMessage::Back { caller, lost } => self.group.introduce(self.worker, caller, lost, now),
+            JobMessage::Waiting(number) => self.must_save |= self.group.renew(self.worker, number, true, now),
+            JobMessage::Working(number, 0) => {
+                self.must_save |= self.group.renew(self.worker, number, false, now)
+            }
             JobMessage::Working(number, attempt) => {
-                if !self.group.working(self.worker, number, attempt, now) && attempt > 0 {
+                if !self.group.working(self.worker, number, attempt, now) {
                     flow.push(&JobMessage::Late(number, 0));
                 }
             }
@@ -454,7 +461,7 @@ impl Working {
             return Ok(());
         }
         let is_stopping = shared.node.is_stopping();
-        let must_save = is_stopping && self.group.stop();
+        let must_save = std::mem::take(&mut self.must_save) | (is_stopping && self.group.stop());
         self.waits_for_output = shared.connection.is_output_full();
         let wants_more = !self.is_draining && !is_busy && !is_stopping && !self.waits_for_output;
         let has_jobs = wants_more && self.group.has_room(self.worker) && self.has_more_jobs()?;

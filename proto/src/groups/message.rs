@@ -91,6 +91,10 @@ pub enum JobMessage {
         /// Calls that the caller sends from now on are stored at this offset or later.
         next: Offset,
     },
+
+    /// Worker: it has not begun the job, which gets a new lease. The attempt counts only from the next
+    /// [`Working`](JobMessage::Working) on. Older nodes take it for that message.
+    Waiting(u64),
 }
 
 /// Why a message cannot be read.
@@ -145,6 +149,7 @@ impl JobMessage {
             }
             JobMessage::Returned(number, attempt) => Fields { detail: *attempt, ..Fields::new(20, *number) },
             JobMessage::Working(number, attempt) => Fields { detail: *attempt, ..Fields::new(21, *number) },
+            JobMessage::Waiting(number) => Fields { time: Timestamp(1), ..Fields::new(21, *number) },
             JobMessage::Drain => Fields::new(22, 0),
             JobMessage::Room(room) => Fields::new(23, *room),
             JobMessage::Call { timeout, is_stored, record } => {
@@ -223,6 +228,7 @@ impl JobMessage {
             18 => JobMessage::Failed(number, detail, text(&record.payload)),
             19 => JobMessage::Later(number, u32::try_from(time.0).unwrap_or(0), delay),
             20 => JobMessage::Returned(number, detail),
+            21 if time.0 == 1 && detail == 0 => JobMessage::Waiting(number),
             21 => JobMessage::Working(number, detail),
             22 => JobMessage::Drain,
             23 => JobMessage::Room(number),

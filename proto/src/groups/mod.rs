@@ -116,15 +116,27 @@ struct Job {
     was_begun: bool,
     /// The random number of the worker that got it last, if that is known.
     holder: Option<u64>,
+    /// Its worker holds it and has said that it has not begun it: the last attempt does not count yet.
+    is_waiting: bool,
 }
 
 impl Job {
     fn new(key: Option<u64>, before: Open) -> Job {
-        Job { attempts: before.attempts, key, state: State::Behind, was_begun: before.is_begun, holder: None }
+        Job {
+            attempts: before.attempts,
+            key,
+            state: State::Behind,
+            was_begun: before.is_begun,
+            holder: None,
+            is_waiting: false,
+        }
     }
 
     /// What is stored of it.
     fn open(&self) -> Open {
+        if self.is_waiting {
+            return Open { attempts: self.attempts.saturating_sub(1), is_begun: false, until: None };
+        }
         let until =
             if let State::Delayed(until) | State::Lost(until) = self.state { Some(until) } else { None };
         let is_begun = match self.state {
@@ -277,6 +289,7 @@ impl Group {
         let (until, mut are_lost) = (now.plus(RETURN_TIME), false);
         for (number, is_begun) in held {
             match self.jobs.get_mut(&number) {
+                Some(job) if job.is_waiting => self.put_back(worker, number),
                 Some(job) if may_return && number < UNSTORED => {
                     (job.state, job.was_begun) = (State::Lost(until), is_begun);
                     are_lost |= self.delayed.insert((until, number));
@@ -546,6 +559,23 @@ impl Group {
         is_held
     }
 
+    /// A worker has not begun a job, which gets a new lease. If the worker loses the job before it says that it is
+    /// [working](Self::working), the attempt does not count.
+    pub fn waiting(&mut self, worker: WorkerId, number: u64, now: Instant) {
+        if self.working(worker, number, 0, now)
+            && let Some(job) = self.jobs.get_mut(&number)
+        {
+            job.is_waiting = true;
+            self.note(number);
+        }
+    }
+
+    /// Whether a job is [waiting](Self::waiting) in its worker.
+    #[must_use]
+    pub fn is_waiting(&self, number: u64) -> bool {
+        self.jobs.get(&number).is_some_and(|job| job.is_waiting)
+    }
+
     /// `worker` is back on another connection, and keeps the job if nobody got it meanwhile.
     fn give_to_its_worker(&mut self, worker: WorkerId, number: u64, attempt: u32, now: Instant) -> bool {
         if attempt == 0 || number >= UNSTORED || !self.has_worker(worker) {
@@ -627,6 +657,10 @@ impl Group {
                     self.workers.get(worker).into_iter().flat_map(Worker::queued).collect();
                 queued.into_iter().for_each(|number| self.give_back(number));
                 self.distribute();
+            }
+            if self.is_waiting(number) {
+                self.put_back(worker, number);
+                continue;
             }
             let reason = "the worker did not answer in time".to_owned();
             self.fail(number, self.workers.max_attempts(worker), reason);
@@ -741,7 +775,9 @@ impl Group {
 
     /// The worker does not hold it any more.
     fn release(&mut self, number: u64) {
-        if let Some(Job { state: State::Held { by, until, .. }, .. }) = self.jobs.get(&number) {
+        if let Some(Job { state: State::Held { by, until, .. }, is_waiting, .. }) = self.jobs.get_mut(&number)
+        {
+            *is_waiting = false;
             self.workers.release(*by, *until, number);
         }
     }

@@ -84,6 +84,11 @@ impl Group {
             job.key = key;
             if let Some(key) = key.filter(|_| self.assign == Assign::ByKey) {
                 self.keys.entry(key).or_default().push_back(offset);
+                // Its attempt has failed meanwhile, and it was made ready for another worker than that of its key.
+                if job.state == State::Ready {
+                    self.workers.remove_ready(offset);
+                    self.set_ready(offset);
+                }
             }
         } else if let Some(open) = open {
             self.insert(offset, key, open);

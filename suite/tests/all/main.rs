@@ -5,6 +5,7 @@ mod cancel_safety;
 mod killed_receiver;
 mod killed_workers;
 mod large_records;
+mod many_logs;
 mod members;
 mod scenarios;
 mod sinks;

@@ -297,11 +297,13 @@ fn a_receiver_does_not_stay_at_a_node_without_the_channel<Rt: TestRuntime>() {
             }
         };
         receiving.take().map(std::thread::spawn);
-        let readers = || {
+        // One that has its log opens nothing there.
+        let counter = if was_connected { Counter::CONNECTIONS_ACCEPTED } else { Counter::READERS };
+        let visits = || {
             let node = other.node.clone();
-            Rt::wait(move || node.status("")).unwrap().counters.get(Counter::READERS)
+            Rt::wait(move || node.status("")).unwrap().counters.get(counter)
         };
-        until(Duration::from_secs(5), "the receiver waits at the other node", || readers() == Some(1));
+        until(Duration::from_secs(5), "the receiver is at the other node", || visits() >= Some(1));
 
         let again = Host::start_in(dir, "member", &[&receiver]);
         until(Duration::from_secs(5), "the member is back", || {

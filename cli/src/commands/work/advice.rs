@@ -31,10 +31,9 @@ async fn skipped(node: &Node, channel: &str, name: &CursorName) -> Option<u64> {
 pub(super) fn explain(error: anyhow::Error, target: &str) -> anyhow::Error {
     let channel = without_partition(target);
     match error.downcast_ref::<Error>() {
-        Some(cause) if cause.partitions().is_some() => anyhow!(
-            "{channel} has partitions, and a worker takes the jobs of one: run `netchan work {channel}@0`, and the same for each other one \
-             that `netchan info {channel}` lists"
-        ),
+        Some(cause) if cause.partitions().is_some() => {
+            anyhow!("{channel} has no such partition: `netchan info {channel}` lists those that it has")
+        }
         Some(cause) if cause.kind() == ErrorKind::Sealed => anyhow!(
             "{error}. Deleting {channel}.results deletes the results of all groups: keep them first, with `netchan copy {channel}.results NEW`"
         ),

@@ -1,27 +1,23 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once, [`backlog`] tells when `--no-follow` ends, and [`advice`] explains surprises.
+//! [`command`] runs it once, and [`advice`] explains surprises.
 
 mod advice;
-mod backlog;
 mod command;
 
-use std::future::pending;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ChannelName, ErrorKind, Event, Job, Node, Target, Worker};
+use netchan::{ErrorKind, Event, Job, Node, Pattern, Target, Worker, parse_pattern};
 use netchan_proto::groups::UNSTORED;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use self::backlog::Backlog;
 use self::command::{Attempt, JobCommand};
 use crate::args;
-use crate::connect::members;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
+use crate::connect::{members, partitions};
 use crate::exit::Exit;
 use crate::output::exec::retry_delay;
 use crate::stop::Stop;
@@ -31,38 +27,53 @@ use crate::terminal::units::counted;
 
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
-/// How often to look for a missing channel, or at the progress of a group.
+/// How often to look for a missing channel.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let command = JobCommand::new(&args)?;
-    let target: Target = args.target.parse()?;
+    let channel = args.target.strip_suffix("@*").unwrap_or(&args.target);
+    let target: Option<Target> = (!Pattern::is_meant(channel)).then(|| channel.parse()).transpose()?;
+    let remote = match &target {
+        Some(target) => target.remote.clone(),
+        None => parse_pattern(&args.target)?.0,
+    };
+    let target = target.filter(|_| !args.all);
     let (mut stop, mut stop_now) = Stop::listen_twice()?;
-    let node = match target.remote {
+    let node = match remote {
         Some(_) => args.home.away()?,
         None => args.home.here_or_in(&args.cluster)?,
     };
     let node = node.start().await?;
     let finding = async {
+        let Some(target) = target else {
+            let wait = args.wait.filter(|wait| !wait.is_zero());
+            return Ok(ConnectTimeout::new(&args.target, wait, false, true)
+                .of_pattern()
+                .local(remote.is_none()));
+        };
         find_channel(&node, &target, &args, status).await?;
         let target = located(&node, target, &args, status).await;
         advice::warn_of_cursor(&node, &target, &args.group, status).await;
-        if args.no_follow { Backlog::now(&node, &target, &args).await.map(Some) } else { Ok(None) }
+        anyhow::Ok(only_reporting(&args.target))
     };
-    let backlog = tokio::select! {
-        backlog = finding => backlog?,
+    let outage = tokio::select! {
+        outage = finding => outage?,
         _ = stop.wait() => return Ok(Exit::Done),
     };
-    let end = async {
-        match backlog {
-            Some(backlog) => backlog.finished(&node).await,
-            None => pending().await,
-        }
-    };
+    if Pattern::is_meant(channel) && remote.is_none() && args.cluster.is_given() && !args.all {
+        status.tell("a pattern selects channels of one node: --all takes the jobs of the whole cluster");
+    }
     let working = Working { command, target: args.target.clone(), retries: args.retries, status };
-    let exit = working.run(open(&node, &args).await?, args.jobs.into(), end, &mut stop, &mut stop_now).await;
+    let exit =
+        working.run(open(&node, &args).await?, args.jobs.into(), outage, &mut stop, &mut stop_now).await;
     node.shutdown(SHUTDOWN).await?;
     exit.map_err(|error| advice::explain(error, &args.target))
+}
+
+/// Reports an outage without a limit: a worker that has its channel gives up by itself.
+fn only_reporting(target: &str) -> ConnectTimeout {
+    ConnectTimeout::new(target, None, false, true)
 }
 
 /// Waits for the channel, as long as `--wait` says.
@@ -74,6 +85,7 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             // A token that only lets its holder work may not look.
             Ok(_) => break,
             Err(error) if error.kind() == ErrorKind::Permission => break,
+            Err(error) if partitions::has_partitions(&error, target) => break,
             // The worker looks for it in the cluster.
             Err(error) if error.kind() == ErrorKind::NoChannel && is_elsewhere(node, target, args).await => {
                 break;
@@ -99,8 +111,9 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
 /// The channel with the address of its node, if that is another member of the cluster.
 async fn located(node: &Node, mut target: Target, args: &args::Work, status: Status) -> Target {
     if target.remote.is_none() {
-        target.remote =
-            members::elsewhere(node, &args.cluster, &target.name, status).await.unwrap_or_default();
+        target.remote = members::with_cursor(node, &args.cluster, &target.name, Some(&args.group), status)
+            .await
+            .unwrap_or_default();
     }
     target
 }
@@ -115,7 +128,10 @@ async fn is_elsewhere(node: &Node, target: &Target, args: &args::Work) -> bool {
 
 async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
     let mut worker = node.worker(&args.target).group(args.group.as_str()).lease(args.lease);
-    worker = worker.attempts(args.retries.saturating_add(1));
+    worker = worker.attempts(args.retries.saturating_add(1)).follow(!args.no_follow);
+    if args.all {
+        worker = worker.all();
+    }
     if let Some(name) = &args.name {
         worker = worker.name(name);
     }
@@ -127,6 +143,8 @@ async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
     }
     if let Some(wait) = args.wait {
         worker = worker.wait(!wait.is_zero()).give_up_after(wait);
+    } else if args.no_follow && args.all {
+        worker = worker.wait(false);
     } else if args.no_follow {
         worker = worker.wait(false).give_up_after(RECONNECT);
     }
@@ -151,23 +169,21 @@ struct Counts {
 }
 
 impl Working {
-    /// Works until all is done, `end` is ready, or a stop is asked for.
+    /// Works until all is done, or a stop is asked for.
     async fn run(
         self,
         worker: Worker,
         at_once: usize,
-        end: impl Future<Output = Result<()>>,
+        mut outage: ConnectTimeout,
         stop: &mut Stop,
         stop_now: &mut Stop,
     ) -> Result<Exit> {
         let status = self.status;
-        let name = worker.name().clone();
+        let name =
+            if Pattern::is_meant(&self.target) { self.target.clone() } else { worker.name().to_string() };
         let (working, mut running) = (Arc::new(self), JoinSet::new());
         let (mut exit, mut counts) = (Exit::Done, Counts::default());
         status.say(format_args!("{name}: working"));
-        let mut end = pin!(end);
-        // It only reports: the worker gives up by itself.
-        let mut outage = ConnectTimeout::new(&working.target, None, false, true);
         let ended = loop {
             tokio::select! {
                 biased;
@@ -178,19 +194,20 @@ impl Working {
                     }
                     break Ok(());
                 }
-                ended = &mut end => break ended,
                 Some(done) = running.join_next() => counts.add(done?),
                 Some(event) = worker.next_event() => {
                     outage.see(&event, Instant::now());
-                    if matches!(event, Event::Lost { .. } | Event::Resumed { .. }) {
-                        events::print(&event, &working.target, status);
+                    working.report(&event);
+                    if matches!(event, Event::Joined { .. }) {
+                        outage.report_connected(status);
+                        outage = only_reporting(&working.target);
                     }
                 }
                 error = outage.expired(status) => break Err(error),
                 job = worker.next(), if running.len() < at_once => match job {
                     Ok(Some(job)) => {
-                        let (working, name) = (Arc::clone(&working), name.clone());
-                        running.spawn(async move { working.work_on(job, &name).await });
+                        let working = Arc::clone(&working);
+                        running.spawn(async move { working.work_on(job).await });
                     }
                     Ok(None) => break Ok(()),
                     Err(error) => match print_missing(error, &working.target, status) {
@@ -224,8 +241,32 @@ impl Working {
         Ok(exit)
     }
 
+    fn report(&self, event: &Event) {
+        let status = self.status;
+        match event {
+            Event::Joined { channel, .. } => {
+                status.say_often("joined", format_args!("taking jobs from {channel}"))
+            }
+            Event::Left { channel, is_deleted: true } => {
+                status.warn_often(
+                    "deleted",
+                    format_args!("{channel} was deleted, and any jobs that were not done are gone"),
+                );
+            }
+            Event::Lost { .. }
+            | Event::Resumed { .. }
+            | Event::Unavailable { .. }
+            | Event::HolderLost { .. }
+            | Event::HolderBack { .. }
+            | Event::OtherHolder { .. } => events::print(event, &self.target, status),
+            _ => {}
+        }
+    }
+
     /// Runs the command, and answers the job. Returns whether it is done.
-    async fn work_on(&self, job: Job, name: &ChannelName) -> bool {
+    async fn work_on(&self, job: Job) -> bool {
+        let name = &job.channel().clone();
+        let place = job.holder().map(|holder| format!(" on {holder}")).unwrap_or_default();
         let attempt = job.attempt();
         let which = match job.offset {
             offset if offset.0 < UNSTORED => format!("the job at offset {offset}"),
@@ -236,7 +277,8 @@ impl Working {
             Attempt::Done(Some(result)) => (job.done_with(result).await, true),
             Attempt::Failed(reason) => {
                 let attempts = self.retries.saturating_add(1);
-                let what = format!("{name}: {which}: attempt {attempt} of {attempts} has failed: {reason}");
+                let what =
+                    format!("{name}{place}: {which}: attempt {attempt} of {attempts} has failed: {reason}");
                 let answered = if attempt < attempts {
                     let delay = retry_delay(attempt);
                     self.status

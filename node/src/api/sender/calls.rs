@@ -10,17 +10,16 @@ use std::time::Duration;
 
 use netchan_proto::batch::known_headers::DEADLINE;
 use netchan_proto::limits::CREDIT_WINDOW;
-use netchan_proto::wire;
-use netchan_proto::{AsRecord, ChannelName, CursorName, Offset, Record, Timestamp};
+use netchan_proto::{AsRecord, ChannelName, CursorName, Offset, Record, Timestamp, wire};
 
 use super::Sender;
+use crate::client::chosen_log::ChosenLog;
 use crate::client::jobs::caller::{CallQueue, CallReply, CallerRole, with_header};
 use crate::client::jobs::{Closing, JobClient};
 use crate::core::groups::DEFAULT_GROUP;
-use crate::driver::{NodeRuntime, Runtime};
+use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
-use crate::target::Remote;
 use crate::wake::lock;
 
 /// Begins to call a group's workers.
@@ -35,21 +34,23 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    /// Calls the workers of the channel `name` on `remote`, or on this machine.
+    /// Calls the workers of the channel `name` over the connections of `connector`.
     pub(crate) fn new<Rt: Runtime>(
         runtime: &Arc<NodeRuntime<Rt>>,
-        remote: Option<&Remote>,
+        connector: impl Fn() -> Result<Connector<Rt::Stream>, Error> + Send + Sync + 'static,
+        chosen: Option<ChosenLog>,
         name: &ChannelName,
     ) -> Arc<Callers> {
         let node = runtime.node();
         let clock = Box::new(move || node.clock());
-        let (runtime, remote, name) = (Arc::clone(runtime), remote.cloned(), name.clone());
+        let (runtime, name) = (Arc::clone(runtime), name.clone());
         let start: StartCaller = Box::new(move |group| {
-            let connector = runtime.connector(remote.clone())?;
+            let connector = connector()?;
             let queue = CallQueue::new(name.clone(), runtime.node().seed());
             let call = wire::Call { name: name.clone(), group, credit: CREDIT_WINDOW };
             let role = CallerRole { call, queue: Arc::clone(&queue) };
-            let client = JobClient::new(&runtime.node(), role, name.clone(), None, None);
+            let client =
+                JobClient::new(&runtime.node(), role, name.clone(), None, None).keeping_to(chosen.clone());
             runtime.run_client(client, connector, &queue);
             Ok(queue)
         });

@@ -69,10 +69,10 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe: no job is lost.
     pub fn next(&self) -> Rt::Output<Result<Option<TypedJob<Rt, T>>, Error>> {
-        let (queue, form) = (self.handle.queue(), self.form.clone());
+        let (intake, form) = (self.handle.intake(), self.form.clone());
         Rt::run(async move {
-            let Some(job) = crate::api::worker::next::<Rt>(&queue).await? else { return Ok(None) };
-            match form.decode(&job, queue.name()) {
+            let Some(job) = intake.next::<Rt>().await? else { return Ok(None) };
+            match form.decode(&job, job.channel()) {
                 Ok(value) => Ok(Some(TypedJob { value, job, form })),
                 Err(error) => {
                     job.fail(&error);

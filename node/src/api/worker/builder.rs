@@ -6,18 +6,24 @@ use std::time::Duration;
 
 use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{Assign, Work};
-use netchan_proto::{ChannelName, CursorName, Side};
+use netchan_proto::{ChannelName, CursorName, Pattern, Side};
 
-use super::Worker;
+use super::{Intake, Worker};
 use crate::api::source::Source;
 use crate::client::GiveUp;
-use crate::client::jobs::JobClient;
-use crate::client::jobs::worker::{WorkQueue, WorkerRole};
+use crate::client::chosen_log::ChosenLog;
+use crate::client::jobs::pool::Pool;
+use crate::client::jobs::pool::logs::{LogOptions, Logs};
+use crate::client::jobs::pool::selection::Selection;
 use crate::client::receiver::Wanted;
 use crate::core::groups::DEFAULT_GROUP;
+use crate::driver::by_name::{ByName, Finder};
+use crate::driver::pool_driver::{Reach, Search};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
-use crate::target::Target;
+use crate::event::{self, Events};
+use crate::sync::Mutex;
+use crate::target::{Remote, Target, parse_pattern};
 
 /// The time within which a job is answered, if the program sets no other.
 const DEFAULT_LEASE: Duration = Duration::from_secs(30);
@@ -27,7 +33,11 @@ const DEFAULT_ATTEMPTS: u32 = 5;
 /// What a program has chosen for a worker.
 #[derive(Debug)]
 pub(super) struct WorkerChoices {
+    /// See [`Worker::name`].
     name: ChannelName,
+    selection: Selection,
+    follow: bool,
+    events: Events,
     group: Option<CursorName>,
     worker: Option<String>,
     assign: Assign,
@@ -38,15 +48,37 @@ pub(super) struct WorkerChoices {
     content: Option<Wanted>,
 }
 
+/// Whose channels a worker takes.
+#[derive(Clone, Copy, Debug)]
+enum Nodes {
+    One,
+    All,
+}
+
+/// The node of a target, its channels, and a name for them.
+fn parse(target: &str) -> Result<(Option<Remote>, Selection, ChannelName), Error> {
+    let channel = target.strip_suffix("@*").unwrap_or(target);
+    if !Pattern::is_meant(channel) {
+        let Target { remote, name } = Target::parse(channel)?;
+        return Ok((remote, Selection::Name(name.clone()), name));
+    }
+    let (remote, pattern) = parse_pattern(target)?;
+    let name = ChannelName::new(&pattern.as_str().replace(['*', '@'], "_"))?;
+    Ok((remote, Selection::Pattern(pattern), name))
+}
+
 /// Settings of a worker. Made by [`Node::worker`](crate::Node::worker).
 #[must_use = "nothing happens before open()"]
-pub struct WorkerBuilder<Rt: Runtime>(Source<Rt, WorkerChoices>);
+pub struct WorkerBuilder<Rt: Runtime>(Source<Rt, WorkerChoices>, Nodes);
 
 impl<Rt: Runtime> WorkerBuilder<Rt> {
     pub(crate) fn new(runtime: Arc<NodeRuntime<Rt>>, target: &str) -> WorkerBuilder<Rt> {
-        let what = Target::parse(target).map(|target| {
+        let what = parse(target).map(|(remote, selection, name)| {
             let choices = WorkerChoices {
-                name: target.name,
+                name,
+                events: Events::new(&selection, event::Source::Worker),
+                selection,
+                follow: true,
                 group: None,
                 worker: None,
                 assign: Assign::Any,
@@ -56,9 +88,28 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
                 give_up: None,
                 content: None,
             };
-            (target.remote, choices)
+            (remote, choices)
         });
-        WorkerBuilder(Source::new(runtime, target, what))
+        WorkerBuilder(Source::new(runtime, target, what), Nodes::One)
+    }
+
+    /// Takes the jobs of all nodes of the cluster that have the channel, or one that matches the pattern. Nodes may come, go and
+    /// return meanwhile. An address in the target names the cluster. By default the worker keeps to one node's channel.
+    ///
+    /// The logs take turns. Each node stores the group, the results and the dead jobs of its own log. [By key](Self::by_key),
+    /// all nodes choose the same worker, which gets one job of a key at a time.
+    ///
+    /// An answer to a node that has been away for two seconds returns [`ErrorKind::JobLost`], so that the program can go on
+    /// with other jobs. It is still sent if the node returns.
+    pub fn all(self) -> WorkerBuilder<Rt> {
+        WorkerBuilder(self.0, Nodes::All)
+    }
+
+    /// Whether to wait for further jobs (the default). Otherwise the worker ends when its group has finished the jobs that
+    /// exist when it connects, with their retries. A worker of [all](Self::all) nodes then ends with an error that names a
+    /// node that it could not reach.
+    pub fn follow(self, follow: bool) -> WorkerBuilder<Rt> {
+        self.set(|choices| choices.follow = follow)
     }
 
     /// The group whose workers share the channel's records. Each group gets every record. Default: `workers`.
@@ -66,10 +117,13 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     /// A group is stored as a [cursor](crate::api::ReceiverBuilder::cursor) of the same name, at the first record that is
     /// not done.
     pub fn group(self, name: impl AsRef<str>) -> WorkerBuilder<Rt> {
-        WorkerBuilder(self.0.try_set(|choices| {
-            choices.group = Some(CursorName::new(name.as_ref())?);
-            Ok(())
-        }))
+        WorkerBuilder(
+            self.0.try_set(|choices| {
+                choices.group = Some(CursorName::new(name.as_ref())?);
+                Ok(())
+            }),
+            self.1,
+        )
     }
 
     /// The worker's name, at most 64 bytes. It decides which jobs it gets, [in turn](Self::in_turn) and
@@ -106,7 +160,8 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         self.set(|choices| choices.wait = wait)
     }
 
-    /// Stops trying to reach the node after this time without a connection. By default it tries forever.
+    /// Stops trying to reach the node after this time without a connection. By default it tries forever. A worker of
+    /// [all](Self::all) nodes that [follows](Self::follow) gives up only if the cluster has never answered.
     pub fn give_up_after(self, time: Duration) -> WorkerBuilder<Rt> {
         let since = self.0.runtime.now();
         self.set(|choices| choices.give_up = Some(GiveUp { after: time, since }))
@@ -117,7 +172,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     where
         Rt: FromStream<S>,
     {
-        WorkerBuilder(self.0.over(stream, side))
+        WorkerBuilder(self.0.over(stream, side), self.1)
     }
 
     /// Works over connections made by `connect`, which is called again whenever one is lost.
@@ -125,7 +180,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     where
         Rt: ConnectWith<C>,
     {
-        WorkerBuilder(self.0.connect_with(connect))
+        WorkerBuilder(self.0.connect_with(connect), self.1)
     }
 
     /// Begins to work, in the background.
@@ -141,11 +196,34 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<Worker<Rt>, Error> {
+        let (default_group, mut chosen) = (CursorName::new(DEFAULT_GROUP)?, None);
         let by_name = |runtime: &Arc<NodeRuntime<Rt>>, choices: &WorkerChoices| {
-            runtime.connector_by_name(&choices.name, choices.wait, false)
+            let Selection::Name(name) = &choices.selection else { return runtime.connector(None) };
+            let wanted = ByName {
+                name: name.clone(),
+                waits: choices.wait,
+                looks_first: false,
+                log: None,
+                cursor: Some(choices.group.as_ref().unwrap_or(&default_group).clone()),
+                events: Some(choices.events.clone()),
+            };
+            Finder::new(runtime, wanted, chosen.insert(ChosenLog::default())).connector()
         };
-        let (runtime, choices, connector) = self.0.resolve(by_name).await?;
-        let WorkerChoices { name, group, worker, assign, wait, lease, attempts, give_up, content } = choices;
+        let (runtime, choices, reach) = match self.1 {
+            Nodes::All => {
+                let (runtime, choices, roster) = self.0.resolve_all().await?;
+                (runtime, choices, Reach::All(roster))
+            }
+            Nodes::One => {
+                let (runtime, choices, connector) = self.0.resolve(by_name).await?;
+                let chosen =
+                    matches!(choices.selection, Selection::Name(_)).then(|| chosen.unwrap_or_default());
+                (runtime, choices, Reach::One(Arc::new(Mutex::new(connector)), chosen))
+            }
+        };
+        let WorkerChoices { name, group, worker, assign, wait, lease, attempts, give_up, content, .. } =
+            choices;
+        let WorkerChoices { selection, follow, events, .. } = choices;
         let node = runtime.node();
         let worker = worker.unwrap_or_else(|| format!("{:016x}", node.seed()));
         if worker.is_empty() || worker.len() > netchan_proto::limits::MAX_WORKER_NAME {
@@ -154,10 +232,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         }
         let work = Work {
             name: name.clone(),
-            group: match group {
-                Some(group) => group,
-                None => CursorName::new(DEFAULT_GROUP)?,
-            },
+            group: group.unwrap_or(default_group),
             worker,
             assign,
             wait,
@@ -166,12 +241,11 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
             lease: lease.max(Duration::from_millis(1)),
             credit: CREDIT_WINDOW,
         };
-        let queue = WorkQueue::new(name.clone(), node.seed());
-        let role = WorkerRole { work, queue: Arc::clone(&queue) };
-        let client = JobClient::new(&node, role, name, content, give_up);
-        let (closing, events) = (Arc::clone(&queue), client.events());
-        runtime.run_client(client, connector, &closing);
-        Ok(Worker::new(runtime, queue, events))
+        let (pool, is_one_channel) = (Pool::new(assign), matches!(reach, Reach::One(_, Some(_))));
+        let options = LogOptions { work, content, number: node.seed(), follows: follow, is_one_channel };
+        let search = Search { runtime: Arc::clone(&runtime), reach, selection, waits: wait, give_up };
+        let single = search.start(Logs::new(options, Arc::clone(&pool), events.clone()));
+        Ok(Worker { intake: Arc::new(Intake { single, pool }), name, events, _runtime: runtime })
     }
 
     pub(crate) fn wanting(self, wanted: Wanted) -> WorkerBuilder<Rt> {
@@ -179,7 +253,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     }
 
     fn set(self, set: impl FnOnce(&mut WorkerChoices)) -> WorkerBuilder<Rt> {
-        WorkerBuilder(self.0.set(set))
+        WorkerBuilder(self.0.set(set), self.1)
     }
 }
 

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-#[cfg(feature = "serde")]
-use netchan_proto::ChannelName;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::{AsRecord, Record, Timestamp};
+use netchan_proto::{AsRecord, ChannelName, Record, Timestamp};
 
+use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::driver::Runtime;
 use crate::error::Error;
@@ -27,13 +26,15 @@ use crate::error::Error;
 pub struct Job<Rt> {
     job: TakenJob,
     queue: Arc<WorkQueue>,
+    /// Set if the worker has many logs.
+    pool: Option<Arc<Pool>>,
     is_answered: AtomicBool,
     runtime: PhantomData<fn() -> Rt>,
 }
 
 impl<Rt> Job<Rt> {
-    pub(super) fn new(job: TakenJob, queue: &Arc<WorkQueue>) -> Job<Rt> {
-        Job { job, queue: Arc::clone(queue), is_answered: AtomicBool::new(false), runtime: PhantomData }
+    pub(super) fn new(job: TakenJob, queue: Arc<WorkQueue>, pool: Option<Arc<Pool>>) -> Job<Rt> {
+        Job { job, queue, pool, is_answered: AtomicBool::new(false), runtime: PhantomData }
     }
 
     /// How often the job was handed out, with this time: 1 for the first.
@@ -58,6 +59,7 @@ impl<Rt> Job<Rt> {
     pub(super) fn answer(&self, answer: JobMessage) {
         if self.is_first_answer() {
             self.queue.push_answer(self.job.id, answer, None);
+            self.release();
         }
     }
 
@@ -66,9 +68,17 @@ impl<Rt> Job<Rt> {
         !self.is_answered.swap(true, Ordering::AcqRel)
     }
 
-    /// The channel.
-    #[cfg(feature = "serde")]
-    pub(crate) fn channel(&self) -> &ChannelName {
+    /// Lets the worker begin the next job with this key.
+    fn release(&self) {
+        if let Some(pool) = &self.pool {
+            pool.release(self.job.record.key());
+        }
+    }
+
+    /// The job's channel, with the number of its partition if it has some. For a worker of
+    /// [all](super::WorkerBuilder::all) members, [`holder`](Record::holder) is its node.
+    #[must_use]
+    pub fn channel(&self) -> &ChannelName {
         self.queue.name()
     }
 
@@ -134,7 +144,10 @@ impl<Rt: Runtime> Job<Rt> {
     }
 
     fn settled(&self, answer: JobMessage) -> Rt::Output<Result<(), Error>> {
-        let settled = self.is_first_answer().then(|| self.queue.answer(self.job.id, answer));
+        let settled = self
+            .is_first_answer()
+            .then(|| self.queue.answer(self.job.id, answer))
+            .inspect(|_| self.release());
         Rt::run(async move {
             match settled {
                 Some(settled) => poll_fn(|cx| settled.poll(cx.waker())).await,

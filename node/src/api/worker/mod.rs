@@ -2,6 +2,7 @@
 
 mod builder;
 mod groups;
+mod intake;
 mod job;
 mod run;
 
@@ -12,10 +13,10 @@ use std::sync::Arc;
 use netchan_proto::ChannelName;
 
 pub use self::builder::WorkerBuilder;
+use self::intake::Intake;
 pub use self::job::Job;
 pub use self::run::Outcome;
 use crate::client::jobs::Closing;
-use crate::client::jobs::worker::WorkQueue;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::Error;
 use crate::event::{Event, Events};
@@ -25,30 +26,31 @@ use crate::event::{Event, Events};
 ///
 /// It holds as many jobs as the program works on at the same time, and some more while it answers them within
 /// milliseconds. Dropped, it takes no more jobs; those that the program still has can be answered.
+///
+/// One worker can have many logs, which take turns: the partitions of a channel, the channels that match a pattern, and
+/// those of [all](WorkerBuilder::all) members of a cluster.
 #[must_use = "dropped, it gets no jobs"]
 pub struct Worker<Rt: Runtime> {
-    queue: Arc<WorkQueue>,
+    intake: Arc<Intake>,
+    name: ChannelName,
     events: Events,
     _runtime: Arc<NodeRuntime<Rt>>,
 }
 
 impl<Rt: Runtime> Worker<Rt> {
-    pub(super) fn new(runtime: Arc<NodeRuntime<Rt>>, queue: Arc<WorkQueue>, events: Events) -> Worker<Rt> {
-        Worker { queue, events, _runtime: runtime }
+    pub(super) fn intake(&self) -> Arc<Intake> {
+        Arc::clone(&self.intake)
     }
 
-    pub(super) fn queue(&self) -> Arc<WorkQueue> {
-        Arc::clone(&self.queue)
-    }
-
-    /// The channel's name.
+    /// The channel's name. For a pattern it has `_` in place of each `*`; [`Job::channel`] has that of a job.
     #[must_use]
     pub fn name(&self) -> &ChannelName {
-        self.queue.name()
+        &self.name
     }
 
     /// Returns the next job, or `None` if the channel is sealed and every job of the group is done. Several tasks may
-    /// wait for jobs of one worker.
+    /// wait for jobs of one worker. A worker of a pattern or of [all](WorkerBuilder::all) members waits for further channels
+    /// instead, as long as it [follows](WorkerBuilder::follow).
     ///
     /// # Errors
     /// [`ErrorKind::Gap`](crate::ErrorKind::Gap) once, for records that are gone before anybody has worked on them. Any
@@ -57,11 +59,14 @@ impl<Rt: Runtime> Worker<Rt> {
     /// # Cancel safety
     /// Cancel safe: no job is lost.
     pub fn next(&self) -> Rt::Output<Result<Option<Job<Rt>>, Error>> {
-        let queue = Arc::clone(&self.queue);
-        Rt::run(async move { next(&queue).await })
+        let intake = Arc::clone(&self.intake);
+        Rt::run(async move { intake.next().await })
     }
 
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if the worker has ended. Jobs come meanwhile.
+    ///
+    /// A worker of many logs reports [`Event::Joined`] whenever it opens one, [`Event::Left`] at its end, and
+    /// [`Event::Unavailable`] if its node refuses it. The other logs go on then.
     ///
     /// # Cancel safety
     /// Cancel safe: no event is lost.
@@ -79,19 +84,10 @@ impl<Rt: Runtime> Worker<Rt> {
     /// # Cancel safety
     /// The worker takes no more jobs even if this is dropped.
     pub fn drain(self) -> Rt::Output<Result<(), Error>> {
-        self.queue.begin_close();
-        let queue = Arc::clone(&self.queue);
-        Rt::run(async move { poll_fn(|cx| queue.poll_ended(cx.waker())).await })
+        self.intake.begin_close();
+        let intake = Arc::clone(&self.intake);
+        Rt::run(async move { poll_fn(|cx| intake.poll_ended(cx.waker())).await })
     }
-}
-
-pub(super) async fn next<Rt>(queue: &Arc<WorkQueue>) -> Result<Option<Job<Rt>>, Error> {
-    if let Some(job) = queue.try_take() {
-        return Ok(Some(Job::new(job?, queue)));
-    }
-    let mut asking = queue.asking();
-    let job = poll_fn(|cx| asking.poll_take(cx.waker())).await?;
-    Ok(job.map(|job| Job::new(job, queue)))
 }
 
 impl<Rt: Runtime> fmt::Debug for Worker<Rt> {
@@ -102,6 +98,6 @@ impl<Rt: Runtime> fmt::Debug for Worker<Rt> {
 
 impl<Rt: Runtime> Drop for Worker<Rt> {
     fn drop(&mut self) {
-        self.queue.begin_close();
+        self.intake.begin_close();
     }
 }

@@ -11,9 +11,8 @@ use bytes::Bytes;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::{NewRecord, Record};
 
-use super::{Job, Worker, next};
+use super::{Intake, Job, Worker};
 use crate::client::jobs::Closing;
-use crate::client::jobs::worker::WorkQueue;
 use crate::driver::{BoxFuture, Runtime};
 use crate::error::{Error, ErrorKind};
 
@@ -72,22 +71,22 @@ impl<Rt: Runtime> Worker<Rt> {
         Rt::run(async move {
             let tasks: Vec<Rt::TaskHandle> = (0..at_once.max(1))
                 .map(|_| {
-                    let (queue, work) = (Arc::clone(&self.queue), Arc::clone(&work));
+                    let (intake, work) = (Arc::clone(&self.intake), Arc::clone(&work));
                     let task: BoxFuture<()> =
-                        Box::pin(async move { work_on::<Rt, _, _, _, _>(&queue, &*work).await });
+                        Box::pin(async move { work_on::<Rt, _, _, _, _>(&intake, &*work).await });
                     Rt::spawn(task)
                 })
                 .collect();
             for task in tasks {
                 task.await;
             }
-            self.queue.begin_close();
-            poll_fn(|cx| self.queue.poll_ended(cx.waker())).await
+            self.intake.begin_close();
+            poll_fn(|cx| self.intake.poll_ended(cx.waker())).await
         })
     }
 }
 
-async fn work_on<Rt, F, W, R, E>(queue: &Arc<WorkQueue>, work: &F)
+async fn work_on<Rt, F, W, R, E>(intake: &Intake, work: &F)
 where
     Rt: Runtime,
     F: Fn(Arc<Job<Rt>>) -> W,
@@ -96,7 +95,7 @@ where
     E: fmt::Display,
 {
     loop {
-        let job = match next::<Rt>(queue).await {
+        let job = match intake.next::<Rt>().await {
             Ok(Some(job)) => Arc::new(job),
             Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => {
                 tracing::error!(%error, "records are gone before anybody has worked on them");

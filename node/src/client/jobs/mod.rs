@@ -3,7 +3,10 @@
 //! [`JobClient`] owns the connection and its stream, for both. A [`Role`] owns what is said over it, and the queue that it shares
 //! with the program's handles. It runs in the background, since a program that works on a job awaits nothing else.
 
+mod backlog;
 pub mod caller;
+pub(crate) mod pool;
+mod stream;
 pub mod worker;
 
 use std::fmt;
@@ -12,13 +15,16 @@ use std::task::Waker;
 use netchan_proto::conn::{Connection, ConnectionError, Event as Frame, Full};
 use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{End, Opened, Roles, StreamId};
-use netchan_proto::{ChannelName, ErrorCode, Instant, Offset, Side};
+use netchan_proto::{ChannelName, ErrorCode, Instant, Side};
 
+use self::backlog::Backlog;
+use self::stream::{JobStream, StreamEnd};
+use self::worker::WorkerRole;
+use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::receiver::Wanted;
 use crate::client::reconnect::{GiveUp, Passed, Reconnect};
-use crate::core::node::{NodeCore, content_error};
+use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events, Source};
 use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
@@ -76,14 +82,14 @@ pub trait Role: fmt::Debug + Send {
 /// A worker or a caller without a runtime. See [`Machine`] and [`ConnectingMachine`] for how to drive it.
 #[derive(Debug)]
 pub struct JobClient<R: Role> {
-    role: R,
-    name: ChannelName,
-    content: Option<Wanted>,
+    stream: JobStream<R>,
+    /// The log that it keeps to. Without one it uses whichever its connections lead to.
+    chosen: Option<ChosenLog>,
     reconnect: Reconnect,
     events: Events,
     was_opened: bool,
-    flow: Option<MessageFlow>,
-    is_opened: bool,
+    /// Its events go on after it has ended.
+    shares_events: bool,
     is_over: bool,
 }
 
@@ -99,16 +105,19 @@ impl<R: Role> JobClient<R> {
     ) -> JobClient<R> {
         let reconnect = Reconnect::new(node, R::ROLES).giving_up(give_up);
         JobClient {
-            role,
             events: Events::new(&name, R::SOURCE),
-            name,
-            content,
+            stream: JobStream::new(role, name, content),
+            chosen: None,
             reconnect,
             was_opened: false,
-            flow: None,
-            is_opened: false,
+            shares_events: false,
             is_over: false,
         }
+    }
+
+    pub(crate) fn keeping_to(mut self, chosen: Option<ChosenLog>) -> JobClient<R> {
+        self.chosen = chosen;
+        self
     }
 
     /// What happens to its connection.
@@ -127,95 +136,82 @@ impl<R: Role> JobClient<R> {
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
-        let stream = self.flow.as_ref().map(MessageFlow::id);
         match frame {
             Frame::Ready(peer) => {
+                if let Some(Err(why)) =
+                    self.chosen.as_ref().map(|it| it.check_peer(peer.node, &self.stream.name))
+                {
+                    return self.reconnect.restart(why, now);
+                }
                 self.events.push(Event::Connected { node: peer.node });
-                let id = self.reconnect.connection().and_then(|connection| self.role.open(connection).ok());
-                self.flow = id.map(|id| MessageFlow::new(id, CREDIT_WINDOW, CREDIT_WINDOW));
-            }
-            Frame::Opened(id, opened) if stream == Some(id) => match self.check_content(&opened) {
-                Ok(()) => {
-                    self.is_opened = true;
-                    self.role.opened(&opened);
-                    self.events.push(match std::mem::replace(&mut self.was_opened, true) {
-                        true => Event::Resumed { at: opened.start.0 },
-                        false => Event::Opened { log: opened.log, durability: opened.durability },
-                    });
-                    self.reconnect.mark_useful(now);
+                if let Some(connection) = self.reconnect.connection() {
+                    self.stream.open(connection);
                 }
-                Err(error) => self.finish(Some(error)),
-            },
-            Frame::Waiting(id) if stream == Some(id) => self.events.push(Event::Waiting),
+            }
             Frame::GoAway(go_away) => self.events.push(Event::GoingAway { drain: go_away.drain }),
-            Frame::Data(id, data) if stream == Some(id) => self.on_data(data, now),
-            Frame::End(id, end) if stream == Some(id) => {
-                self.role.on_end(end);
-                self.finish(None);
-            }
-            Frame::StreamError(id, error) if stream == Some(id) => {
-                let why = Error::of_code(error.code, error.at, &error.text, &self.name);
-                if error.retryable || error.code.is_retryable() {
-                    self.lost(&why, error.code != ErrorCode::CURSOR_MOVED);
-                    self.reconnect.restart(why, now);
-                } else {
-                    self.finish(Some(why));
+            frame if !self.stream.owns(&frame) => {}
+            Frame::Waiting(_) => self.events.push(Event::Waiting),
+            Frame::Opened(_, opened) => {
+                if let Err(error) = self.on_opened(&opened, now) {
+                    self.finish(Some(error));
                 }
             }
-            _ => {}
+            frame => match self.stream.on_frame(frame, now) {
+                Ok(()) => self.reconnect.mark_progress(),
+                Err(StreamEnd::Done) => self.finish(None),
+                Err(StreamEnd::Retryable(why)) => self.reconnect.restart(why, now),
+                Err(StreamEnd::Final(why)) => self.finish(Some(why)),
+                Err(StreamEnd::Protocol(wrong)) => {
+                    let Some(connection) = self.reconnect.connection() else { return };
+                    let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
+                    self.on_failure(&error, now);
+                }
+            },
         }
     }
 
-    fn check_content(&self, opened: &Opened) -> Result<(), Error> {
-        let Some(wanted) = &self.content else { return Ok(()) };
-        match &opened.content {
-            Some(content) if *content == wanted.content => Ok(()),
-            None if wanted.trust || opened.next == Offset::ZERO => Ok(()),
-            content => Err(content_error(content.as_ref(), &wanted.content).about(&self.name)),
+    fn on_opened(&mut self, opened: &Opened, now: Instant) -> Result<(), Error> {
+        let peer = self.reconnect.connection().and_then(|connection| connection.peer());
+        if let (Some(chosen), Some(peer)) = (&self.chosen, peer) {
+            chosen.set(ServedLog { node: peer.node, log: opened.log }, &self.stream.name)?;
         }
-    }
-
-    fn on_data(&mut self, data: bytes::Bytes, now: Instant) {
-        let Some(flow) = &mut self.flow else { return };
-        flow.received(data);
-        let wrong = loop {
-            match flow.next_message() {
-                Ok(Some(message)) => {
-                    if let Err(wrong) = self.role.on_message(message, now) {
-                        break wrong.to_owned();
-                    }
-                }
-                Ok(None) => return self.reconnect.mark_progress(),
-                Err(error) => break error.to_string(),
-            }
-        };
-        if let Some(connection) = self.reconnect.connection() {
-            let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
-            self.on_failure(&error, now);
-        }
+        self.stream.on_opened(opened, now)?;
+        self.events.push(match std::mem::replace(&mut self.was_opened, true) {
+            true => Event::Resumed { at: opened.start.0 },
+            false => Event::Opened { log: opened.log, durability: opened.durability },
+        });
+        self.reconnect.mark_useful(now);
+        Ok(())
     }
 
     /// The connection failed.
     fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
-        let why = connection_error(error, &self.name);
+        let why = connection_error(error, &self.stream.name);
         if is_final(error) {
             self.finish(Some(why));
         } else {
-            self.lost(&why, true);
+            self.stream.lost(&why, true);
             self.reconnect.fail(why, now);
         }
     }
 
-    fn lost(&mut self, why: &Error, may_return: bool) {
-        (self.flow, self.is_opened) = (None, false);
-        self.role.lost(why, may_return);
-    }
-
     fn finish(&mut self, why: Option<Error>) {
-        (self.flow, self.is_opened, self.is_over) = (None, false, true);
-        self.role.finish(why.map(Error::for_good));
+        self.is_over = true;
+        self.stream.forget();
+        self.stream.role.finish(why.map(Error::for_good));
         self.reconnect.finish();
-        self.events.finish();
+        if !self.shares_events {
+            self.events.finish();
+        }
+    }
+}
+
+impl JobClient<WorkerRole> {
+    /// Reports to these events, and does not end them. Unless it `follows`, it ends after the jobs that the channel has at the start.
+    pub(crate) fn of_program(mut self, events: Events, follows: bool) -> JobClient<WorkerRole> {
+        (self.events, self.shares_events) = (events, true);
+        self.stream.backlog = (!follows).then(|| Backlog::new(&self.stream.role, 0));
+        self
     }
 }
 
@@ -225,7 +221,7 @@ impl<R: Role> Machine for JobClient<R> {
     }
 
     fn work(&mut self, now: Instant, waker: &Waker) {
-        self.role.set_driver(waker);
+        self.stream.role.set_driver(waker);
         let mut frames = 0;
         while frames < WORK_BUDGET && self.take_frame(now) {
             frames += 1;
@@ -233,22 +229,14 @@ impl<R: Role> Machine for JobClient<R> {
         if frames == WORK_BUDGET {
             waker.wake_by_ref();
         }
-        self.role.work(self.flow.as_mut().filter(|_| self.is_opened), now);
-        if let (Some(flow), Some(connection)) = (&mut self.flow, self.reconnect.connection())
-            && self.is_opened
-        {
-            if flow.send(connection) && flow.queued() == 0 {
-                waker.wake_by_ref(); // the program may have said more than was queued
-            }
-            flow.grant(connection, true);
-        }
-        if self.role.is_done() && !self.is_over {
+        self.stream.work(self.reconnect.connection(), now, waker);
+        if self.stream.role.is_done() && !self.is_over {
             self.finish(None);
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.reconnect.deadline().into_iter().chain(self.role.deadline()).min()
+        self.reconnect.deadline().into_iter().chain(self.stream.deadline()).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {
@@ -256,16 +244,16 @@ impl<R: Role> Machine for JobClient<R> {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => self.finish(Some(self.reconnect.given_up(&self.name))),
+            Passed::GivenUp => self.finish(Some(self.reconnect.given_up(&self.stream.name))),
         }
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
-        let error = why.to_error(&self.name);
+        let error = why.to_error(&self.stream.name);
         if why.is_final() {
             self.finish(Some(error));
         } else {
-            self.lost(&error, true);
+            self.stream.lost(&error, true);
             if let Some((why, retry_in)) = self.reconnect.lost(error, now) {
                 self.events.push(Event::Lost { why, retry_in });
             }
@@ -284,7 +272,7 @@ impl<R: Role> ConnectingMachine for JobClient<R> {
 
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         if !self.is_over {
-            (self.flow, self.is_opened) = (None, false);
+            self.stream.forget();
             self.reconnect.connected(side, trusted, now);
         }
     }
@@ -293,7 +281,7 @@ impl<R: Role> ConnectingMachine for JobClient<R> {
 impl<R: Role> Drop for JobClient<R> {
     fn drop(&mut self) {
         if !self.is_over {
-            self.finish(Some(Error::new(ErrorKind::Closed, "the node was stopped").about(&self.name)));
+            self.finish(Some(Error::new(ErrorKind::Closed, "the node was stopped").about(&self.stream.name)));
         }
     }
 }

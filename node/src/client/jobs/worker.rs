@@ -3,27 +3,29 @@
 //! If the connection is lost, the program goes on with its jobs. On the next one the worker says which those are, and sends the answers
 //! again that were not settled.
 
+mod role;
+pub(super) mod share;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use netchan_proto::conn::{Connection, Full};
+use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{MessageFlow, UNSTORED};
-use netchan_proto::wire::{End, GapReason, Opened, Roles, StreamId, Work};
-use netchan_proto::{ChannelName, Instant, LogId, Offset, Record};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, Record};
 
-use super::{Closing, Role};
+pub use self::role::WorkerRole;
+use self::share::Share;
+use super::Closing;
 use crate::error::{Error, ErrorKind};
-use crate::event::Source;
 use crate::reply::Reply;
 use crate::sync::Mutex;
 use crate::wake::lock;
 
 /// Time after which a job that the program has not taken goes back to the node, and after which a program that asks for none gets
 /// none.
-const IDLE_TIME: Duration = Duration::from_secs(1);
+pub(super) const IDLE_TIME: Duration = Duration::from_secs(1);
 /// Queued bytes at which further answers wait.
 const MAX_QUEUED: usize = 256 << 10;
 
@@ -54,6 +56,8 @@ struct WaitingJob {
     record: Record,
     attempt: u32,
     came: Instant,
+    /// The node was told that it waits. Such jobs are before the others.
+    is_told: bool,
 }
 
 /// What a worker's handles share with its driver.
@@ -111,6 +115,10 @@ struct State {
     /// It has ended: because of an error, or since all is done.
     ended: Option<Option<Error>>,
     driver: Option<Waker>,
+    /// Set if the worker has other logs too.
+    share: Option<Share>,
+    /// The node that serves the log, for a worker of all members.
+    holder: Option<Holder>,
 }
 
 /// Something that the program says of a job.
@@ -151,16 +159,22 @@ impl State {
     fn push_job(&mut self, record: Record, attempt: u32, came: Instant) {
         // The node handed the job out again before the answer came, which counts for that attempt too.
         let job = record.offset.0;
+        // A lease has ended although the job waited here.
+        if let Some(index) =
+            self.jobs.iter().take_while(|it| it.is_told).position(|it| it.record.offset.0 == job)
+        {
+            self.remove_job(index);
+        }
         if attempt == 1 || !self.unsettled.iter().chain(&self.answers).any(|answer| answer.is_done(job)) {
             self.repeated += usize::from(attempt > 1);
-            self.jobs.push_back(WaitingJob { record, attempt, came });
+            self.jobs.push_back(WaitingJob { record, attempt, came, is_told: false });
         }
     }
 
-    fn pop_job(&mut self) -> Option<(Record, u32)> {
-        let WaitingJob { record, attempt, .. } = self.jobs.pop_front()?;
-        self.repeated -= usize::from(attempt > 1);
-        Some((record, attempt))
+    fn remove_job(&mut self, index: usize) -> Option<WaitingJob> {
+        let job = if index == 0 { self.jobs.pop_front() } else { self.jobs.remove(index) }?;
+        self.repeated -= usize::from(job.attempt > 1);
+        Some(job)
     }
 
     /// Gives the program the next gap or job.
@@ -168,11 +182,18 @@ impl State {
         if let Some(gap) = self.gaps.pop_front() {
             return Some(Err(gap));
         }
-        let (record, attempt) = self.pop_job()?;
+        self.take_job(0).map(Ok)
+    }
+
+    fn take_job(&mut self, index: usize) -> Option<TakenJob> {
+        let WaitingJob { record, attempt, is_told, .. } = self.remove_job(index)?;
+        if is_told {
+            self.answers.push_back(Answer::new(JobMessage::Working(record.offset.0, 0), None, None));
+        }
         self.last_taken += 1;
         self.taken.insert(self.last_taken, Attempt { number: record.offset.0, attempt });
         self.idle_since = None;
-        Some(Ok(TakenJob { record, attempt, id: self.last_taken }))
+        Some(TakenJob { record, attempt, id: self.last_taken })
     }
 
     /// The program has done a job. If it has got the same job again meanwhile, that counts for that attempt too.
@@ -185,7 +206,7 @@ impl State {
 
     /// Gives the jobs back that the program has not taken.
     fn return_jobs(&mut self) {
-        while let Some((record, attempt)) = self.pop_job() {
+        while let Some(WaitingJob { record, attempt, .. }) = self.remove_job(0) {
             let returned = JobMessage::Returned(record.offset.0, attempt);
             self.answers.push_back(Answer::new(returned, None, None));
         }
@@ -276,6 +297,16 @@ impl WorkQueue {
     #[must_use]
     pub fn name(&self) -> &ChannelName {
         &self.name
+    }
+
+    pub(super) fn set_holder(&self, holder: Option<Holder>) {
+        lock(&self.state).holder = holder;
+    }
+
+    /// Whether the worker has ended because its name stands for several partitions.
+    pub(crate) fn has_partitions(&self) -> bool {
+        self.name.partition().is_none()
+            && matches!(&lock(&self.state).ended, Some(Some(error)) if error.partitions().is_some())
     }
 
     /// Asks for a job.
@@ -408,185 +439,5 @@ impl Closing for WorkQueue {
 fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();
-    }
-}
-
-/// The role of a worker.
-#[derive(Debug)]
-pub struct WorkerRole {
-    /// How it works.
-    pub work: Work,
-    /// What the program takes and answers.
-    pub queue: Arc<WorkQueue>,
-}
-
-impl Role for WorkerRole {
-    const ROLES: Roles = Roles::RECEIVES;
-    const SOURCE: Source = Source::Worker;
-
-    fn open(&self, connection: &mut Connection) -> Result<StreamId, Full> {
-        // It says first which jobs it has, and then for how many more it has room.
-        connection.work(&Work { room: 0, ..self.work.clone() })
-    }
-
-    fn set_driver(&self, waker: &Waker) {
-        lock(&self.queue.state).driver = Some(waker.clone());
-    }
-
-    fn opened(&mut self, opened: &Opened) {
-        let mut state = lock(&self.queue.state);
-        let is_other = std::mem::replace(&mut state.log, opened.log) != opened.log;
-        let gone = if is_other { state.forget(|_| false) } else { Vec::new() };
-        (state.is_connected, state.is_new, state.away_since) = (true, true, None);
-        drop(state);
-        self.queue.say_lost(replies(gone), "the channel was deleted");
-    }
-
-    fn work(&mut self, flow: Option<&mut MessageFlow>, now: Instant) {
-        let mut state = lock(&self.queue.state);
-        let Some(flow) = flow else {
-            let has_answers_only = state.is_closing && state.taken.is_empty() && state.ended.is_none();
-            state.away_since = has_answers_only.then(|| state.away_since.unwrap_or(now));
-            if state.gives_up_at(self.work.lease).is_some_and(|at| at <= now) {
-                let gone = state.forget(|_| false);
-                state.away_since = None;
-                state.has_lost_answers |= !gone.is_empty();
-                drop(state);
-                self.queue.say_lost(replies(gone), "there was no connection for the time of a lease");
-            }
-            return;
-        };
-        state.has_lost_answers = false; // it goes on
-        if std::mem::take(&mut state.is_new) {
-            flow.push(&JobMessage::Back { caller: self.queue.number, lost: state.lost });
-            state.say_what_it_has(flow);
-        }
-        let again = state.again;
-        state.send_answers(flow, again);
-        if state.again > 0 {
-            state.said = now;
-            return;
-        }
-        if state.is_closing && !state.has_drained {
-            state.has_drained = true;
-            flow.push(&JobMessage::Drain);
-        }
-        let queued = flow.queued();
-        state.set_room(flow, self.work.lease, now);
-        if state.has_drained {
-            state.return_jobs();
-        }
-        state.send_answers(flow, usize::MAX);
-        if flow.queued() > queued {
-            state.said = now;
-        }
-    }
-
-    fn on_message(&mut self, message: JobMessage, now: Instant) -> Result<(), &'static str> {
-        let mut state = lock(&self.queue.state);
-        match message {
-            JobMessage::Job { attempt, record } => {
-                state.push_job(record, attempt, now);
-                let taker = state.takers.pop().map(|(_, waker)| waker);
-                drop(state);
-                wake(taker);
-            }
-            JobMessage::Settled(count) => {
-                let more = usize::try_from(count.saturating_sub(state.settled)).unwrap_or(usize::MAX);
-                if more > state.unsettled.len() {
-                    return Err("more answers are settled than were sent");
-                }
-                state.settled = count;
-                let done = replies(state.unsettled.drain(..more));
-                drop(state);
-                done.iter().for_each(|settled| settled.send(Ok(())));
-            }
-            JobMessage::Late(job, 0) => {
-                let had = state.taken.len();
-                let mut gone = replies(state.forget(|other| other.number != job));
-                state.is_overrated |= state.taken.len() < had;
-                let sent = state.unsettled.iter_mut().filter(|answer| answer.message.answers() == Some(job));
-                gone.extend(sent.filter_map(Answer::set_late));
-                drop(state);
-                self.queue.say_lost(gone, "the connection was lost before it was known to have taken effect");
-            }
-            JobMessage::Late(_, answer) => {
-                let index = answer.checked_sub(state.settled + 1).and_then(|it| usize::try_from(it).ok());
-                let sent = index.and_then(|index| state.unsettled.get_mut(index));
-                let late = sent.and_then(Answer::set_late);
-                drop(state);
-                self.queue.say_lost(late, "it came after the lease was over");
-            }
-            JobMessage::Gone(from, to) => {
-                let text = format!(
-                    "{}: offsets {from}-{} are gone, and nobody has worked on them",
-                    self.queue.name,
-                    to.saturating_sub(1)
-                );
-                let kind = ErrorKind::Gap { from: Offset(from), to: Offset(to), why: GapReason::Retention };
-                state.gaps.push_back(Error::new(kind, text));
-                let taker = state.takers.pop().map(|(_, waker)| waker);
-                drop(state);
-                wake(taker);
-            }
-            _ => return Err("a node does not send this message to a worker"),
-        }
-        Ok(())
-    }
-
-    fn on_end(&mut self, end: End) {
-        // All jobs of a sealed channel are done, also those whose answers were lost.
-        lock(&self.queue.state).has_lost_answers &= end == End::Closed;
-    }
-
-    fn lost(&mut self, why: &Error, may_return: bool) {
-        let mut state = lock(&self.queue.state);
-        state.jobs.clear();
-        (state.repeated, state.room, state.settled) = (0, None, 0);
-        (state.is_connected, state.has_drained, state.idle_since) = (false, false, None);
-        // Those that are not settled are sent again, before the others.
-        let mut answers = std::mem::take(&mut state.unsettled);
-        answers.append(&mut state.answers);
-        state.answers = answers;
-        let gone = state.forget(|job| may_return && job.number < UNSTORED);
-        (state.again, state.lost) = (state.answers.len(), state.lost.saturating_add(1));
-        state.has_lost_answers = !gone.is_empty();
-        drop(state);
-        for settled in replies(gone) {
-            let text = format!(
-                "whether the answer has taken effect is unknown ({why}); the job may be given to another worker"
-            );
-            settled.send(Err(Error::new(ErrorKind::JobLost, text)));
-        }
-    }
-
-    fn finish(&mut self, why: Option<Error>) {
-        let has_lost_answers = lock(&self.queue.state).has_lost_answers;
-        let why = why.or_else(|| {
-            let text = "the connection was lost before the last answers had taken effect: their jobs may be done again";
-            has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).about(&self.queue.name).for_good())
-        });
-        let lost = why.clone().unwrap_or_else(|| Error::new(ErrorKind::Closed, "the worker has ended"));
-        self.lost(&lost, false);
-        let mut state = lock(&self.queue.state);
-        state.ended = Some(why);
-        let takers = std::mem::take(&mut state.takers).into_iter().map(|(_, waker)| waker);
-        let ending = state.ending.take();
-        drop(state);
-        takers.chain(ending).for_each(Waker::wake);
-    }
-
-    fn is_done(&self) -> bool {
-        let state = lock(&self.queue.state);
-        // With a stream, the node ends it once all answers are settled.
-        let has_nothing = state.taken.is_empty() && state.answers.is_empty() && state.unsettled.is_empty();
-        state.is_closing && !state.has_drained && has_nothing && state.jobs.is_empty()
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        let state = lock(&self.queue.state);
-        let times =
-            [state.gives_back_at(), state.speaks_at(self.work.lease), state.gives_up_at(self.work.lease)];
-        times.into_iter().flatten().min()
     }
 }

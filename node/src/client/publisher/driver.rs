@@ -14,6 +14,7 @@ use super::handle::Publisher;
 use super::options::PublisherOptions;
 use super::queue::{ChannelReply, ChannelRequest, Item, RequestKind, SendQueue, closed};
 use super::stored_notes::StoredNotes;
+use crate::client::chosen_log::ChosenLog;
 use crate::client::reconnect::{Passed, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
@@ -80,6 +81,7 @@ pub(super) struct OpenedChannel {
 pub struct PublisherCore {
     pub(super) queue: Arc<SendQueue>,
     pub(super) reconnect: Reconnect,
+    pub(super) chosen: ChosenLog,
     pub(super) open: PublishOpen,
     /// `None` until publishing has begun.
     pub(super) channel: Option<OpenedChannel>,
@@ -103,6 +105,12 @@ pub struct PublisherCore {
 }
 
 impl PublisherCore {
+    /// Publishes only to the peers that its connector expects.
+    pub(crate) fn keeping_to(mut self, chosen: ChosenLog) -> PublisherCore {
+        self.chosen = chosen;
+        self
+    }
+
     /// A publisher that connects as `node`, and its first handle. It has no connection yet. When the last handle is dropped, the
     /// publisher sends what is left and ends.
     pub fn new(node: &NodeCore, options: PublisherOptions) -> (PublisherCore, Publisher) {
@@ -123,6 +131,7 @@ impl PublisherCore {
             queue: Arc::clone(&queue),
             reconnect: Reconnect::new(node, Roles::PUBLISHES).giving_up(options.give_up),
             open: PublishOpen { name, create, durability, producer, content, partitions, settings },
+            chosen: ChosenLog::default(),
             channel: None,
             stream: None,
             outgoing: VecDeque::new(),

@@ -28,6 +28,9 @@ impl PublisherCore {
         let stream = self.stream.map(|stream| stream.id);
         match frame {
             Frame::Ready(peer) => {
+                if let Err(why) = self.chosen.check_peer(peer.node, &self.open.name) {
+                    return self.reconnect.restart(why, now);
+                }
                 self.queue.events.push(Event::Connected { node: peer.node });
                 let connection = self.reconnect.connection();
                 let id = connection.and_then(|connection| connection.publish_open(&self.open).ok());

@@ -14,14 +14,14 @@ use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
 use netchan_proto::wire::Roles;
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
 
+pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
+use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::reconnect::{Passed, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::Error;
 use crate::event::{Event, Events, Source};
 use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error};
-
-pub use self::options::{Next, ReceiverOptions, Wanted};
 
 /// Frames that one [`Machine::work`] handles before it yields.
 const WORK_BUDGET: usize = 256;
@@ -36,13 +36,25 @@ pub struct ReceiverCore {
     reconnect: Reconnect,
     subscription: ChannelSubscription,
     events: Events,
+    chosen: ChosenLog,
 }
 
 impl ReceiverCore {
     /// A receiver that connects as `node`. It has no connection yet.
     pub fn new(node: &NodeCore, options: ReceiverOptions) -> ReceiverCore {
         let events = Events::new(&options.name, Source::Receiver);
+        ReceiverCore::keeping_to(ChosenLog::default(), events, node, options)
+    }
+
+    /// A receiver that shares its log and its events with its connector.
+    pub(crate) fn keeping_to(
+        chosen: ChosenLog,
+        events: Events,
+        node: &NodeCore,
+        options: ReceiverOptions,
+    ) -> ReceiverCore {
         ReceiverCore {
+            chosen,
             reconnect: Reconnect::new(node, Roles::RECEIVES.and(Roles::TELLS)).giving_up(options.give_up),
             subscription: ChannelSubscription::new(options, events.clone()),
             events,
@@ -165,8 +177,17 @@ impl ReceiverCore {
     }
 
     fn on_frame(&mut self, frame: Frame, now: Instant) {
+        if let Frame::Opened(_, opened) = &frame
+            && let Some(peer) = self.reconnect.connection().and_then(|connection| connection.peer())
+        {
+            // The subscription itself refuses another log, unless the program has sought a new start.
+            let _ = self.chosen.set(ServedLog { node: peer.node, log: opened.log }, self.subscription.name());
+        }
         match frame {
             Frame::Ready(peer) => {
+                if let Err(why) = self.chosen.check_peer(peer.node, self.name()) {
+                    return self.reconnect.restart(why, now);
+                }
                 self.events.push(Event::Connected { node: peer.node });
                 self.subscription.begin(&mut self.reconnect);
             }

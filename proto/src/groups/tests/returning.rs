@@ -107,3 +107,44 @@ fn an_earlier_connection_that_is_over_takes_no_job_with_it() {
     assert!(!group.working(earlier, 0, 1, NOW));
     assert!(group.working(last, 0, 1, NOW) && group.answer(last, 0, 1, Answer::Done, NOW));
 }
+
+// NC-WRK-075
+#[test]
+fn the_attempt_of_a_waiting_job_counts_once_it_is_begun() {
+    for loss in ["connection", "lease", "node"] {
+        let mut group = Group::new(Assign::Any, Offset(0));
+        let a = join_as(&mut group, "a", 1, 2);
+        assert_eq!(take(&mut group, a, 2), [(0, 1), (1, 1)]);
+        (0..2).for_each(|number| group.waiting(a, number, NOW));
+        assert!(group.working(a, 1, 0, NOW));
+        match loss {
+            "connection" => drop(group.leave(a, true, NOW)),
+            "lease" => group.handle_timeout(a, after(1000)),
+            _ => group = restart(&group),
+        }
+        let b = join_as(&mut group, "b", 2, 2);
+        assert_eq!(take_at(&mut group, b, 2, after(1000)), [(0, 1), (1, 2)], "{loss}");
+        group.check();
+    }
+}
+
+// NC-WRK-026
+#[test]
+fn a_job_that_fails_just_after_a_restart_stays_with_the_worker_of_its_key() {
+    let add = |group: &mut Group| group.add((0..16).map(|at| (Offset(at), Some(at + 100))), Offset(16));
+    let join =
+        |group: &mut Group| [("a", 1), ("b", 2)].map(|(name, number)| join_as(group, name, number, 16))[0];
+    let mut group = Group::new(Assign::ByKey, Offset(0));
+    let a = join(&mut group);
+    add(&mut group);
+    let held = take(&mut group, a, 16);
+    let mut group = restart(&group);
+    assert!(group.set_assign(Assign::ByKey));
+    let a = join(&mut group);
+    for (number, attempt) in held.iter().copied() {
+        assert!(group.working(a, number, attempt, NOW));
+        assert!(group.answer(a, number, attempt, Answer::Failed(String::new()), NOW));
+    }
+    add(&mut group);
+    assert_eq!(take(&mut group, a, 16), held.iter().map(|(number, _)| (*number, 2)).collect::<Vec<_>>());
+}

@@ -1,0 +1,325 @@
+//! One connection of a worker of many logs. It carries the streams of some logs, and the first one to a node also watches its
+//! channels.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::task::Waker;
+use std::time::Duration;
+
+use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
+use netchan_proto::limits::{BACKOFF_MAX, MAX_LINK_LOGS, MAX_MATCHES};
+use netchan_proto::wire::{StreamId, Watch, Watched};
+use netchan_proto::{ChannelName, ErrorCode, Holder, Instant, LogId, NodeId, Side};
+
+use super::logs::LogWorker;
+use super::selection::Selection;
+use crate::client::chosen_log::{ChosenLog, ServedLog};
+use crate::client::holders::Listed;
+use crate::client::jobs::stream::StreamEnd;
+use crate::client::jobs::{Role, WORK_BUDGET};
+use crate::client::reconnect::{Passed, Reconnect};
+use crate::error::{Error, ErrorKind};
+use crate::event::{Event, Events};
+use crate::machine::{ConnectingMachine, DisconnectReason, Machine, connection_error, is_final};
+
+/// The pause between two attempts to connect. It does not grow, so that all workers reach a node that returns at about the same time.
+const RETRY_PAUSE: Duration = Duration::from_millis(400);
+
+/// A connection to one node.
+#[derive(Debug)]
+pub(crate) struct Link {
+    reconnect: Reconnect,
+    selection: Selection,
+    /// Set if the node is one of all members.
+    member: Option<Listed>,
+    events: Events,
+    /// The first partition, if the worker keeps to one channel.
+    chosen: Option<ChosenLog>,
+    is_watching: bool,
+    /// Set while streams can be opened.
+    peer: Option<NodeId>,
+    /// The WATCH streams, and whether each has announced all channels that existed.
+    watches: BTreeMap<StreamId, bool>,
+    /// Whether channels are wanted that are created later.
+    follows: bool,
+    /// The node's logs that may have jobs, and those of them that are news.
+    pub(super) offered: BTreeMap<LogId, ChannelName>,
+    pub(super) announced: VecDeque<LogId>,
+    workers: Vec<LogWorker>,
+    /// Logs whose stream has ended, and why; `None` if the connection was lost.
+    pub(super) released: Vec<(LogWorker, Option<StreamEnd>)>,
+    retry_at: Option<Instant>,
+    is_lost: bool,
+    has_had_logs: bool,
+    failure: Option<Error>,
+}
+
+impl Link {
+    /// A connection that carries streams. If it `is_watching`, it also finds the node's channels.
+    pub(crate) fn new(
+        reconnect: Reconnect,
+        selection: Selection,
+        events: Events,
+        chosen: Option<ChosenLog>,
+        is_watching: bool,
+    ) -> Link {
+        Link {
+            reconnect,
+            selection,
+            member: None,
+            events,
+            chosen,
+            is_watching,
+            peer: None,
+            watches: BTreeMap::new(),
+            follows: false,
+            offered: BTreeMap::new(),
+            announced: VecDeque::new(),
+            workers: Vec::new(),
+            released: Vec::new(),
+            retry_at: None,
+            is_lost: false,
+            has_had_logs: false,
+            failure: None,
+        }
+    }
+
+    /// The node is one of all members, and is listed like this now.
+    pub(crate) fn set_member(&mut self, listed: &Listed) {
+        (self.member, self.retry_at) = (Some(listed.clone()), None);
+    }
+
+    /// Whether to take on the channels that are created from now on.
+    pub(crate) fn set_follows(&mut self, follows: bool) {
+        self.follows = follows;
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.peer.is_some()
+    }
+
+    /// Whether jobs may be missed without this node. Most members without a data directory serve none.
+    pub(crate) fn may_have_logs(&self) -> bool {
+        self.has_had_logs || !self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary())
+    }
+
+    /// Whether the node has announced its channels, or is a member that cannot be reached.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_listed() || (self.is_lost && self.member.is_some())
+    }
+
+    /// Whether the node has announced all its channels.
+    pub(crate) fn is_listed(&self) -> bool {
+        self.peer.is_some() && self.watches.values().all(|is_complete| *is_complete)
+    }
+
+    /// Whether the node has no log left with jobs.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_listed() && self.offered.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.workers.len() >= MAX_LINK_LOGS
+    }
+
+    /// The error that has ended it.
+    pub(crate) fn failure(&self) -> Option<&Error> {
+        self.failure.as_ref()
+    }
+
+    /// Opens the stream of a log.
+    pub(super) fn attach(&mut self, mut worker: LogWorker) {
+        self.has_had_logs = true;
+        worker.stream.role.queue.set_holder(self.holder());
+        if let Some(connection) = self.reconnect.connection() {
+            worker.stream.open(connection);
+        }
+        match worker.stream.id() {
+            Some(_) => self.workers.push(worker),
+            None => self.released.push((worker, None)),
+        }
+    }
+
+    fn holder(&self) -> Option<Holder> {
+        self.member.as_ref().map(|member| member.holder.clone())
+    }
+
+    fn on_frame(&mut self, frame: Frame, now: Instant) {
+        match frame {
+            Frame::Ready(peer) => self.on_ready(peer.node, now),
+            Frame::Watched(id, watched) => self.on_watched(id, watched),
+            Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
+                let why = Error::of_code(error.code, error.at, &error.text, &self.selection);
+                if error.retryable || error.code.is_retryable() {
+                    self.release_all(&why);
+                    self.reconnect.restart(why, now);
+                } else {
+                    self.fail(why);
+                }
+            }
+            frame => {
+                let Some(index) = self.workers.iter().position(|it| it.stream.owns(&frame)) else { return };
+                match self.workers[index].on_frame(frame, &self.events, now) {
+                    Ok(()) => {}
+                    Err(StreamEnd::Protocol(wrong)) => {
+                        let Some(connection) = self.reconnect.connection() else { return };
+                        let error = connection.close_with(ErrorCode::PROTOCOL, &wrong);
+                        self.on_failure(&error, now);
+                    }
+                    Err(end) => self.release(index, end),
+                }
+            }
+        }
+    }
+
+    fn on_ready(&mut self, peer: NodeId, now: Instant) {
+        if let Some(Err(why)) = self.chosen.as_ref().map(|chosen| chosen.check_peer(peer, &self.selection)) {
+            return self.reconnect.restart(why, now);
+        }
+        self.peer = Some(peer);
+        let is_back = std::mem::take(&mut self.is_lost) && self.is_watching && self.may_have_logs();
+        if let Some(holder) = self.holder().filter(|_| is_back) {
+            self.events.push(Event::HolderBack { holder });
+        }
+        let Some(connection) = self.reconnect.connection().filter(|_| self.is_watching) else { return };
+        self.events.push(Event::Connected { node: peer });
+        let watches =
+            self.selection.patterns().into_iter().flat_map(|pattern| connection.watch(&Watch { pattern }));
+        self.watches = watches.map(|id| (id, false)).collect();
+    }
+
+    fn on_watched(&mut self, id: StreamId, watched: Watched) {
+        let (Some(node), Some(is_complete)) = (self.peer, self.watches.get_mut(&id)) else { return };
+        if *is_complete && !self.follows {
+            return;
+        }
+        *is_complete |= watched.complete;
+        for channel in watched.channels {
+            if let Some(chosen) = self.chosen.as_ref().filter(|_| channel.name.partition().unwrap_or(0) == 0)
+                && let Err(error) = chosen.set(ServedLog { node, log: channel.log }, &self.selection)
+            {
+                return self.fail(error);
+            }
+            if self.offered.len() >= MAX_MATCHES {
+                let text = format!("more than {MAX_MATCHES} channels match: use a narrower pattern");
+                return self.fail(Error::new(ErrorKind::TooLarge, text).about(&self.selection));
+            }
+            if self.selection.has_jobs(&channel.name)
+                && self.offered.insert(channel.log, channel.name).is_none()
+            {
+                self.announced.push_back(channel.log);
+            }
+        }
+    }
+
+    fn release(&mut self, index: usize, end: StreamEnd) {
+        let worker = self.workers.swap_remove(index);
+        if let (Some(id), Some(connection)) = (worker.stream.id(), self.reconnect.connection()) {
+            connection.close_stream(id);
+        }
+        self.released.push((worker, Some(end)));
+    }
+
+    fn release_all(&mut self, why: &Error) {
+        self.peer = None;
+        self.watches.clear();
+        self.offered.clear();
+        self.announced.clear();
+        for mut worker in self.workers.drain(..) {
+            worker.stream.lost(why, true);
+            self.released.push((worker, None));
+        }
+    }
+
+    fn on_failure(&mut self, error: &ConnectionError, now: Instant) {
+        let why = connection_error(error, &self.selection);
+        if is_final(error) {
+            return self.fail(why);
+        }
+        self.release_all(&why);
+        self.reconnect.fail(why, now);
+    }
+
+    /// Ends it, and releases its logs.
+    pub(crate) fn fail(&mut self, why: Error) {
+        self.release_all(&why);
+        self.reconnect.finish();
+        self.failure.get_or_insert(why);
+    }
+}
+
+impl Machine for Link {
+    fn connection(&mut self) -> Option<&mut Connection> {
+        self.reconnect.connection()
+    }
+
+    fn work(&mut self, now: Instant, waker: &Waker) {
+        for left in (0..WORK_BUDGET).rev() {
+            match self.reconnect.poll_frame(now) {
+                Some(Ok(frame)) => self.on_frame(frame, now),
+                Some(Err(error)) => self.on_failure(&error, now),
+                None => break,
+            }
+            if left == 0 {
+                waker.wake_by_ref();
+            }
+        }
+        for index in (0..self.workers.len()).rev() {
+            let stream = &mut self.workers[index].stream;
+            stream.role.set_driver(waker);
+            stream.work(self.reconnect.connection(), now, waker);
+            if stream.role.is_done() {
+                self.release(index, StreamEnd::Done);
+            }
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let streams = self.workers.iter().filter_map(|worker| worker.stream.deadline());
+        streams.chain(self.reconnect.deadline()).chain(self.retry_at).min()
+    }
+
+    fn handle_timeout(&mut self, now: Instant) {
+        self.retry_at.take_if(|at| *at <= now);
+        match self.reconnect.handle_timeout(now) {
+            Passed::Nothing => {}
+            Passed::Silent(error) => self.on_failure(&error, now),
+            Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
+            Passed::GivenUp => self.fail(self.reconnect.given_up(&self.selection)),
+        }
+    }
+
+    fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
+        let error = why.to_error(&self.selection);
+        if why.is_final() {
+            return self.fail(error);
+        }
+        self.release_all(&error);
+        self.reconnect.mark_progress();
+        let Some((why, _)) = self.reconnect.lost(error, now) else { return };
+        let is_gone = self.member.as_ref().is_some_and(|member| !member.is_running);
+        let retry_in = if is_gone { BACKOFF_MAX } else { RETRY_PAUSE };
+        self.retry_at = Some(now.plus(retry_in));
+        if !std::mem::replace(&mut self.is_lost, true) && self.is_watching && self.may_have_logs() {
+            self.events.push(match self.holder() {
+                Some(holder) => Event::HolderLost { holder, why },
+                None => Event::Lost { why, retry_in },
+            });
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.failure.is_some()
+    }
+}
+
+impl ConnectingMachine for Link {
+    fn wants_connect(&self, now: Instant) -> bool {
+        self.retry_at.is_none() && self.reconnect.wants_connect(now)
+    }
+
+    fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
+        if self.failure.is_none() {
+            self.reconnect.connected(side, trusted, now);
+        }
+    }
+}
