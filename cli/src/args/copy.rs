@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::options::{CONNECTION, Home, Keeping, SETTINGS};
+use super::options::{CONNECTION, Cluster, Home, Keeping, SETTINGS};
 use super::units::duration_or_zero;
 
 const COPY_HELP: &str = "\
@@ -35,6 +35,7 @@ Examples:
   netchan copy app app-copy
   netchan copy build7:4747/app app-of-build7        # from another machine to this one
   netchan copy app build7:4747/app-copy --follow    # until app is sealed
+  netchan copy app all-apps --all --join build7:4747
   netchan copy app @prod/app-copy --keep-age 30d
   netchan copy logs/web app --append                # after the records that app has
   netchan copy app app --to-data-dir backup         # into another data directory of this machine
@@ -45,7 +46,7 @@ Examples:
 /// Copies what FROM has when the command starts, and ends when all of it is durable in TO. Records get the time at which they are copied.
 /// To search a copy by their earlier times, send them with --event-time (`now` will do), and use `recv --by event-time`.
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = COPY_HELP)]
+#[command(after_long_help = COPY_HELP, mut_arg("join", |join| join.help("With --all: the cluster of the node at ADDR; can be repeated").long_help(None)))]
 pub(crate) struct Copy {
     /// Channel to copy: NAME, HOST:PORT/NAME or @PLACE/NAME
     #[arg(value_name = "FROM")]
@@ -56,6 +57,9 @@ pub(crate) struct Copy {
     /// Continue with new records until FROM is sealed
     #[arg(long)]
     pub(crate) follow: bool,
+    /// Copy FROM, which may be a pattern, from all nodes of the cluster. See docs/cluster.md
+    #[arg(long, conflicts_with = "seal")]
+    pub(crate) all: bool,
     /// Seal TO when all of FROM is copied; fail if FROM is not sealed
     #[arg(long)]
     pub(crate) seal: bool,
@@ -76,6 +80,8 @@ pub(crate) struct Copy {
     pub(crate) wait: Option<Duration>,
     #[command(flatten, next_help_heading = SETTINGS)]
     pub(crate) keeping: Keeping,
+    #[command(flatten)]
+    pub(crate) cluster: Cluster,
     #[command(flatten)]
     pub(crate) home: Home,
 }

@@ -8,7 +8,7 @@ use netchan::Filter;
 use netchan_formats::FieldPath;
 
 use super::filter;
-use super::options::{CONNECTION, Home};
+use super::options::{CONNECTION, Cluster, Home};
 use super::recv::By;
 use super::units::duration_or_zero;
 
@@ -29,6 +29,7 @@ Exit codes (`netchan --help` has all):
 Examples:
   netchan load sales shop.db --key-field id
   netchan load build7:4747/sales shop.db --key-field id --table events --wait 30s
+  netchan load sales shop.db --key-field id --all --join build7:4747
   netchan load 'sales*' shop.db --key-field user.id --table users --follow
   netchan load sales shop.db --key-field id --table berlin --filter \"json.shop == 'Berlin'\"
   netchan load sales shop.db --key-field id --by event-time   # the newest event of an ID wins
@@ -42,7 +43,7 @@ Examples:
 /// the table are created if they do not exist. `netchan send --csv` makes JSON records of the rows of a CSV file. For another database, see
 /// `netchan recv --exec`.
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = LOAD_HELP)]
+#[command(after_long_help = LOAD_HELP, mut_arg("join", |join| join.help("With --all: the cluster of the node at ADDR; can be repeated").long_help(None)))]
 pub(crate) struct Load {
     /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'orders/*' for several, which share their IDs
     #[arg(value_name = "CHANNEL")]
@@ -60,6 +61,9 @@ pub(crate) struct Load {
     /// Keep running, and load new records as they come, until the channel is sealed
     #[arg(long)]
     pub(crate) follow: bool,
+    /// Load the channels of all nodes of the cluster. See docs/cluster.md
+    #[arg(long)]
+    pub(crate) all: bool,
     /// Load only records that match; docs/filters.md has the syntax
     ///
     /// A run with a new filter begins with the first record.
@@ -88,6 +92,8 @@ pub(crate) struct Load {
     /// Without it the command fails at once, or waits forever with --follow.
     #[arg(long, value_name = "TIME", value_parser = duration_or_zero, help_heading = CONNECTION)]
     pub(crate) wait: Option<Duration>,
+    #[command(flatten)]
+    pub(crate) cluster: Cluster,
     #[command(flatten)]
     pub(crate) home: Home,
 }

@@ -1,7 +1,7 @@
 //! The command lines of `netchan members` and `find`.
 
 use clap::Args;
-use netchan::ChannelName;
+use netchan::Pattern;
 
 use super::options::{Cluster, Home};
 
@@ -32,18 +32,18 @@ pub(crate) struct Members {
 
 const FIND_HELP: &str = "\
 Examples:
-  netchan find app --join build7:4747
+  netchan find 'logs/*' --join build7:4747
   netchan find app --join build7:4747 --json | jq -r .name";
 
 /// Find the nodes of the cluster that have a given channel
 ///
-/// Prints HOST:PORT/NAME for each. With the same --join, `netchan recv NAME` finds it too.
+/// Prints HOST:PORT/NAME for each. With the same --join, `netchan recv NAME --all` receives them all.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = FIND_HELP)]
 pub(crate) struct Find {
-    /// Name of the channel
+    /// Name of the channel, or a pattern such as 'logs/*'
     #[arg(value_name = "NAME")]
-    pub(crate) name: ChannelName,
+    pub(crate) name: Pattern,
     /// Print a JSON object for each node
     #[arg(long)]
     pub(crate) json: bool,

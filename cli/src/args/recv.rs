@@ -16,7 +16,7 @@ use super::units::duration_or_zero;
 /// Headings of the options that concern the output, the position of the next run, and several channels at a time.
 const OUTPUT: &str = "Output";
 const POSITION: &str = "Continue where the last run ended";
-const SEVERAL: &str = "Patterns and partitions";
+const SEVERAL: &str = "Patterns, partitions and nodes";
 
 const RECV_ABOUT: &str = "\
 Receive a channel's records
@@ -39,6 +39,7 @@ const RECV_HELP: &str = "\
 Format (docs/receiving.md):
   %s payload   %S size   %k key   %o offset   %c channel   %t time   %e event time
   %h all headers   %h{NAME} one header   %j{PATH} JSON field   %% percent sign
+  With --all: %n name of the node   %N its id
   Encodings:  %s{base64}, {hex}, {json}, {csv} (for spreadsheets), {raw-csv}
   Times:      UTC by default; %t{ms} since 1970; %t{%H:%M:%S} local
 
@@ -69,7 +70,7 @@ Examples:
   netchan recv 'logs/*' --last 2 --each --no-follow
   netchan recv orders --current --each-key --no-follow
   netchan recv build7:4747/app --last 5 --tls always --wait 10s
-  netchan recv app --last 5 --join build7:4747";
+  netchan recv app --last 5 --all --join build7:4747";
 
 /// Receive a channel's records
 #[derive(Clone, Debug, Args)]
@@ -186,6 +187,9 @@ pub(crate) struct Recv {
     /// Commit the cursor at most this often, and at the end; 0s after each write
     #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "cursor", default_value = "1s", hide_short_help = true)]
     pub(crate) commit_every: Duration,
+    /// Receive from all nodes of the cluster, as they come and go. See docs/cluster.md
+    #[arg(long, help_heading = SEVERAL, conflicts_with_all = ["via", "files"])]
+    pub(crate) all: bool,
     /// Order the records of all matching channels by their time of sending
     ///
     /// A new record waits for earlier ones for at most WINDOW, by default 100ms.
@@ -213,11 +217,21 @@ pub(crate) struct Recv {
 
 fn looks_here_first(join: Arg) -> Arg {
     join.long_help(format!(
-        "{FIND_THROUGH}\n\nThis machine's channel comes first; patterns do not search the cluster."
+        "{FIND_THROUGH}\n\nWithout --all, this machine's channel comes first, and patterns match only here."
     ))
 }
 
 impl Recv {
+    /// Whether it may receive several logs.
+    pub(crate) fn is_of_many(&self) -> bool {
+        self.all || netchan::Pattern::is_meant(&self.target)
+    }
+
+    /// Whether there is one node that requests about CHANNEL can be sent to.
+    pub(crate) fn can_ask(&self) -> bool {
+        !self.all && self.via.is_none()
+    }
+
     /// Whether all records are read to find those of `--current`.
     pub(crate) fn searches_current(&self) -> bool {
         self.each_key || self.current && self.by == Some(By::EventTime)

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use netchan::{
-    Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, Names, Node, Partitions, Pattern, Target,
-    Timestamp, host_without_port, parse_names,
+    Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, MemberInfo, Names, Node, Partitions,
+    Pattern, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
@@ -75,8 +75,24 @@ pub(crate) async fn ls(args: args::Ls, status: Status) -> Result<Exit> {
 /// Lists the channels of all members, each with the address of its node.
 async fn ls_of_cluster(args: &args::Ls, status: Status) -> Result<Exit> {
     let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let (found, exit) = of_cluster(&node, &args.cluster, &args.place, status).await?;
+    let rows: Vec<_> = found.into_iter().map(|(_, target, info)| (target, info)).collect();
+    let lines = match args.json {
+        true => rows.iter().map(|(name, info)| with_address(json(info), name).to_string()).collect(),
+        false => channel_table(&rows),
+    };
+    print(&lines).and(exit)
+}
+
+/// The channels of all members with a prefix or a pattern, each with its member and its `HOST:PORT/NAME`; and how the command is to end.
+pub(super) async fn of_cluster(
+    node: &Node,
+    cluster: &args::Cluster,
+    names: &str,
+    status: Status,
+) -> Result<(Vec<(MemberInfo, String, LogInfo)>, Result<Exit>)> {
     let (mut rows, mut failed) = (Vec::new(), false);
-    let members = members::list(&node, &args.cluster, None).await?;
+    let members = members::list(node, cluster, None).await?;
     if members.len() == 1 {
         status.tell("only the channels of one node: it knows no other member, or has reached no address of its --join yet");
     }
@@ -84,26 +100,23 @@ async fn ls_of_cluster(args: &args::Ls, status: Status) -> Result<Exit> {
         status.tell(format_args!("without the channels of {gone}"));
     }
     let running = members.iter().filter(|member| member.state.is_running());
-    for address in running.filter_map(members::address) {
-        match node.channels(format!("{address}/{}", args.place)).await {
-            Ok(channels) => {
-                rows.extend(channels.into_iter().map(|info| (format!("{address}/{}", info.name), info)))
-            }
+    for (member, address) in running.filter_map(|member| Some((member, members::address(member)?))) {
+        match node.channels(format!("{address}/{names}")).await {
+            Ok(channels) => rows.extend(
+                channels.into_iter().map(|info| (member.clone(), format!("{address}/{}", info.name), info)),
+            ),
+            // It has no data directory, and need not listen.
+            Err(_) if member.node.is_temporary() => {}
             Err(error) => {
                 failed = true;
                 status.warn(format_args!("{address}: {error}"));
             }
         }
     }
-    let lines = match args.json {
-        true => rows.iter().map(|(name, info)| with_address(json(info), name).to_string()).collect(),
-        false => channel_table(&rows),
-    };
-    if rows.is_empty() && !failed && !args.place.is_empty() {
-        bail!("no node of the cluster has a channel whose name begins with {} or matches it", args.place);
+    if rows.is_empty() && !failed && !names.is_empty() {
+        bail!("no node of the cluster has a channel whose name begins with {names} or matches it");
     }
-    print(&lines)?;
-    if failed { bail!("some nodes did not answer") } else { Ok(Exit::Done) }
+    Ok((rows, if failed { Err(anyhow!("some nodes did not answer")) } else { Ok(Exit::Done) }))
 }
 
 /// Adds where the channel is.

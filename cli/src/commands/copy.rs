@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use netchan::{ErrorKind, Node, Offset, Pattern, Sender, Settings, Target};
+use netchan::{ErrorKind, Node, Offset, Pattern, Sender, Settings, Target, parse_pattern};
 use netchan_formats::time::{self, When};
-use netchan_pipeline::Error;
-use netchan_pipeline::copy::{Copier, Event, Options};
+use netchan_pipeline::copy::{Collector, Copier, Event, Options};
+use netchan_pipeline::{Error, Selection};
 use netchan_proto::Partitions;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -37,24 +37,34 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
             args.from
         );
     }
-    if let Some(pattern) = [&args.from, &args.to].into_iter().find(|target| Pattern::is_meant(target)) {
+    if let Some(pattern) = [&args.from, &args.to]
+        .into_iter()
+        .skip(usize::from(args.all))
+        .find(|target| Pattern::is_meant(target))
+    {
         bail!(
-            "copy takes one channel, not a pattern: run it for each channel that `netchan ls '{pattern}'` lists"
+            "copy takes one channel, not a pattern: run it for each channel that `netchan ls '{pattern}'` lists. With --all, FROM can be one"
         );
     }
-    let (from, to): (Target, Target) = (args.from.parse()?, args.to.parse()?);
+    let (from, to): (Option<Target>, Target) =
+        ((!args.all).then(|| args.from.parse()).transpose()?, args.to.parse()?);
     if args.to_data_dir.is_some() && to.remote.is_some() {
         bail!("{to} is on another node: leave out --to-data-dir, or give the NAME alone");
     }
-    if args.wait.is_none() && !args.follow {
+    if args.wait.is_none() && !args.follow && !args.all {
         existing::require(&args.home, &args.from)?;
     }
     let other_home = other_home(&args)?;
-    if from == to && other_home.is_none() {
-        bail!("{from} cannot be copied to itself");
+    if from.as_ref() == Some(&to) && other_home.is_none() {
+        bail!("{to} cannot be copied to itself");
     }
-    let is_remote = from.remote.is_some() && (to.remote.is_some() || other_home.is_some());
-    let builder = if is_remote { args.home.away()? } else { args.home.here(true)? };
+    let writes_here = to.remote.is_none() && other_home.is_none();
+    let builder = match (parse_pattern(&args.from)?.0, writes_here) {
+        (Some(_), false) => args.home.away()?,
+        (None, false) if args.all => existing::finder(&args.home, &args.cluster)?,
+        (None, true) if args.all => args.home.here_or_in(&args.cluster)?,
+        _ => args.home.here(true)?,
+    };
     let mut stop = Stop::listen()?;
     let source = builder.start().await?;
     let destination = match other_home {
@@ -62,8 +72,14 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         None => source.clone(),
     };
     let nodes = Nodes { source, destination };
+    let copying = async {
+        match from {
+            Some(from) => copy_whole(&nodes, from, to, &args, status).await,
+            None => collect(&nodes, to, &args, status).await,
+        }
+    };
     let exit = tokio::select! {
-        exit = copy_all(&nodes, from, to, &args, status) => exit?,
+        exit = copying => exit?,
         // Copied records count, even if their acknowledgement has not arrived.
         exit = stop.wait() => exit,
     };
@@ -88,7 +104,7 @@ fn other_home(args: &args::Copy) -> Result<Option<args::Home>> {
 }
 
 /// Copies the channel or, if it has partitions, each of them to the one with the same number.
-async fn copy_all(
+async fn copy_whole(
     nodes: &Nodes,
     from: Target,
     to: Target,
@@ -134,7 +150,7 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
             Event::Connection(event) => seen.send(Seen::Event(event.clone())),
             _ => seen.send(Seen::Records),
         };
-        exit = exit.max(print(event, &from, &to, status));
+        exit = exit.max(print(event, &from.to_string(), &to, status));
     });
     let copier = limit.limit_waits_of(copier, &mut events, status).await?.map_err(with_options)?;
     let sender = copier.sender().clone();
@@ -166,6 +182,42 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
     Ok(exit)
 }
 
+/// Copies the logs of all nodes into one channel.
+async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -> Result<Exit> {
+    let sender = nodes.destination.sender(to.to_string()).settings(args.keeping.settings()).open().await?;
+    let (mut from, mut exit) = (Selection::new(&args.from), Exit::Done);
+    (from.follows, from.patience) = (args.follow, args.wait.filter(|wait| !wait.is_zero()));
+    let collector = Collector::new(&nodes.source, &from, &nodes.destination, to.clone())
+        .appending(args.append)
+        .on_event(|event| {
+            if let Event::Connection(netchan::Event::Lost { why, .. }) = &event {
+                return status.warn(format_args!("{}: {why}; retrying", args.from));
+            }
+            exit = exit.max(print(event, &args.from, &to, status));
+        });
+    let copying = async {
+        // The channel exists once its node has answered.
+        sender.producer().await?;
+        if !args.keeping.given.is_empty() {
+            kept_settings::apply(&nodes.destination, &to, &args.keeping, None, status).await?;
+        }
+        collector.run().await.map_err(with_options)
+    };
+    let timeout =
+        ConnectTimeout::new(&args.to, args.wait, !args.follow, args.follow).local(to.remote.is_none());
+    let records = tokio::select! {
+        records = copying => records?,
+        error = connection_lost(&sender, timeout, to.to_string(), status) => return Err(error),
+    };
+    status.say(format_args!(
+        "{} copied from {} to {}: durable",
+        counted(records, "record"),
+        args.from,
+        to.name
+    ));
+    Ok(exit)
+}
+
 /// Adds the option that avoids an error.
 fn with_options(error: Error) -> anyhow::Error {
     match error {
@@ -177,9 +229,9 @@ fn with_options(error: Error) -> anyhow::Error {
 }
 
 /// Prints an event, and returns its exit code.
-fn print(event: Event, from: &Target, to: &Target, status: Status) -> Exit {
+fn print(event: Event, from: &str, to: &Target, status: Status) -> Exit {
     match event {
-        Event::Connection(event) => events::print(&event, &from.to_string(), status),
+        Event::Connection(event) => events::print(&event, from, status),
         Event::Received(_) => {}
         Event::First(record) => {
             if record.offset > Offset::ZERO {
@@ -195,6 +247,10 @@ fn print(event: Event, from: &Target, to: &Target, status: Status) -> Exit {
             }
         }
         Event::Missing(error) => return print_missing(error, "", status).unwrap_or(Exit::Error),
+        Event::Failed(error) => {
+            status.warn(error);
+            return Exit::Error;
+        }
         Event::RolledBack { end, lost, before, .. } => {
             let place = before.map(|offset| format!(", before its offset {offset}")).unwrap_or_default();
             status.warn(format_args!(

@@ -4,10 +4,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{MemberInfo, MemberState, Node};
+use netchan::{MemberInfo, MemberState, Node, Pattern};
 use netchan_formats::time;
 use tokio::time::sleep;
 
+use super::channels::of_cluster;
 use crate::args::{self, Cluster, Home};
 use crate::connect::existing;
 use crate::connect::members::{address, gone, holders, json, list, state};
@@ -59,9 +60,12 @@ fn is_same(before: &MemberInfo, after: &MemberInfo) -> bool {
     before.node == after.node && before.state == after.state && before.addresses == after.addresses
 }
 
-pub(crate) async fn find(args: args::Find) -> Result<Exit> {
+pub(crate) async fn find(args: args::Find, status: Status) -> Result<Exit> {
     let node = start(&args.home, &args.cluster).await?;
     let name = args.name.as_str();
+    if Pattern::is_meant(name) {
+        return find_matching(&node, &args, status).await;
+    }
     let found = holders(&node, &args.cluster, name).await?;
     if found.is_empty() {
         let gone = gone(&list(&node, &args.cluster, None).await.unwrap_or_default()).join(", ");
@@ -74,6 +78,16 @@ pub(crate) async fn find(args: args::Find) -> Result<Exit> {
         (false, None) => name.to_owned(),
     };
     print(&found.iter().map(line).collect::<Vec<_>>())
+}
+
+async fn find_matching(node: &Node, args: &args::Find, status: Status) -> Result<Exit> {
+    let (found, exit) = of_cluster(node, &args.cluster, args.name.as_str(), status).await?;
+    let lines = found.into_iter().map(|(member, target, info)| {
+        let mut object = json(&member);
+        object["channel"] = info.name.as_str().into();
+        if args.json { object.to_string() } else { target }
+    });
+    print(&lines.collect::<Vec<_>>()).and(exit)
 }
 
 async fn start(home: &Home, cluster: &Cluster) -> Result<Node> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use netchan_proto::{ChannelName, Position, Record};
+use netchan_proto::{ChannelName, LogId, Position, Record};
 
 /// A batch ends once its records have so many bytes.
 const MAX_BYTES: usize = 4 << 20;
@@ -12,8 +12,8 @@ const MAX_BYTES: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     entries: Vec<Entry>,
-    /// Each channel as messages name it, and the position of its first record.
-    channels: BTreeMap<ChannelName, (String, Position)>,
+    /// Of each log: its channel, its name in messages, and the position of its first record.
+    logs: BTreeMap<LogId, (ChannelName, String, Position)>,
     bytes: usize,
 }
 
@@ -28,10 +28,8 @@ pub(crate) struct Entry {
 impl Batch {
     /// `label` names the channel in messages.
     pub(crate) fn push(&mut self, entry: Entry, label: impl FnOnce() -> String) {
-        if !self.channels.contains_key(&entry.channel) {
-            let start = Position { offset: entry.record.offset, ..entry.after };
-            self.channels.insert(entry.channel.clone(), (label(), start));
-        }
+        let start = Position { offset: entry.record.offset, ..entry.after };
+        self.logs.entry(start.log).or_insert_with(|| (entry.channel.clone(), label(), start));
         let record = entry.record.as_ref();
         self.bytes += size_of::<Entry>()
             + record.payload.len()
@@ -40,10 +38,10 @@ impl Batch {
         self.entries.push(entry);
     }
 
-    /// Takes out the records of a channel.
-    pub(crate) fn remove(&mut self, channel: &ChannelName) {
-        self.entries.retain(|entry| entry.channel != *channel);
-        self.channels.remove(channel);
+    /// Takes out the records of a log.
+    pub(crate) fn remove(&mut self, log: LogId) {
+        self.entries.retain(|entry| entry.after.log != log);
+        self.logs.remove(&log);
     }
 
     pub(crate) fn entries(&self) -> &[Entry] {
@@ -62,17 +60,17 @@ impl Batch {
         self.bytes >= MAX_BYTES
     }
 
-    /// The position of the first record of each channel.
+    /// The position of the first record of each log.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (&ChannelName, Position)> {
-        self.channels.iter().map(|(channel, (_, start))| (channel, *start))
+        self.logs.values().map(|(channel, _, start)| (channel, *start))
     }
 
     /// A message that the command has `ended` so for these records.
     pub(crate) fn failure(&self, ended: impl fmt::Display) -> String {
-        let Some(Entry { channel, record, .. }) = self.entries.first() else {
+        let Some(Entry { after, record, .. }) = self.entries.first() else {
             return format!("the command {ended}");
         };
-        let (label, offset) = (self.channels.get(channel).map_or("", |(label, _)| label), record.offset);
+        let (label, offset) = (self.logs.get(&after.log).map_or("", |(_, label, _)| label), record.offset);
         let records = match self.len() {
             1 if record.payload.trim_ascii().is_empty() => "the empty record at".to_owned(),
             1 => "the record at".to_owned(),

@@ -38,6 +38,11 @@ pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, reco
         out.push(b',');
     }
     // Writing to a Vec cannot fail.
+    if let Some(holder) = record.holder() {
+        let _ = write!(out, r#""node":"{}","#, holder.node());
+        field(out, "node_name", holder.name().as_bytes());
+        out.push(b',');
+    }
     let _ = write!(out, r#""offset":{}"#, record.offset);
     if let Some(position) = added.position {
         let _ = write!(out, r#","epoch":{},"position":"{position}""#, position.epoch.0);
@@ -108,6 +113,10 @@ pub(crate) fn string(out: &mut Vec<u8>, text: &str) {
 struct Line<'a> {
     #[serde(rename = "channel")]
     _channel: Option<IgnoredAny>,
+    #[serde(rename = "node")]
+    _node: Option<IgnoredAny>,
+    #[serde(rename = "node_name")]
+    _node_name: Option<IgnoredAny>,
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
     #[serde(rename = "epoch")]

@@ -36,6 +36,9 @@ pub enum Error {
     /// This position file belongs to output files, and the export has none.
     #[error("{} is the position of an output file, which would lack the records of this run", .0.display())]
     PositionOfFiles(PathBuf),
+    /// The position file is for all nodes of a cluster, and the selection is not.
+    #[error("{} holds positions for all nodes of a cluster", .0.display())]
+    PositionOfAll(PathBuf),
 
     /// The node of `target` has not answered a query for so long.
     #[error("{target}: no answer; waited {waited:?} for it")]

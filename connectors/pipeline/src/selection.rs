@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan::{
-    ByteStream, ChannelPositions, CursorName, Error, Filter, Node, PatternReceiver, Receiver, Start,
-    Timestamp, Tokio,
+    ByteStream, ChannelPositions, CursorName, Error, Filter, Node, Pattern, PatternBuilder, PatternReceiver,
+    Receiver, Start, Timestamp, Tokio,
 };
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> + Send>>;
@@ -17,6 +17,10 @@ type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn ByteStream>>> +
 pub struct Selection {
     /// A channel or a pattern, with the address of its node if that is another one.
     pub target: String,
+    /// Receives from [all nodes](netchan::PatternBuilder::all) of the cluster. Off by default.
+    pub is_of_all: bool,
+    /// With all nodes: how long one may be unreachable until that is an error. By default, for ever if it `follows`, and else hardly at all.
+    pub patience: Option<Duration>,
     /// Where to begin unless positions are saved. By default, a source begins with new records, and a query looks at all.
     pub start: Option<Start>,
     /// Ends before the first record that was sent after this time.
@@ -42,6 +46,8 @@ impl Selection {
     pub fn new(target: impl Into<String>) -> Selection {
         Selection {
             target: target.into(),
+            is_of_all: false,
+            patience: None,
             start: None,
             until: None,
             follows: false,
@@ -74,6 +80,11 @@ impl Selection {
         Selection { connect: Some(Arc::new(boxed)), ..self }
     }
 
+    /// Returns whether it may have several logs.
+    pub(crate) fn is_of_many(&self) -> bool {
+        self.is_of_all || Pattern::is_meant(&self.target)
+    }
+
     pub(crate) async fn open_channel(&self, node: &Node, saved: Option<Start>) -> Result<Receiver, Error> {
         let start = saved.or(self.start).unwrap_or(Start::Latest);
         let mut builder = node
@@ -103,6 +114,9 @@ impl Selection {
     ) -> Result<PatternReceiver<Tokio>, Error> {
         let mut builder =
             node.receiver_of(&self.target).from(self.start.unwrap_or(Start::Latest)).follow(self.follows);
+        if self.is_of_all {
+            builder = self.patience.into_iter().fold(builder.all(), PatternBuilder::give_up_after);
+        }
         if !self.partitions.is_empty() {
             builder = builder.partitions(self.partitions.iter().copied());
         }

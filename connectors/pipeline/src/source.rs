@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::task::{Context, Poll};
 
 use netchan::{
-    ChannelName, ChannelPositions, Epoch, Error, Event, LogId, Node, Offset, Pattern, PatternReceiver,
+    ChannelName, ChannelPositions, Epoch, Error, Event, Holder, LogId, Node, Offset, PatternReceiver,
     Position, Received, Receiver, Record, Start, Target, Tokio,
 };
 
@@ -27,8 +27,8 @@ enum Kind {
         /// The node said that there is no such channel.
         is_absent: bool,
     },
-    /// `channel` is that of the last record.
-    Pattern { receiver: PatternReceiver<Tokio>, channel: Option<ChannelName> },
+    /// `channel` and `holder` are those of the last record.
+    Pattern { receiver: PatternReceiver<Tokio>, channel: Option<ChannelName>, holder: Option<Holder> },
 }
 
 impl Source {
@@ -41,10 +41,11 @@ impl Source {
         selection: &Selection,
         saved: Option<ChannelPositions>,
     ) -> Result<Source, Error> {
-        if Pattern::is_meant(&selection.target) {
+        if selection.is_of_many() {
             return Ok(Source(Kind::Pattern {
                 receiver: selection.open_pattern(node, saved).await?,
                 channel: None,
+                holder: None,
             }));
         }
         let target: Target = selection.target.parse()?;
@@ -67,9 +68,9 @@ impl Source {
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         match &mut self.0 {
             Kind::Channel { receiver, .. } => receiver.poll_recv(cx),
-            Kind::Pattern { receiver, channel } => receiver.poll_recv(cx).map_ok(|received| {
+            Kind::Pattern { receiver, channel, holder } => receiver.poll_recv(cx).map_ok(|received| {
                 let Received { channel: name, record } = received?;
-                *channel = Some(name);
+                (*channel, *holder) = (Some(name), record.holder().cloned());
                 Some(record)
             }),
         }
@@ -89,6 +90,9 @@ impl Source {
     pub fn label(&self) -> String {
         match &self.0 {
             Kind::Channel { target, .. } => target.to_string(),
+            Kind::Pattern { channel: Some(channel), holder: Some(holder), .. } => {
+                format!("{holder}: {channel}")
+            }
             Kind::Pattern { channel, .. } => channel.as_ref().map(ToString::to_string).unwrap_or_default(),
         }
     }
@@ -124,7 +128,9 @@ impl Source {
     pub fn position_at(&self, offset: Offset) -> Option<Position> {
         let after = match &self.0 {
             Kind::Channel { receiver, .. } => receiver.position(),
-            Kind::Pattern { receiver, channel } => receiver.position(channel.as_ref()?),
+            Kind::Pattern { receiver, channel, holder } => {
+                receiver.position_on(holder.as_ref(), channel.as_ref()?)
+            }
         };
         after.map(|position| Position { offset, ..position })
     }

@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use netchan::{
-    Error, ErrorKind, Event, Node, Pattern, PatternReceiver, Received, Start, Tokio, parse_pattern,
+    Error, ErrorKind, Event, Node, Pattern, PatternBuilder, PatternReceiver, Received, Start, Tokio,
+    parse_pattern,
 };
 use netchan_pipeline::Error as LoadError;
 use netchan_pipeline::sqlite::{Loader, Options, Resumed, may_repeat};
@@ -39,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const SHUTDOWN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(args: args::Load, status: Status) -> Result<Exit> {
-    if args.wait.is_none() && !args.follow {
+    if args.wait.is_none() && !args.follow && !args.all {
         existing::require(&args.home, &args.target)?;
     }
     load(args, &mut Stop::listen()?, status).await.or_else(|error| error.downcast().map(|Stopped(exit)| exit))
@@ -91,6 +92,7 @@ fn options(args: &args::Load) -> Result<Options> {
     };
     let mut options = Options::new(&args.target, &args.database, table, args.key_field.clone());
     options.filter = args::filter::all_of(&args.filters).map_err(anyhow::Error::msg)?;
+    options.is_of_all = args.all;
     options.by = args.by.map(Into::into);
     options.decimal_comma = (args.decimal_comma || args.decimal_point).then_some(args.decimal_comma);
     (options.rewrites, options.creates_at_once) = (args.from_start, args.follow);
@@ -157,7 +159,11 @@ impl Loading<'_> {
         let args = self.args;
         let give_up = args.wait.filter(|_| !args.follow).map(|wait| Instant::now().checked_add(wait));
         loop {
-            let builder = if self.is_local { args.home.here(true)? } else { args.home.away()? };
+            let builder = match self.is_local {
+                true if args.all => existing::finder(&args.home, &args.cluster)?,
+                true => args.home.here(true)?,
+                false => args.home.away()?,
+            };
             let node = builder.start().await?;
             let ended = self.receive(&node).await;
             node.shutdown(SHUTDOWN).await?;
@@ -187,12 +193,18 @@ impl Loading<'_> {
             .of_pattern();
         let start = self.loader.start();
         let mut builder = node.receiver_of(&self.channels).from(Start::ZERO).resume(start).follow(follows);
+        if self.args.all {
+            builder = wait
+                .filter(|wait| !wait.is_zero())
+                .into_iter()
+                .fold(builder.all(), PatternBuilder::give_up_after);
+        }
         if let Some(filter) = &self.options.filter {
             builder = builder.filter(filter.text());
         }
         let mut receiver = tokio::select! {
             receiver = builder.open() => receiver?,
-            error = no_answer(target, *wait) => return Err(error),
+            error = no_answer(target, wait.filter(|_| !self.args.all)) => return Err(error),
             exit = self.stop.wait() => bail!(Stopped(exit)),
         };
         let standby = (follows && self.is_local)
@@ -280,7 +292,8 @@ impl Loading<'_> {
 
     /// Returns whether the target is a channel with partitions, which are received from now on.
     async fn finds_partitions(&mut self, node: &Node) -> bool {
-        let has_partitions = !Pattern::is_meant(&self.channels)
+        let has_partitions = !self.args.all
+            && !Pattern::is_meant(&self.channels)
             && !self.channels.rsplit('/').take(1).any(|name| name.contains('@'))
             && timeout(INTERVAL, node.info(&self.channels))
                 .await
@@ -294,7 +307,8 @@ impl Loading<'_> {
     /// Returns whether the target is a channel that is sealed, with all its partitions.
     async fn is_sealed(&self, node: &Node) -> bool {
         let Ok(target) = self.args.target.parse() else { return false };
-        matches!(timeout(INTERVAL, infos(node, &target)).await, Ok(Ok(infos)) if infos.iter().all(|info| info.sealed))
+        !self.args.all
+            && matches!(timeout(INTERVAL, infos(node, &target)).await, Ok(Ok(infos)) if infos.iter().all(|info| info.sealed))
     }
 
     /// Reports a gap, a roll-back or the end of one channel of a pattern.
@@ -304,7 +318,11 @@ impl Loading<'_> {
     fn missing(&mut self, error: Error, receiver: &PatternReceiver<Tokio>) -> Result<()> {
         let exit = match print_missing(error, &self.args.target, self.status) {
             Ok(exit) => exit,
-            Err(error) if receiver.is_closed() || !Pattern::is_meant(&self.args.target) => bail!(error),
+            Err(error)
+                if receiver.is_closed() || !(self.args.all || Pattern::is_meant(&self.args.target)) =>
+            {
+                bail!(error)
+            }
             Err(error) => {
                 self.status.warn_often("ended", error);
                 Exit::Error

@@ -170,7 +170,11 @@ impl<'a> Report<'a> {
         for (at, (Received { channel, record }, outcome)) in records.iter().zip(outcomes).enumerate() {
             let place = || {
                 let file = file_of(record).map(|file| format!(" ({file})")).unwrap_or_default();
-                at_node(format!("{channel}, offset {}{file}", record.offset), self.target)
+                let place = format!("{channel}, offset {}{file}", record.offset);
+                match record.holder() {
+                    Some(holder) => format!("{holder}: {place}"),
+                    None => at_node(place, self.target),
+                }
             };
             if let Some(loss) = Loss::before(record) {
                 formats::print_loss(&loss, channel.as_str(), status);

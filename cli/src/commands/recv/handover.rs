@@ -20,6 +20,7 @@ pub(super) struct Handover {
     /// `None` if the command ends by itself, opens no data directory, or has a start that positions cannot stand for.
     watched: Option<(Node, Standby)>,
     target: String,
+    is_of_all: bool,
     look_at: Instant,
 }
 
@@ -32,7 +33,12 @@ impl Handover {
             has_exact_start(args) || args.start.since.is_some_and(|since| since.at(now) > now);
         let dir = args.home.data_dir().ok().filter(|_| is_local && !args.no_follow && !has_lasting_start);
         let watched = dir.map(|dir| (node.clone(), Standby::of(Some(&dir))));
-        Handover { watched, target: args.target.clone(), look_at: Instant::now() + INTERVAL }
+        Handover {
+            watched,
+            target: args.target.clone(),
+            is_of_all: args.all,
+            look_at: Instant::now() + INTERVAL,
+        }
     }
 
     /// Ready when the node has the directory open, and `serve` waits for it. Cancel safe.
@@ -52,9 +58,11 @@ impl Handover {
         match &self.watched {
             Some((node, _)) if Pattern::is_meant(&self.target) && !positions.is_empty() => {
                 let channels = node.channels(&self.target).await;
-                channels.is_ok_and(|all| all.iter().all(|channel| positions.get(&channel.name).is_some()))
+                channels.is_ok_and(|all| {
+                    all.iter().all(|channel| positions.get_in(&channel.name, channel.id).is_some())
+                })
             }
-            _ => !positions.is_empty(),
+            _ => self.is_of_all || !positions.is_empty(),
         }
     }
 }

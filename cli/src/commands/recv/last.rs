@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Filter, LogId, Node, Offset, Pattern, Record, Start,
+    ChannelName, ChannelPositions, ErrorKind, Filter, LogId, Node, Offset, Pattern, Position, Record, Start,
 };
 use netchan_pipeline::Error;
 use netchan_pipeline::query::{Current, Query, Value};
@@ -32,7 +32,7 @@ async fn search<T>(
     let (seen, mut events) = mpsc::unbounded_channel();
     let mut query =
         Query::new(node, &selection(args).from(args.start.lower_bound().unwrap_or(Start::Earliest)))
-            .answer_within(args.wait.filter(|wait| !wait.is_zero()).unwrap_or(Duration::MAX))
+            .answer_within(args.wait.filter(|wait| !wait.is_zero() && !args.all).unwrap_or(Duration::MAX))
             .on_event(move |event| drop(seen.send(Seen::Event(event))));
     match timeout.limit_waits_of(run(&mut query), &mut events, status).await? {
         Err(Error::Channel(error)) if error.kind() == ErrorKind::NoChannel => Ok(None),
@@ -57,7 +57,7 @@ pub(super) async fn find(
 ) -> Result<Option<(ChannelPositions, ChannelPositions)>> {
     let Some(count) = args.start.last.filter(|_| !args.current) else { return Ok(None) };
     let is_ranked = args.filter.is_some() || args.until.is_some() || args.start.lower_bound().is_some();
-    if count == 0 || !(is_ranked || (Pattern::is_meant(&args.target) && !args.each)) {
+    if count == 0 || !(is_ranked || (args.is_of_many() && !args.each)) {
         return Ok(None);
     }
     let found = search(node, args, timeout, status, async |query| {
@@ -90,7 +90,7 @@ pub(super) async fn find_after_wait(
     let Some((since, last)) = waited else { return Ok(found) };
     let mut first = found.unwrap_or(last);
     for (channel, since) in since.iter() {
-        if first.get(channel).is_some_and(|first| since.offset < first.offset) {
+        if first.get_in(channel, since.log).is_some_and(|first| since.offset < first.offset) {
             first.set(channel.clone(), *since);
         }
     }
@@ -119,7 +119,7 @@ pub(super) async fn find_current(
     let (mut first, mut offsets) = (ends.clone(), BTreeMap::<_, BTreeSet<_>>::new());
     let terms = args.filter.as_ref().map(Filter::terms).unwrap_or_default();
     let mut values = Vec::new();
-    for ((channel, key), Value { position, record, passed, .. }) in newest {
+    for ((channel, log, key), Value { position, record, passed, .. }) in newest {
         if let Some(offset) = passed.filter(|_| args.filter.is_some() || !status.is_quiet()) {
             status.warn_often("passed", format_args!(
                 "{channel}: the later record at offset {offset} is not the current value, since its event is older: it was sent late, or its clock was set back"
@@ -128,7 +128,9 @@ pub(super) async fn find_current(
         // A stray line would be current for ever.
         if args.each_key
             && key.is_none()
-            && ends.get(&channel).is_some_and(|end| passed.unwrap_or(position.offset).plus(1) < end.offset)
+            && ends
+                .get_in(&channel, log)
+                .is_some_and(|end| passed.unwrap_or(position.offset).plus(1) < end.offset)
         {
             continue;
         }
@@ -140,10 +142,10 @@ pub(super) async fn find_current(
             let key = String::from_utf8_lossy(key.as_deref().unwrap_or_default());
             status.warn_often("key", format_args!("{channel}, key {key:?}: {hint}"));
         }
-        if first.get(&channel).is_none_or(|first| position.offset < first.offset) {
+        if first.get_in(&channel, log).is_none_or(|first| position.offset < first.offset) {
             first.set(channel.clone(), position);
         }
-        offsets.entry(channel).or_default().insert(position.offset);
+        offsets.entry(log).or_default().insert(position.offset);
     }
     Ok(Some((first, Bound::Only { offsets, until: (!args.no_follow).then_some(ends), values })))
 }
@@ -151,17 +153,18 @@ pub(super) async fn find_current(
 /// Warns if no record has a key, or if one without is left out that may be newer than a key's. A pattern may also match channels of one
 /// sensor each, which need none.
 fn mention_keyless(Current { values: newest, ends, .. }: &Current, target: &str, status: Status) {
-    if !newest.is_empty() && newest.keys().all(|(_, key)| key.is_none()) {
+    if !newest.is_empty() && newest.keys().all(|(.., key)| key.is_none()) {
         let text = format!(
             "{target}: no record has a key, so that --each-key gives only the newest record of a channel. If several sensors share one, send with --key-field"
         );
         return if Pattern::is_meant(target) { status.tell(text) } else { status.warn(text) };
     }
-    for ((channel, _), Value { position: keyless, .. }) in newest.iter().filter(|((_, key), _)| key.is_none())
+    for ((channel, log, _), Value { position: keyless, .. }) in
+        newest.iter().filter(|((.., key), _)| key.is_none())
     {
         let mut others =
-            newest.range((channel.clone(), None)..).take_while(|((other, _), _)| other == channel);
-        if ends.get(channel).is_some_and(|end| keyless.offset.plus(1) < end.offset)
+            newest.range((channel.clone(), *log, None)..).take_while(|((_, other, _), _)| other == log);
+        if ends.get_in(channel, *log).is_some_and(|end| keyless.offset.plus(1) < end.offset)
             && others.any(|(_, keyed)| keyed.position.offset < keyless.offset)
         {
             let offset = keyless.offset;
@@ -178,10 +181,10 @@ pub(super) enum Bound {
     /// Where the search has ended in each channel.
     Ends(ChannelPositions),
     /// The node has counted back by so many records in each channel: they end that far after the first.
-    Count(u64, BTreeMap<ChannelName, Offset>),
+    Count(u64, BTreeMap<LogId, Offset>),
     /// Only these records are wanted, and all from the positions `until` on. Without `--each-key`, `values` has the first of them, by channel.
     Only {
-        offsets: BTreeMap<ChannelName, BTreeSet<Offset>>,
+        offsets: BTreeMap<LogId, BTreeSet<Offset>>,
         until: Option<ChannelPositions>,
         values: Vec<(String, Record)>,
     },
@@ -196,26 +199,18 @@ impl Bound {
         }
     }
 
-    /// `log` looks up which log the channel has now.
-    pub(super) fn excludes(
-        &mut self,
-        channel: &ChannelName,
-        offset: Offset,
-        log: impl Fn() -> Option<LogId>,
-    ) -> bool {
+    pub(super) fn excludes(&mut self, channel: &ChannelName, Position { log, offset, .. }: Position) -> bool {
         match self {
-            Bound::Ends(ends) => ends.get(channel).is_none_or(|end| offset >= end.offset),
+            Bound::Ends(ends) => ends.get_in(channel, log).is_none_or(|end| offset >= end.offset),
             Bound::Only { offsets, until, .. } => {
-                until.as_ref().is_none_or(|until| {
-                    until.get(channel).is_some_and(|end| offset < end.offset && log() == Some(end.log))
-                }) && offsets.get(channel).is_none_or(|offsets| !offsets.contains(&offset))
+                until
+                    .as_ref()
+                    .is_none_or(|until| until.get_in(channel, log).is_some_and(|end| offset < end.offset))
+                    && offsets.get(&log).is_none_or(|offsets| !offsets.contains(&offset))
             }
-            Bound::Count(count, ends) => match ends.get(channel) {
-                Some(end) => offset >= *end,
-                None => {
-                    offset >= *ends.entry(channel.clone()).or_insert(Offset(offset.0.saturating_add(*count)))
-                }
-            },
+            Bound::Count(count, ends) => {
+                offset >= *ends.entry(log).or_insert(Offset(offset.0.saturating_add(*count)))
+            }
         }
     }
 }

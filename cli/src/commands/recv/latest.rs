@@ -54,7 +54,7 @@ pub(super) async fn mention(
     let is_check = args.current && args.filter.is_some();
     let is_terse = status.is_quiet() && !is_check;
     let is_alert = !args.no_follow && args.filter.is_some();
-    if args.via.is_some() || is_terse && !is_alert {
+    if !args.can_ask() || is_terse && !is_alert {
         return Fields::Unknown;
     }
     if names.is_empty() && !args.current {
@@ -223,7 +223,7 @@ fn at_node_of(pattern: &str, channel: &str) -> String {
 
 /// After `--since`, or a filter by `time` that finds nothing: says so if event times, which may have been meant, select other records.
 pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty: bool, status: Status) {
-    if args.via.is_none()
+    if args.can_ask()
         && !status.is_quiet()
         && let Ok(Some(Received { channel, record })) = timeout(ANSWER_TIME, event_time::first_without(node, args)).await
         // If the latest one has none, that was said.
@@ -235,7 +235,7 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
             record.offset
         ));
     }
-    if args.via.is_none()
+    if args.can_ask()
         && !status.is_quiet()
         && let Ok(Some(Received { channel, record })) =
             timeout(ANSWER_TIME, event_time::first_inherited(node, args)).await
@@ -249,11 +249,7 @@ pub(super) async fn mention_event_times(node: &Node, args: &args::Recv, is_empty
     let is_bound = |term: &Term| term.field == Field::Time && term.test.bound().is_some();
     let has_range =
         is_empty && !args.current && args.filter.iter().flat_map(Filter::terms).any(|term| is_bound(&term));
-    if args.start.since.is_none() && !has_range
-        || args.by.is_some()
-        || args.via.is_some()
-        || status.is_quiet()
-    {
+    if args.start.since.is_none() && !has_range || args.by.is_some() || !args.can_ask() || status.is_quiet() {
         return;
     }
     let mut latest = Vec::new();

@@ -29,7 +29,7 @@ use netchan::{
     ChannelPositions, Error, ErrorKind, Filter, Node, Pattern, Start, Target, Timestamp, parse_names,
     parse_pattern,
 };
-use netchan_formats::time;
+use netchan_formats::{Template, time};
 use netchan_pipeline::{Source, export};
 use netchan_proto::filter::terms::Operand;
 use tokio::sync::oneshot;
@@ -57,6 +57,10 @@ const SHUTDOWN: Duration = Duration::from_secs(1);
 const TRIAL_TIME: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
+    if !args.all && args.format.as_ref().is_some_and(Template::has_node) {
+        status::fail("%n and %N in --format are the node of a record, which needs --all; a newline is \\n");
+        return Ok(Exit::Usage);
+    }
     args.start.last = args.start.last.or(args.current.then_some(1));
     let is_here = is_named_alone(&args).unwrap_or(false);
     let args = args::Recv { wanted_from: notices::wanted_from(&args), is_here, ..args };
@@ -84,6 +88,9 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
     notices::mention_read(&args, status);
     notices::mention_missing_program(&args, status);
     notices::mention_silence(&args, status);
+    if args.all {
+        return receive(&args, status).await;
+    }
     if is_missing_here(&args)? {
         if args.cluster.is_given() && !Pattern::is_meant(&args.target) {
             args = located(args, status).await?;
@@ -136,9 +143,9 @@ fn is_missing_here(args: &args::Recv) -> Result<bool> {
     Ok(is_named_alone(args)? && is_needed_now && existing::missing_dir(&args.home)?.is_some())
 }
 
-/// Returns true if the channel or the pattern is given without the address of a node.
+/// Returns true if the channel or the pattern is that of one node, and is given without its address.
 fn is_named_alone(args: &args::Recv) -> Result<bool> {
-    Ok(args.via.is_none() && parse_names(&args.target)?.0.is_none())
+    Ok(args.can_ask() && parse_names(&args.target)?.0.is_none())
 }
 
 /// Why a channel that is given by its name alone may be missing in the cluster.
@@ -207,13 +214,13 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     let begins_at_end = begins_at_end(args);
     let began =
         moving_start(args).or_else(|| follows_last(args).then(|| args.began.unwrap_or_else(time::now)));
-    if let Some(start) = began.filter(|_| is_remote || args.via.is_some()) {
+    if let Some(start) = began.filter(|_| is_remote || !args.can_ask()) {
         exporter.save_began(start)?;
     }
     let mut node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
-    let explains_start = status.is_verbose() && args.start.place().is_some() && args.via.is_none();
-    let has_exact_start = notices::has_exact_start(args) && args.via.is_none();
+    let explains_start = status.is_verbose() && args.start.place().is_some() && args.can_ask();
+    let has_exact_start = notices::has_exact_start(args) && args.can_ask();
     // The node is asked for the cursor only if a message depends on it.
     let searches = args.start.from == Some(From::Earliest) && args.filter.is_some() && args.no_follow;
     let depends =
@@ -268,7 +275,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         () = &mut reader_gone => return Ok(Exit::Done),
     };
     if source.as_ref().is_err_and(|error| last::is_absent(error) || timeout.is_channel_missing()) {
-        if Pattern::is_meant(&args.target) && exporter.saved_positions().is_none() {
+        if args.is_of_many() && exporter.saved_positions().is_none() {
             exporter.save(ChannelPositions::default)?;
             exporter.close()?;
         }
@@ -425,7 +432,7 @@ async fn open(
     let waits = args.wait.is_some_and(|wait| !wait.is_zero());
     if args.no_follow
         && waits
-        && Pattern::is_meant(&args.target)
+        && args.is_of_many()
         && source::wait_for_match(node, args, timeout, status).await?
         && matches!(start, Start::Latest | Start::Last(_))
     {
@@ -456,7 +463,7 @@ async fn open(
     let wider = source::selection(&losses::with_marked(args)).from(start);
     tokio::select! {
         source = Source::open(node, &wider, start_at) => Ok((source?, bound)),
-        error = no_answer(&args.target, args.wait) => Err(error),
+        error = no_answer(&args.target, args.wait.filter(|_| !args.all)) => Err(error),
         error = timeout.expired(status) => Err(error),
     }
 }
@@ -489,10 +496,9 @@ fn default_start(args: &args::Recv) -> Start {
 /// When an earlier run, or a command, has made the cursor.
 async fn cursor_created(node: &Node, args: &args::Recv) -> Option<Timestamp> {
     let name = args.cursor.as_ref()?;
-    match args.via {
-        // Through --via there are no requests.
-        Some(_) => Some(Timestamp::MIN),
-        None => source::cursor_created(node, &args.target, name.as_str()).await,
+    match args.can_ask() {
+        true => source::cursor_created(node, &args.target, name.as_str()).await,
+        false => Some(Timestamp::MIN),
     }
 }
 
@@ -525,7 +531,13 @@ async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
     if args.via.is_some() {
         return node::via().await;
     }
-    let builder = if is_remote { args.home.away()? } else { args.home.here_or_in(&args.cluster)? };
+    let builder = if is_remote {
+        args.home.away()?
+    } else if args.all {
+        existing::finder(&args.home, &args.cluster)?
+    } else {
+        args.home.here_or_in(&args.cluster)?
+    };
     Ok(builder.start().await?)
 }
 
@@ -533,11 +545,9 @@ async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
 fn pattern_advice(args: &args::Recv, missing: Option<String>) -> Option<String> {
     let is_here = parse_pattern(&args.target).is_ok_and(|(remote, _)| remote.is_none());
     let is_in_cluster = missing.is_some() || args.cluster.is_given();
-    (is_in_cluster && is_here && Pattern::is_meant(&args.target)).then(|| {
+    (is_in_cluster && is_here && !args.all && Pattern::is_meant(&args.target)).then(|| {
         format!(
-            "A pattern selects channels of one node, here this machine's; netchan recv 'HOST:PORT/{}' receives those of another one, \
-             and {}",
-            args.target,
+            "A pattern selects channels of one node, here this machine's; --all receives those of all nodes, and {}",
             missing.as_deref().unwrap_or("netchan ls --all lists the channels of the cluster")
         )
     })
@@ -559,10 +569,11 @@ fn advice_while_waiting(args: &args::Recv, is_local: bool) -> String {
 
 /// How long to wait for the node and the channel.
 fn connect_timeout(args: &args::Recv, is_remote: bool, node: &Node) -> Result<ConnectTimeout> {
-    let is_local = !is_remote && args.via.is_none();
+    let is_local = !is_remote && args.can_ask();
     let fail_fast = args.via.is_some() || args.no_follow;
     let timeout = ConnectTimeout::new(&args.target, args.wait, fail_fast, !args.no_follow).local(is_local);
     let timeout = timeout.advise(advice_while_waiting(args, is_local));
+    let timeout = if args.all { timeout.of_pattern() } else { timeout };
     let warns = is_local && !node.is_holder();
     Ok(if warns { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }

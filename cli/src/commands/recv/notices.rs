@@ -248,7 +248,7 @@ pub(super) async fn mention_without_value(node: &Node, args: &args::Recv, status
 async fn channels(node: &Node, args: &args::Recv) -> Option<Vec<LogInfo>> {
     let channels = async {
         match Pattern::is_meant(&args.target) {
-            _ if args.via.is_some() => Ok(Vec::new()),
+            _ if !args.can_ask() => Ok(Vec::new()),
             true => node.channels(&args.target).await,
             false => node.info(&args.target).await.map(|info| vec![info]),
         }
@@ -263,7 +263,7 @@ pub(super) async fn mention_gone(
     saved: Option<ChannelPositions>,
     status: Status,
 ) {
-    let Some(saved) = saved.filter(|_| Pattern::is_meant(&args.target) && args.via.is_none()) else { return };
+    let Some(saved) = saved.filter(|_| Pattern::is_meant(&args.target) && args.can_ask()) else { return };
     let Ok(Ok(channels)) = timeout(ANSWER_TIME, node.channels(&args.target)).await else { return };
     let names: BTreeSet<_> = channels.iter().map(|info| &info.name).collect();
     for (channel, _) in saved.iter().filter(|(name, at)| at.log != LogId::NONE && !names.contains(name)) {

@@ -4,7 +4,6 @@ use std::io::IsTerminal;
 use std::os::fd::OwnedFd;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use netchan::Pattern;
 use netchan_formats::{Encoder, Escape, Style, Template};
 use netchan_pipeline::Error;
 use netchan_pipeline::export::{Event, Exporter, Options, Output};
@@ -52,7 +51,7 @@ pub(super) fn exporter(args: &args::Recv, stdout: &OwnedFd, status: Status) -> R
     let is_stdout = args.output.is_none();
     let escape = if is_stdout && stdout.is_terminal() && !args.raw { Escape::On } else { Escape::Off };
     // A filter selects lines, as grep does: there is no file to restore.
-    let selects = args.filter.is_some() || args.current && (Pattern::is_meant(&args.target) || is_stdout);
+    let selects = args.filter.is_some() || args.current && (args.is_of_many() || is_stdout);
     // Unlike a position file, a cursor cannot tell the next run to finish the line.
     options.encoder = encoder(args, escape, status).ending_all(selects || is_stdout && args.cursor.is_some());
     options.position = args.position.clone();
@@ -63,9 +62,10 @@ pub(super) fn exporter(args: &args::Recv, stdout: &OwnedFd, status: Status) -> R
     opened.map_err(|error| match error {
         Error::PositionOfFiles(_) if args.current => anyhow!("{error}: leave out --position"),
         Error::PositionOfFiles(_) => anyhow!("{error}: give each command a position file of its own"),
-        Error::OtherTarget(_) if Pattern::is_meant(&args.target) => {
+        Error::OtherTarget(_) if args.is_of_many() => {
             anyhow!("{error}, with --since to begin where the other ended")
         }
+        Error::PositionOfAll(_) => anyhow!("{error}: add --all"),
         Error::NoPositionFile(_) => anyhow!("{error}, and choose where to start with --from"),
         error => error.into(),
     })

@@ -36,7 +36,7 @@ pub(super) fn check(args: &args::Recv) -> Result<bool> {
     if let Some(position) = new_file.filter(|name| name.parse::<Position>().is_ok()) {
         bail!("--position takes a file; to start after this position, use --from {position}");
     }
-    if Pattern::is_meant(&args.target) { check_pattern(args) } else { check_channel(args) }
+    if args.is_of_many() { check_pattern(args) } else { check_channel(args) }
 }
 
 fn check_times(args: &args::Recv) -> Result<()> {
@@ -97,7 +97,7 @@ fn check_pattern(args: &args::Recv) -> Result<bool> {
 /// Says which it has.
 pub(super) async fn check_partitions(node: &Node, args: &args::Recv) -> Result<()> {
     let Some(channel) = args.target.strip_suffix("@*") else { return Ok(()) };
-    if args.partitions.is_empty() || args.via.is_some() {
+    if args.partitions.is_empty() || !args.can_ask() {
         return Ok(());
     }
     match timeout(INFO_TIMEOUT, node.info(channel)).await {
@@ -135,7 +135,8 @@ pub(super) async fn cursor_created(node: &Node, target: &str, name: &str) -> Opt
 
 /// Stores the cursor of a run that found no channel, so that the next run starts with the first record (NC-CUR-010).
 pub(super) async fn keep_start(node: &Node, args: &args::Recv, status: Status) {
-    let Some(cursor) = &args.cursor else { return };
+    // A receiver of all nodes does that itself.
+    let Some(cursor) = args.cursor.as_ref().filter(|_| !args.all) else { return };
     let stored = async {
         // Any name that matches a pattern stands for it (NC-PAT-028).
         let target = args.target.replace("@*", "@0").replace('*', "_");
@@ -169,7 +170,7 @@ pub(super) async fn wait_for_match(
     loop {
         let mut receiver = tokio::select! {
             receiver = Source::open(node, &latest, None) => receiver?,
-            error = no_answer(&args.target, args.wait) => return Err(error),
+            error = no_answer(&args.target, args.wait.filter(|_| !args.all)) => return Err(error),
         };
         if !receiver.positions().is_empty() {
             return Ok(was_empty);
@@ -207,6 +208,8 @@ pub(super) fn selection(args: &args::Recv) -> Selection {
     selection.until = args.until.map(|until| until.at(time::now()));
     selection.follows = !args.no_follow && !is_past(args);
     selection.waits = args.wait.map(|wait| !wait.is_zero());
+    selection.is_of_all = args.all;
+    selection.patience = args.wait.filter(|wait| !wait.is_zero());
     selection.filter = args.filter.clone();
     selection.cursor = args.cursor.clone();
     selection.partitions = args.partitions.clone();
@@ -220,7 +223,7 @@ pub(super) fn selection(args: &args::Recv) -> Selection {
 
 /// A progress bar. For a pattern there is none: how many records will come is not known.
 pub(super) async fn progress(source: &Source, node: &Node, args: &args::Recv) -> Progress {
-    if Pattern::is_meant(&args.target) {
+    if args.is_of_many() {
         return Progress::none();
     }
     let available = async {

@@ -19,6 +19,7 @@ use crate::time;
 /// |---|---|---|
 /// | `%s`, `%k`, `%c`, `%o`, `%S` | payload, key, channel, offset, size | `{base64}`, `{hex}`, `{json}`, `{csv}` (with `'` before a formula), `{raw-csv}` |
 /// | `%h{NAME}`, `%j{PATH}` | a header, a JSON field | the same |
+/// | `%n`, `%N` | name and id of the [holder](netchan_proto::Record::holder); without a name, its id | the same |
 /// | `%t`, `%e` | time, event time | `{s}`, `{ms}`, `{us}`, `{ns}`, or a format of `strftime` |
 /// | `%h`, `%%` | all headers, a percent sign | |
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,8 @@ pub(crate) enum Field {
     Payload,
     Key,
     Channel,
+    Node,
+    NodeName,
     Offset,
     Size,
     Header(String),
@@ -83,6 +86,12 @@ impl Template {
             Part::Field(Field::Json(path), _) => Some(&path[..]),
             _ => None,
         })
+    }
+
+    /// Returns whether it writes the node.
+    #[doc(hidden)]
+    pub fn has_node(&self) -> bool {
+        self.0.iter().any(|part| matches!(part, Part::Field(Field::Node | Field::NodeName, _)))
     }
 
     /// `%t %s`.
@@ -157,13 +166,15 @@ fn percent(letter: char, rest: &mut &str) -> Result<Part, String> {
             }
         },
         'c' => Part::Field(Field::Channel, known_encoding(rest)),
+        'n' => Part::Field(Field::NodeName, known_encoding(rest)),
+        'N' => Part::Field(Field::Node, known_encoding(rest)),
         'o' => Part::Field(Field::Offset, known_encoding(rest)),
         'S' => Part::Field(Field::Size, known_encoding(rest)),
         't' => Part::Time(TimeOf::Log, time_format(rest)?),
         'e' => Part::Time(TimeOf::Event, time_format(rest)?),
         other => {
             return Err(format!(
-                "unknown escape %{other}; there are %s payload, %k key, %h headers, %j JSON field, %c channel, %o offset, %t time, %e event time, %S size, %%"
+                "unknown escape %{other}; there are %s payload, %k key, %h headers, %j JSON field, %c channel, %n node, %N node id, %o offset, %t time, %e event time, %S size, %%"
             ));
         }
     })

@@ -99,6 +99,13 @@ pub(crate) fn push(
                     Field::Key => record.key().map(|key| &key[..]),
                     Field::Header(name) => record.headers().get(name),
                     Field::Channel => Some(channel.as_str().as_bytes()),
+                    Field::NodeName if record.holder().is_some_and(|holder| !holder.name().is_empty()) => {
+                        record.holder().map(|holder| holder.name().as_bytes())
+                    }
+                    Field::Node | Field::NodeName => {
+                        found = record.holder().map(|holder| holder.node().to_string().into_bytes());
+                        found.as_deref()
+                    }
                     Field::Offset | Field::Size => {
                         let number = if *field == Field::Offset {
                             record.offset.0

@@ -1,6 +1,7 @@
 //! Copies a channel into another one, each record once, however often it is killed.
 //!
 //! The destination stores how far the copy is, so a later run needs nothing else to continue. Of a channel with partitions, copy each one.
+//! A [`Collector`] copies the logs of all nodes of a cluster into one channel.
 //!
 //! ```
 //! use netchan_pipeline::copy::{Copier, Options};
@@ -24,15 +25,19 @@
 //! ```
 
 mod checkpoint;
+mod collector;
+mod lane;
 
 use std::future::poll_fn;
 use std::task::Poll;
 
 use netchan::{
-    Epoch, ErrorKind, LogId, Node, Note, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+    Epoch, ErrorKind, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
 };
 
-use self::checkpoint::{Checkpoint, producer_id};
+use self::checkpoint::producer_id;
+pub use self::collector::Collector;
+use self::lane::Lane;
 use crate::error::{Error, Result};
 
 /// Records that are taken from the receiver at a time.
@@ -76,6 +81,8 @@ pub enum Event {
     First(Record),
     /// The source lacks records, and so will the destination.
     Missing(netchan::Error),
+    /// A [`Collector`] cannot read one node or one log.
+    Failed(netchan::Error),
     /// The source has lost records that the destination has, and keeps.
     #[non_exhaustive]
     RolledBack {
@@ -148,12 +155,10 @@ impl<'a> Copier<'a> {
     /// # Cancel safety
     /// The next copier continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<Copied> {
-        let earlier = self.sender.producer().await?;
-        let (mut sequence, mut checkpoint) = (earlier.next_sequence, None);
-        if !earlier.note.bytes().is_empty() {
-            let saved: Checkpoint = String::from_utf8_lossy(earlier.note.bytes()).parse()?;
-            self.receiver.seek(Start::Resume(saved.position(self.log, sequence)));
-            (self.first, checkpoint) = (None, Some(saved));
+        let mut lane = Lane::resume(self.sender.clone(), self.log).await?;
+        if let Some(position) = lane.position() {
+            self.receiver.seek(Start::Resume(position));
+            self.first = None;
         } else if !self.options.appends && has_records(&self.sender).await? {
             return Err(Error::NotEmpty(self.options.to.to_string()));
         }
@@ -170,25 +175,15 @@ impl<'a> Copier<'a> {
                 Ok(records) => {
                     let epoch = self.receiver.position().map_or(Epoch(0), |position| position.epoch);
                     for record in &records {
-                        let found = Checkpoint { sequence, offset: record.offset, epoch };
-                        if !checkpoint.is_some_and(|checkpoint| checkpoint.leads_to(found)) {
-                            let note = Note::new(found.to_string())
-                                .map_err(|error| Error::Unusable(error.to_string()))?;
-                            self.sender.note(sequence, note).await?;
-                            checkpoint = Some(found);
-                        }
-                        self.sender.send(record).await?;
-                        sequence += 1;
+                        lane.send(record, Position { log: self.log, epoch, offset: record.offset }).await?;
                     }
                 }
-                Err(error) => {
-                    self.report(error, checkpoint.map(|at| at.position(self.log, sequence).offset)).await?
-                }
+                Err(error) => self.report(error, lane.position().map(|at| at.offset)).await?,
             }
         }
         self.sender.flush().await?;
         let end = self.receiver.position().map_or(Offset::ZERO, |position| position.offset);
-        Ok(Copied { records: sequence - earlier.next_sequence, end })
+        Ok(Copied { records: lane.copied(), end })
     }
 
     /// Reports a gap or a roll-back of a source that is `copied` up to this offset. Returns any other error.

@@ -60,7 +60,7 @@ impl Exporter {
         on_event: impl Fn(Event) + Send + Sync + 'static,
     ) -> Result<Exporter> {
         let Options { output, encoder, position, takes_over, may_lack_address } = options;
-        let (scope, events) = (Scope::of(&selection.target)?, Events::new(on_event));
+        let (scope, events) = (Scope::of(selection)?, Events::new(on_event));
         let (position, has_files) = (position.as_deref(), output.path().is_some());
         let absolute = |path: Option<&Path>| std::path::absolute(path?).ok();
         if position.is_some() && absolute(position) == absolute(output.path()) {
@@ -260,8 +260,11 @@ impl Exporter {
             Sink::ChannelFiles(files) if !files.buffered().is_empty() => {
                 let is_new = files.open_files()?;
                 let is_saved = |(channel, before): &(ChannelName, Option<Position>)| {
-                    let saved = self.saved.as_ref().and_then(|saved| saved.positions.get(channel));
-                    saved.is_some_and(|saved| before.is_none_or(|before| before.log == saved.log))
+                    let saved = self.saved.as_ref().and_then(|saved| match before {
+                        Some(before) => saved.positions.get_in(channel, before.log),
+                        None => saved.positions.get(channel),
+                    });
+                    saved.is_some()
                 };
                 if self.file.is_some() && (is_new || is_closed || !files.buffered().iter().all(is_saved)) {
                     // The length of a file is saved before its first record, also for a channel that was created again.

@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use netchan::{ChannelPositions, Pattern, Target, parse_pattern};
+use netchan::{ChannelPositions, Holder, Pattern, Target, parse_pattern};
 use netchan_proto::{ChannelName, Epoch, Offset, Position, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 use crate::error::{Context, Error, Result};
 use crate::export::file::lock;
 use crate::export::length::{Length, Origin};
+use crate::selection::Selection;
 use crate::source::BEFORE_FIRST;
 
 /// What a position file belongs to. One file is not used for two.
@@ -26,11 +27,14 @@ pub(crate) enum Scope {
     Channel(ChannelName),
     /// All channels that match this pattern.
     Pattern(String),
+    /// All logs of the cluster with this name, or that match this pattern.
+    All(String),
 }
 
 impl Scope {
-    pub(crate) fn of(target: &str) -> Result<Scope> {
+    pub(crate) fn of(Selection { target, is_of_all, .. }: &Selection) -> Result<Scope> {
         Ok(match Pattern::is_meant(target) {
+            _ if *is_of_all => Scope::All(parse_pattern(target)?.1.as_str().to_owned()),
             true => Scope::Pattern(parse_pattern(target)?.1.as_str().to_owned()),
             false => Scope::Channel(target.parse::<Target>()?.name),
         })
@@ -158,6 +162,8 @@ impl PositionFile {
             )
         };
         let saved = match &self.scope {
+            Scope::All(target) => self.of_all(&value, target)?,
+            _ if value["all"].is_string() => return Err(Error::PositionOfAll(self.path.clone())),
             Scope::Channel(channel) => match Entry::from_json(&value) {
                 Some(entry) if entry.channel != *channel && entry.position == BEFORE_FIRST => {
                     return Err(Error::Unusable(unused(entry.channel.as_str())));
@@ -207,6 +213,23 @@ impl PositionFile {
         saved
             .map(|saved| Some(Saved { is_closed, ..saved }))
             .ok_or_else(|| Error::NoPositionFile(self.path.clone()))
+    }
+
+    /// The positions for all holders of `target`. A file for the same target on one node has some of them.
+    fn of_all(&self, value: &Value, target: &str) -> Result<Option<Saved>> {
+        let Some(other) = ["all", "pattern", "channel"].into_iter().find_map(|key| value[key].as_str())
+        else {
+            return Ok(None);
+        };
+        if other != target && other.strip_suffix("@*") != Some(target) {
+            return Err(Error::OtherTarget(format!(
+                "{} holds positions for {other}, not for {target}",
+                self.path.display()
+            )));
+        }
+        let mut saved = pattern_from_json(value).or_else(|| Entry::from_json(value).map(Entry::into_saved));
+        saved.iter_mut().for_each(|saved| saved.positions.retain(|_, _, position| *position != BEFORE_FIRST));
+        Ok(saved)
     }
 
     /// Its path, if there is no such file.
@@ -265,19 +288,22 @@ impl PositionFile {
         let Saved { positions, unterminated, length, files, .. } = saved;
         let channel = match &self.scope {
             Scope::Channel(channel) => channel,
-            Scope::Pattern(pattern) => {
-                let entry = |(channel, position): (&ChannelName, &Position)| {
+            Scope::Pattern(pattern) | Scope::All(pattern) => {
+                let entry = |(holder, channel, position): (Option<&Holder>, &ChannelName, &Position)| {
                     let end = files.get(channel);
                     let entry = Entry {
                         channel: channel.clone(),
+                        holder: holder.cloned(),
                         position: *position,
                         unterminated: end.is_some_and(|end| end.unterminated),
                         length: end.map(|end| end.length),
                     };
                     entry.to_json()
                 };
-                let channels: Vec<Value> = positions.iter().map(entry).collect();
-                let mut value = json!({ "pattern": pattern, "channels": channels });
+                let channels: Vec<Value> = positions.entries().map(entry).collect();
+                // A release without `all` refuses such a file.
+                let key = if matches!(self.scope, Scope::All(_)) { "all" } else { "pattern" };
+                let mut value = json!({ key: pattern, "channels": channels });
                 push_end(&mut value, *unterminated, *length);
                 return Some(value);
             }
@@ -285,6 +311,7 @@ impl PositionFile {
         let end = files.get(channel);
         let entry = Entry {
             channel: channel.clone(),
+            holder: None,
             position: positions.get(channel)?,
             unterminated: end.map_or(*unterminated, |end| end.unterminated),
             length: end.map_or(*length, |end| Some(end.length)),
@@ -313,6 +340,7 @@ fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
 /// The position in one channel, as it stands in the file.
 struct Entry {
     channel: ChannelName,
+    holder: Option<Holder>,
     position: Position,
     unterminated: bool,
     length: Option<Length>,
@@ -326,13 +354,19 @@ impl Entry {
             "epoch": self.position.epoch.0,
             "offset": self.position.offset.0,
         });
+        if let Some(holder) = &self.holder {
+            value["node"] = holder.node().to_string().into();
+            value["node_name"] = holder.name().into();
+        }
         push_end(&mut value, self.unterminated, self.length);
         value
     }
 
     fn from_json(value: &Value) -> Option<Entry> {
         let (unterminated, length) = end_from_json(value)?;
+        let node = value["node"].as_str().map(str::parse).transpose().ok()?;
         Some(Entry {
+            holder: node.map(|node| Holder::new(node, value["node_name"].as_str().unwrap_or_default())),
             channel: ChannelName::new(value["channel"].as_str()?).ok()?,
             position: Position {
                 log: value["log"].as_str()?.parse().ok()?,
@@ -358,7 +392,7 @@ impl Entry {
 }
 
 fn pattern_from_json(value: &Value) -> Option<Saved> {
-    value["pattern"].as_str()?;
+    value["pattern"].as_str().or(value["all"].as_str())?;
     let (unterminated, length) = end_from_json(value)?;
     let mut saved = Saved { unterminated, length, ..Saved::default() };
     for entry in value["channels"].as_array()? {
@@ -366,14 +400,14 @@ fn pattern_from_json(value: &Value) -> Option<Saved> {
         if let Some(length) = entry.length {
             saved.files.insert(entry.channel.clone(), FileEnd { length, unterminated: entry.unterminated });
         }
-        saved.positions.set(entry.channel, entry.position);
+        saved.positions.set_on(entry.holder, entry.channel, entry.position);
     }
     Some(saved)
 }
 
 /// The channel did not exist when its position was saved, and was then created with partitions: all of them are new.
 fn before_partitions(value: &Value, pattern: &str) -> Option<Saved> {
-    let Entry { channel, position, unterminated, length } = Entry::from_json(value)?;
+    let Entry { channel, position, unterminated, length, .. } = Entry::from_json(value)?;
     let is_same = pattern.strip_suffix("@*") == Some(channel.as_str());
     (is_same && position == BEFORE_FIRST).then(|| Saved { unterminated, length, ..Saved::default() })
 }

@@ -46,7 +46,7 @@ impl Opening<'_> {
             }
             Output::File(path) => Sink::Stream(self.file(&path, encoder)?),
             Output::ChannelFiles(dir) => Sink::ChannelFiles(self.channel_files(&dir, encoder)?),
-            Output::RecordFiles(_) if matches!(self.scope, Scope::Pattern(_)) => {
+            Output::RecordFiles(_) if !matches!(self.scope, Scope::Channel(_)) => {
                 return Err(Error::Unusable(
                     "a file for each record works for one channel, not for a pattern".into(),
                 ));

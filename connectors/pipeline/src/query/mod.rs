@@ -39,7 +39,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, ErrorKind, Event, Node, Offset, Position, Record, Start, Timestamp,
+    ChannelName, ChannelPositions, ErrorKind, Event, LogId, Node, Offset, Position, Record, Start, Timestamp,
 };
 use tokio::time::timeout;
 
@@ -78,8 +78,8 @@ impl Span {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Current {
-    /// By channel and key. Unless the query was for each key, no record counts as having one.
-    pub values: BTreeMap<(ChannelName, Option<Vec<u8>>), Value>,
+    /// By channel, log and key. Unless the query was for each key, no record counts as having one.
+    pub values: BTreeMap<(ChannelName, LogId, Option<Vec<u8>>), Value>,
     /// Where the query has ended in each channel.
     pub ends: ChannelPositions,
 }
@@ -186,23 +186,24 @@ impl<'a> Query<'a> {
             Some(until) => self.resolve(Start::Time(until)).await?,
             None => end.clone(),
         };
-        let between = |from: &ChannelPositions, to: &ChannelPositions, channel: &ChannelName| {
-            let offset = |positions: &ChannelPositions| positions.get(channel).map_or(0, |at| at.offset.0);
+        let between = |from: &ChannelPositions, to: &ChannelPositions, channel: &ChannelName, log| {
+            let offset =
+                |positions: &ChannelPositions| positions.get_in(channel, log).map_or(0, |at| at.offset.0);
             offset(to).saturating_sub(offset(from))
         };
         // Records after `until` are passed over.
-        let late = end.iter().map(|(channel, _)| between(&limit, &end, channel)).max().unwrap_or(0);
+        let late = end.iter().map(|(channel, at)| between(&limit, &end, channel, at.log)).max().unwrap_or(0);
         let mut reach = count.max(FIRST_REACH);
         loop {
             let (newest, starts) = self
                 .newest(Newest::new(count, is_per_channel), late.saturating_add(reach), Some(&first))
                 .await?;
-            let is_whole = |channel: &ChannelName| {
-                let start = starts.get(channel).map_or(u64::MAX, |at| at.offset.0);
-                start <= first.get(channel).map_or(0, |at| at.offset.0)
-                    || reach / GROWTH >= between(&first, &end, channel)
+            let is_whole = |channel: &ChannelName, log| {
+                let start = starts.get_in(channel, log).map_or(u64::MAX, |at| at.offset.0);
+                start <= first.get_in(channel, log).map_or(0, |at| at.offset.0)
+                    || reach / GROWTH >= between(&first, &end, channel, log)
             };
-            if end.iter().all(|(channel, _)| is_whole(channel) || newest.has_all_of(channel)) {
+            if end.iter().all(|(channel, at)| is_whole(channel, at.log) || newest.has_all_of(at.log)) {
                 return Ok(Span::of(newest));
             }
             reach = reach.saturating_mul(GROWTH);
@@ -216,7 +217,11 @@ impl<'a> Query<'a> {
         let (mut values, mut by_event) = (BTreeMap::new(), BTreeMap::new());
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset)) {
-                let key = (channel.clone(), record.key().filter(|_| is_per_key).map(|key| key.to_vec()));
+                let key = (
+                    channel.clone(),
+                    position.log,
+                    record.key().filter(|_| is_per_key).map(|key| key.to_vec()),
+                );
                 let is_kept = values.len() <= MAX_KEPT || !is_per_key;
                 let mut value = Value { position, record: is_kept.then(|| record.clone()), passed: None };
                 if by == By::EventTime
@@ -246,7 +251,7 @@ impl<'a> Query<'a> {
         while let Some(record) = self.next(&mut source).await? {
             if let (Some(channel), Some(position)) = (source.channel(), source.position_at(record.offset))
                 && first
-                    .and_then(|first| first.get(channel))
+                    .and_then(|first| first.get_in(channel, position.log))
                     .is_none_or(|first| first.offset <= record.offset)
             {
                 newest.push(channel, record.timestamp, position);

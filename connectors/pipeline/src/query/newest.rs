@@ -15,14 +15,14 @@ pub(super) struct Newest {
     /// One for all channels, or one per channel. Each has at most `count` records.
     rankings: Vec<Ranking>,
     channels: Vec<Seen>,
-    numbers: BTreeMap<ChannelName, usize>,
+    numbers: BTreeMap<LogId, usize>,
     /// Where receiving ended.
     pub(super) ends: ChannelPositions,
 }
 
 /// What was received of one channel.
 struct Seen {
-    log: LogId,
+    channel: ChannelName,
     records: usize,
     oldest: Timestamp,
 }
@@ -45,14 +45,14 @@ impl Newest {
         time: Timestamp,
         Position { log, epoch, offset }: Position,
     ) {
-        let number = match self.numbers.get(channel) {
+        let number = match self.numbers.get(&log) {
             Some(number) => *number,
             None => {
                 if self.is_per_channel || self.rankings.is_empty() {
                     self.rankings.push(Ranking::new());
                 }
-                self.channels.push(Seen { log, records: 0, oldest: time });
-                self.numbers.insert(channel.clone(), self.channels.len() - 1);
+                self.channels.push(Seen { channel: channel.clone(), records: 0, oldest: time });
+                self.numbers.insert(log, self.channels.len() - 1);
                 self.channels.len() - 1
             }
         };
@@ -65,8 +65,8 @@ impl Newest {
     }
 
     /// Whether no earlier record of the channel is among the newest.
-    pub(super) fn has_all_of(&self, channel: &ChannelName) -> bool {
-        let Some(seen) = self.numbers.get(channel).map(|number| &self.channels[*number]) else {
+    pub(super) fn has_all_of(&self, log: LogId) -> bool {
+        let Some(seen) = self.numbers.get(&log).map(|number| &self.channels[*number]) else {
             return false;
         };
         let shared =
@@ -83,9 +83,9 @@ impl Newest {
             *first = (*first).min((*offset, *epoch));
         }
         let mut positions = self.ends.clone();
-        for (channel, number) in &self.numbers {
+        for (&log, number) in &self.numbers {
             if let Some((offset, epoch)) = firsts[*number] {
-                positions.set(channel.clone(), Position { log: self.channels[*number].log, epoch, offset });
+                positions.set(self.channels[*number].channel.clone(), Position { log, epoch, offset });
             }
         }
         positions

@@ -27,6 +27,8 @@ const SMALL_BATCH: usize = 128;
 pub struct Options {
     /// The channel or the pattern that is received, with the address of its node if that is another one.
     pub target: String,
+    /// It is received from [all nodes](netchan::PatternBuilder::all) of the cluster. Off by default.
+    pub is_of_all: bool,
     /// The filter of that receiver. Each filter has positions of its own.
     pub filter: Option<Filter>,
     /// The file of the database. It is created if it is missing.
@@ -55,6 +57,7 @@ impl Options {
     ) -> Options {
         Options {
             target: target.into(),
+            is_of_all: false,
             filter: None,
             database: database.into(),
             table: table.into(),
@@ -79,7 +82,14 @@ impl Options {
             by,
             has_decimal_comma,
             rewrites: self.rewrites,
-            source: Source::new(&self.target, &self.key, self.filter.as_ref(), by, has_decimal_comma)?,
+            source: Source::new(
+                &self.target,
+                self.is_of_all,
+                &self.key,
+                self.filter.as_ref(),
+                by,
+                has_decimal_comma,
+            )?,
             schema: RefCell::default(),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use netchan::{ChannelName, ChannelPositions, Filter, Pattern, Position, parse_pattern};
+use netchan::{ChannelName, ChannelPositions, Filter, Holder, Pattern, Position, parse_pattern};
 use netchan_formats::FieldPath;
 use rusqlite::Connection;
 
@@ -20,8 +20,8 @@ pub(super) const DECIMAL_COMMA: &str = " --decimal-comma";
 /// The channels that a loader loads, and how it selects their records.
 #[derive(Debug)]
 pub(crate) struct Source {
-    /// The address of the node. Empty for this machine.
-    pub(crate) node: String,
+    /// The address of the node. Empty for this machine. `None` for all nodes: each row then has the id of its own.
+    node: Option<String>,
     pub(crate) pattern: Pattern,
     /// With other options, other records may be loaded, so they have other positions. The key is the first one.
     pub(crate) options: String,
@@ -68,7 +68,7 @@ impl Saved {
 
     /// Returns whether saving `positions` would change nothing.
     pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
-        positions.iter().all(|(channel, position)| self.own.get(channel) == Some(*position))
+        positions.iter().all(|(channel, position)| self.own.get_in(channel, position.log) == Some(*position))
     }
 }
 
@@ -98,6 +98,7 @@ pub(super) fn forget_all(connection: &Connection, table: &str) -> Result<()> {
 impl Source {
     pub(super) fn new(
         target: &str,
+        is_of_all: bool,
         key: &FieldPath,
         filter: Option<&Filter>,
         by: By,
@@ -108,7 +109,8 @@ impl Source {
         options.extend(filter.map(|filter| format!("{FILTER}{}", filter.text())));
         options.extend((by == By::EventTime).then_some(BY_EVENT_TIME));
         options.extend(has_decimal_comma.then_some(DECIMAL_COMMA));
-        Ok(Source { node: remote.map(|remote| remote.to_string()).unwrap_or_default(), pattern, options })
+        let node = (!is_of_all).then(|| remote.map(|remote| remote.to_string()).unwrap_or_default());
+        Ok(Source { node, pattern, options })
     }
 
     /// Returns whether these channels were read before by the same field, with any other options.
@@ -117,22 +119,31 @@ impl Source {
             || saved.other_options.iter().any(|other| key_field(other) == key_field(&self.options))
     }
 
+    /// The column `node` of a position that is this source's to save.
+    fn node_of(&self, holder: Option<&Holder>) -> Option<String> {
+        self.node.clone().or_else(|| Some(holder?.node().to_string()))
+    }
+
     /// Deletes the positions that this source has `saved`.
     pub(super) fn forget(&self, connection: &Connection, table: &str, saved: &Saved) -> Result<()> {
+        self.delete(connection, table, &saved.own)
+    }
+
+    fn delete(&self, connection: &Connection, table: &str, positions: &ChannelPositions) -> Result<()> {
         let mut delete = connection.prepare(
             "DELETE FROM netchan_positions WHERE (name, node, channel, options) = (?1, ?2, ?3, ?4)",
         )?;
-        for (channel, _) in saved.own.iter() {
-            delete.execute([table, &self.node, channel.as_str(), &self.options])?;
+        for (holder, channel, _) in positions.entries() {
+            delete.execute((table, self.node_of(holder), channel.as_str(), &self.options))?;
         }
         Ok(())
     }
 
     pub(super) fn read(&self, connection: &Connection, table: &str) -> Result<Saved> {
         // The last one of a channel counts: its own, or else the one that was saved last.
-        let query = "SELECT channel, position, node = ?2, options FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
+        let query = "SELECT channel, position, node, options FROM netchan_positions WHERE name = ?1 ORDER BY node = ?2, rowid";
         let mut statement = connection.prepare(query)?;
-        let mut rows = statement.query([table, &self.node])?;
+        let mut rows = statement.query((table, &self.node))?;
         let mut saved = Saved::default();
         while let Some(row) = rows.next()? {
             let (channel, position): (String, String) = (row.get(0)?, row.get(1)?);
@@ -147,20 +158,22 @@ impl Source {
             {
                 continue;
             }
-            let options: String = row.get(3)?;
+            let (node, options): (String, String) = (row.get(2)?, row.get(3)?);
+            let holder = node.parse().ok().filter(|_| self.node.is_none()).map(|node| Holder::new(node, ""));
             let has_same_selection = selection(&options) == selection(&self.options);
             if has_same_selection {
                 saved.last_options.insert(channel.clone(), options.clone());
             }
             if options != self.options {
-                saved.is_outdated |= saved.own.get(&channel).is_some() && has_same_selection;
+                saved.is_outdated |=
+                    saved.own.get_on(holder.as_ref(), &channel).is_some() && has_same_selection;
                 saved.other_options.push(options);
                 continue;
             }
-            if row.get(2)? {
-                saved.own.set(channel.clone(), position);
+            if self.node_of(holder.as_ref()) == Some(node) {
+                saved.own.set_on(holder.clone(), channel.clone(), position);
             }
-            saved.start.set(channel, position);
+            saved.start.set_on(holder, channel, position);
         }
         Ok(saved)
     }
@@ -175,13 +188,20 @@ impl Source {
     ) -> Result<()> {
         if saved.is_outdated {
             self.forget(connection, table, saved)?;
+        } else if self.node.is_none() {
+            // A row that is left over would make its node a known holder for ever.
+            let mut gone = saved.own.clone();
+            gone.retain(|holder, channel, _| positions.get_on(holder, channel).is_none());
+            self.delete(connection, table, &gone)?;
         }
         let mut insert =
             connection.prepare("INSERT OR REPLACE INTO netchan_positions VALUES (?1, ?2, ?3, ?4, ?5)")?;
-        for (channel, position) in
-            positions.iter().filter(|(channel, at)| saved.is_outdated || saved.own.get(channel) != Some(**at))
-        {
-            insert.execute([table, &self.node, channel.as_str(), &self.options, &position.to_string()])?;
+        for (holder, channel, position) in positions.entries() {
+            if (saved.is_outdated || saved.own.get_on(holder, channel) != Some(*position))
+                && let Some(node) = self.node_of(holder)
+            {
+                insert.execute([table, &node, channel.as_str(), &self.options, &position.to_string()])?;
+            }
         }
         Ok(())
     }

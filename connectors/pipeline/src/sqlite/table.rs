@@ -164,8 +164,12 @@ impl Table {
             };
             let (mut loaded, mut held) = (Loaded::default(), held.cloned());
             for received in records {
-                let outcome =
-                    rows.take(received, after.get(&received.channel), held.as_ref(), &mut loaded)?;
+                let outcome = rows.take(
+                    received,
+                    after.get_on(received.record.holder(), &received.channel),
+                    held.as_ref(),
+                    &mut loaded,
+                )?;
                 if let Outcome::Rejected { why, .. } = &outcome
                     && transaction.is_autocommit()
                 {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ChannelName, ChannelPositions, ErrorKind, Pattern, Record, parse_names};
+use netchan::{ErrorKind, LogId, Pattern, Record, parse_names};
 use netchan_pipeline::Source;
 use tokio::time::sleep;
 
@@ -83,7 +83,7 @@ impl Receiving {
             }
             moved = moved => {
                 self.is_moved = true;
-                moved.inspect_err(|_| self.cursor = None)?.inspect(|channel| self.batch.remove(channel));
+                moved.inspect_err(|_| self.cursor = None)?.inspect(|log| self.batch.remove(*log));
             }
             () = sleep(delay) => {}
         }
@@ -134,7 +134,7 @@ impl Receiving {
 }
 
 /// Commits what was processed again and again, while `batch` waits for its next attempt. Ready when a cursor was moved, so that receiving
-/// continues there, with the channel if the batch has records of it. Cancel safe.
+/// continues there, with the log if the batch has records of it. Cancel safe.
 ///
 /// # Errors
 /// The cursor is lost.
@@ -143,29 +143,25 @@ async fn commit_until_moved(
     cursor: Option<&mut Cursor>,
     batch: &Batch,
     status: Status,
-) -> Result<Option<ChannelName>> {
+) -> Result<Option<LogId>> {
     let Some(Cursor { schedule, .. }) = cursor else { return std::future::pending().await };
-    let written = schedule.begin().unwrap_or_default();
-    let is_other = |channel: &ChannelName| batch.starts().all(|(own, _)| own != channel);
-    let others: ChannelPositions = written
-        .iter()
-        .filter(|(channel, _)| is_other(channel))
-        .map(|(channel, at)| (channel.clone(), *at))
-        .collect();
+    let mut others = schedule.begin().unwrap_or_default();
+    others.retain(|_, _, at| batch.starts().all(|(_, own)| own.log != at.log));
     let mut others = Some((None, others)).filter(|(_, others)| !others.is_empty());
     loop {
         // Apart, so that an error tells whose cursor was moved.
         let own = batch
             .starts()
-            .map(|(channel, start)| (Some(channel), [(channel.clone(), start)].into_iter().collect()));
-        for (channel, positions) in others.take().into_iter().chain(own) {
+            .map(|(channel, start)| (Some(start.log), [(channel.clone(), start)].into_iter().collect()));
+        for (log, positions) in others.take().into_iter().chain(own) {
             match source.commit(&positions).await {
                 Err(error) if error.kind() == ErrorKind::CursorMoved => {
                     schedule.reset();
                     status.warn_often("moved", format_args!("{error}; continuing from there"));
-                    return Ok(channel.cloned());
+                    return Ok(log);
                 }
-                // Receiving reports a roll-back.
+                // Receiving reports a node that is down, and a roll-back.
+                Err(error) if error.kind() == ErrorKind::Unreachable && source.continues_after_errors() => {}
                 Err(error) if error.kind() != ErrorKind::BeyondEnd => return Err(error.into()),
                 _ => {}
             }

@@ -134,7 +134,11 @@ impl Receiving {
         let cursor = args.cursor.as_ref().map(|name| Cursor {
             name: name.clone(),
             schedule: CommitSchedule::new(args.commit_every),
-            timeout: args.wait.map(|wait| wait.max(SLOW_COMMIT)).or(args.no_follow.then_some(COMMIT_TIMEOUT)),
+            timeout: args
+                .wait
+                .map(|wait| wait.max(SLOW_COMMIT))
+                .or(args.no_follow.then_some(COMMIT_TIMEOUT))
+                .filter(|_| !args.all),
         });
         Receiving {
             first: if args.start.last.is_some()
@@ -179,14 +183,15 @@ impl Receiving {
 
     fn is_after_end(&mut self, record: &Record) -> bool {
         let Some(bound) = &mut self.bound else { return false };
-        let log = || self.source.position_at(record.offset).map(|position| position.log);
-        self.source.channel().is_some_and(|channel| bound.excludes(channel, record.offset, log))
+        let place = self.source.channel().zip(self.source.position_at(record.offset));
+        place.is_some_and(|(channel, position)| bound.excludes(channel, position))
     }
 
     /// Says what the filter may have been meant to be, if none of the records matched. `has_fields` if they are known to have its fields.
     pub(super) fn explain_nothing(&self, has_fields: bool) {
         let has_passed = |(channel, position): (&ChannelName, &Position)| {
-            self.first.get(channel).map_or(Offset::ZERO, |first| first.offset) < position.offset
+            self.first.get_in(channel, position.log).map_or(Offset::ZERO, |first| first.offset)
+                < position.offset
         };
         if let Some(advice) = &self.filter_advice
             && !(has_fields && advice == super::notices::CHECK_FIELDS)
@@ -511,6 +516,8 @@ impl Receiving {
                 self.is_moved = true;
                 self.status.warn_often("moved", format_args!("{error}; continuing from there"));
             }
+            // One of several nodes is down, which an event reports. The next commit tries again.
+            Err(error) if error.kind() == ErrorKind::Unreachable && self.source.continues_after_errors() => {}
             // The channel was rolled back, and perhaps the cursor. The source reports that after the records that it still holds.
             Err(error) if error.kind() == ErrorKind::BeyondEnd => {
                 cursor.schedule.set_committed(ChannelPositions::default())

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use netchan_formats::Encoder;
-use netchan_proto::{ChannelName, Position, Record};
+use netchan_proto::{ChannelName, Holder, NodeId, Position, Record};
 
 use self::confined_dir::ConfinedDir;
 use crate::error::{Context, Result};
@@ -31,7 +31,7 @@ pub(crate) struct ChannelFiles {
     dir: ConfinedDir,
     encoder: Encoder,
     files: BTreeMap<ChannelName, ChannelFile>,
-    /// Channels with buffered records, and the position before the first of these.
+    /// Channels with buffered records, and the position before the first of these. A channel comes once for each of its holders.
     buffered: Vec<(ChannelName, Option<Position>)>,
     /// Bytes in all buffers.
     bytes: usize,
@@ -52,8 +52,8 @@ struct ChannelFile {
     /// The length without the buffer, once it is known.
     length: Option<Length>,
     buffer: Vec<u8>,
-    /// Records are buffered. Their bytes may be none.
-    is_buffered: bool,
+    /// The holders of the buffered records, whose bytes may be none.
+    holders: Vec<Option<NodeId>>,
     /// The last record in the buffer, and that in the file, has no delimiter.
     unterminated: bool,
     written_unterminated: bool,
@@ -119,10 +119,12 @@ impl ChannelFiles {
             self.files.insert(channel.clone(), ChannelFile::default());
         }
         let Some(file) = self.files.get_mut(channel) else { return };
-        if !std::mem::replace(&mut file.is_buffered, true) {
+        let holder = record.holder().map(Holder::node);
+        if !file.holders.contains(&holder) {
             self.buffered.push((channel.clone(), before()));
             // How the file ends is looked at when it is written.
-            file.unterminated = false;
+            file.unterminated &= !file.holders.is_empty();
+            file.holders.push(holder);
         }
         let old = file.buffer.len();
         self.encoder.push_terminated(&mut file.buffer, channel, after, record, &mut file.unterminated);
@@ -204,7 +206,9 @@ impl ChannelFiles {
     pub(crate) fn write(&mut self) -> Result<()> {
         for (channel, _) in std::mem::take(&mut self.buffered) {
             self.open_file(&channel)?;
-            let Some(state) = self.files.get_mut(&channel) else { continue };
+            let Some(state) = self.files.get_mut(&channel).filter(|state| !state.holders.is_empty()) else {
+                continue;
+            };
             let Some((file, path)) = &state.file else { continue };
             if state.written_unterminated {
                 state.buffer.splice(..0, self.encoder.ending().iter().copied());
@@ -216,7 +220,7 @@ impl ChannelFiles {
             state.length =
                 Some(if self.is_saved { Length::of(file, path, bytes) } else { Length::plain(bytes) });
             state.written_unterminated = state.unterminated;
-            state.is_buffered = false;
+            state.holders.clear();
             state.buffer.clear();
             state.buffer.shrink_to(IDLE_BUFFER);
         }
