@@ -80,4 +80,5 @@ pub mod std {
 #[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/library.md")]
 #[doc = include_str!("../docs/workers.md")]
+#[doc = include_str!("../docs/cluster.md")]
 struct Pages;

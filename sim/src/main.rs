@@ -10,6 +10,7 @@ netchan-sim --seeds N [--from N] [--keep-going]   run N seeds, from the first or
 netchan-sim --seed N [--trace]                    run one seed; --trace prints what happens
 netchan-sim --workers --seeds N | --seed N ...    the same for workers that share a channel's records
 netchan-sim --members --seeds N | --seed N ...    the same for members of a cluster
+netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
 
@@ -22,6 +23,7 @@ struct Options {
     trace: bool,
     keep_going: bool,
     members: bool,
+    collector: bool,
     workers: bool,
     scale: Option<u64>,
 }
@@ -46,6 +48,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--trace" => options.trace = true,
             "--keep-going" => options.keep_going = true,
             "--members" => options.members = true,
+            "--collector" => options.collector = true,
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),
@@ -70,7 +73,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if options.members {
+    if options.members || options.collector {
         return run_members(&options);
     }
     match options.seed {
@@ -148,7 +151,8 @@ fn run_members(options: &Options) -> ExitCode {
     let mut all = members::Report::default();
     let mut failed = 0;
     for seed in from..from.saturating_add(count) {
-        let report = members::run(seed, options.trace);
+        let run = if options.collector { members::run_collector } else { members::run };
+        let report = run(seed, options.trace);
         report.trace.iter().for_each(|line| println!("{line}"));
         for (what, count) in report.counts {
             *all.counts.entry(what).or_default() += count;

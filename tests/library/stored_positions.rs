@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use netchan::{ChannelPositions, Node, Offset, Position, Start, Timestamp};
+use netchan::{ChannelPositions, Epoch, Holder, LogId, Node, NodeId, Offset, Position, Start, Timestamp};
 
 #[tokio::test]
 async fn a_receiver_continues_from_a_position_that_was_stored_as_text_or_json() {
@@ -55,4 +55,15 @@ async fn reading_begins_and_ends_at_times_of_the_system() {
     let record = receiver.follow(false).open().await.unwrap().recv().await.unwrap().unwrap();
     assert!(SystemTime::from(record.timestamp) > now - hour);
     assert_eq!(record.timestamp.to_string().parse::<Timestamp>(), Ok(record.timestamp));
+}
+
+#[test]
+fn the_positions_of_all_holders_are_stored_with_their_nodes() {
+    let mut positions = ChannelPositions::default();
+    for (number, name) in [(1, "web#1"), (2, "")] {
+        let position = Position { log: LogId([number; 16]), epoch: Epoch(1), offset: Offset(7) };
+        positions.set_on(Some(Holder::new(NodeId([number; 16]), name)), "app".parse().unwrap(), position);
+    }
+    let stored: ChannelPositions = serde_json::from_str(&serde_json::to_string(&positions).unwrap()).unwrap();
+    assert_eq!((stored.len(), stored), (2, positions));
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
-use super::{Cluster, Command, Recv, Send};
+use super::{Cluster, Command, Copy, Load, Recv, Send};
 
 /// Each of `options` has no effect `beside` any of the others. Both are ids of arguments.
 struct Rule<T> {
@@ -96,6 +96,15 @@ pub(crate) fn remove(command: &mut Command, matches: &ArgMatches) -> Vec<String>
     match (command, matches.subcommand()) {
         (Command::Send(send), Some((_, matches))) => apply(SEND, send, matches),
         (Command::Recv(recv), Some((_, matches))) => apply(RECV, recv, matches),
+        (
+            Command::Load(Load { all: false, .. }) | Command::Copy(Copy { all: false, .. }),
+            Some((_, matches)),
+        ) => {
+            let given = ["join", "lan"]
+                .into_iter()
+                .filter(|id| matches.value_source(id) == Some(ValueSource::CommandLine));
+            given.map(|option| format!("--{option} has no effect without --all")).collect()
+        }
         _ => Vec::new(),
     }
 }

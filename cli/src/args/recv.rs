@@ -70,7 +70,7 @@ Examples:
   netchan recv 'logs/*' --last 2 --each --no-follow
   netchan recv orders --current --each-key --no-follow
   netchan recv build7:4747/app --last 5 --tls always --wait 10s
-  netchan recv app --last 5 --all --join build7:4747";
+  netchan recv app --last 5 --no-follow --all --join build7:4747";
 
 /// Receive a channel's records
 #[derive(Clone, Debug, Args)]

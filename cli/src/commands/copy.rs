@@ -155,11 +155,7 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
     let copier = limit.limit_waits_of(copier, &mut events, status).await?.map_err(with_options)?;
     let sender = copier.sender().clone();
     let copying = async {
-        if !args.keeping.given.is_empty() {
-            // The channel exists once its node has answered.
-            sender.producer().await?;
-            kept_settings::apply(&nodes.destination, &to, &args.keeping, None, status).await?;
-        }
+        apply_settings(&nodes.destination, &sender, &to, &args, status).await?;
         limit.limit_waits_of(copier.run(), &mut events, status).await?.map_err(with_options)
     };
     let copied = tokio::select! {
@@ -184,23 +180,22 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
 
 /// Copies the logs of all nodes into one channel.
 async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -> Result<Exit> {
-    let sender = nodes.destination.sender(to.to_string()).settings(args.keeping.settings()).open().await?;
     let (mut from, mut exit) = (Selection::new(&args.from), Exit::Done);
     (from.follows, from.patience) = (args.follow, args.wait.filter(|wait| !wait.is_zero()));
-    let collector = Collector::new(&nodes.source, &from, &nodes.destination, to.clone())
-        .appending(args.append)
-        .on_event(|event| {
-            if let Event::Connection(netchan::Event::Lost { why, .. }) = &event {
-                return status.warn(format_args!("{}: {why}; retrying", args.from));
-            }
-            exit = exit.max(print(event, &args.from, &to, status));
-        });
+    let collector =
+        Collector::open(&nodes.source, &from, &nodes.destination, to.clone(), args.keeping.settings())
+            .await
+            .map_err(with_options)?
+            .appending(args.append)
+            .on_event(|event| {
+                if let Event::Connection(netchan::Event::Lost { why, .. }) = &event {
+                    return status.warn(format_args!("{}: {why}; retrying", args.from));
+                }
+                exit = exit.max(print(event, &args.from, &to, status));
+            });
+    let sender = collector.sender().clone();
     let copying = async {
-        // The channel exists once its node has answered.
-        sender.producer().await?;
-        if !args.keeping.given.is_empty() {
-            kept_settings::apply(&nodes.destination, &to, &args.keeping, None, status).await?;
-        }
+        apply_settings(&nodes.destination, &sender, &to, args, status).await?;
         collector.run().await.map_err(with_options)
     };
     let timeout =
@@ -216,6 +211,22 @@ async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -
         to.name
     ));
     Ok(exit)
+}
+
+/// Compares the settings that were given with those of the destination.
+async fn apply_settings(
+    node: &Node,
+    sender: &Sender,
+    to: &Target,
+    args: &args::Copy,
+    status: Status,
+) -> Result<()> {
+    if !args.keeping.given.is_empty() {
+        // The channel exists once its node has answered.
+        sender.producer().await?;
+        kept_settings::apply(node, to, &args.keeping, None, status).await?;
+    }
+    Ok(())
 }
 
 /// Adds the option that avoids an error.

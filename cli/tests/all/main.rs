@@ -4,6 +4,7 @@
 mod acks;
 mod addresses;
 mod advice;
+mod all_holders;
 mod batches;
 mod bench;
 mod channel_names;

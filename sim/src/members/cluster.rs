@@ -161,6 +161,18 @@ impl Cluster {
         (0..self.hosts.len()).for_each(|host| self.resolve_seeds(host));
     }
 
+    /// Gives two hosts each other's address.
+    pub(super) fn swap(&mut self, a: usize, b: usize) {
+        (self.hosts[a].address, self.hosts[b].address) = (self.hosts[b].address, self.hosts[a].address);
+        self.by_address.extend([a, b].map(|host| (self.hosts[host].address, host)));
+        (0..self.hosts.len()).for_each(|host| self.resolve_seeds(host));
+    }
+
+    /// The host that has this address now.
+    pub(super) fn host_at(&self, address: SocketAddr) -> Option<usize> {
+        self.by_address.get(&address).copied()
+    }
+
     /// Sends a message from one host to another, if that is a member for the sender.
     pub(super) fn send(&mut self, from: usize, to: usize) {
         let (now, to) = (self.now, self.hosts[to].node);

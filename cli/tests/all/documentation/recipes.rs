@@ -21,6 +21,7 @@ impl Recipe {
     fn new(page: &str) -> Recipe {
         let address = format!("127.0.0.1:{}", free_port());
         let mut text = read_page(page).replace("\\\n", "").replace("/var/log/", "log/");
+        text = text.replace("serve --join", "serve --listen 0.0.0.0:4747 --join");
         for host in ["0.0.0.0:4747", "build7:4747", "pi4:4747"] {
             text = text.replace(host, &address);
         }
@@ -30,7 +31,7 @@ impl Recipe {
         for line in blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")) {
             if line.starts_with("export ") {
                 exports += &format!("{line}\n");
-            } else {
+            } else if !line.is_empty() && !line.starts_with("cargo ") {
                 commands.push_back((exports.clone(), line.to_owned()));
             }
         }
@@ -162,4 +163,28 @@ fn sensors_have_a_current_value_a_history_and_alerts() {
     assert_endings(&recipe.run("--current --by event-time"), &[&hot]);
     assert_eq!(recipe.wait_for_file("alerts"), [format!("temp/attic: {hot}")]);
     recipe.finish();
+}
+
+/// A host of the fleet on this page, which has sent one line.
+fn fleet(page: &str) -> Recipe {
+    let mut recipe = Recipe::new(page);
+    recipe.write("log/app.log", "{\"id\":1}\n");
+    recipe.start("serve").wait_for_line("serving");
+    recipe.start("send");
+    recipe.dir.run("recv logs/app --from earliest -n 1").success();
+    recipe
+}
+
+#[test]
+fn a_fleet_is_collected_as_the_readme_and_its_page_say() {
+    let mut readme = fleet("README.md");
+    readme.start("recv");
+    wait_until("the line", || fs::read(readme.dir.path("all.log")).ok().filter(|all| all == b"{\"id\":1}\n"));
+
+    let mut page = fleet("docs/cluster.md");
+    assert!(page.run("find")[0].ends_with("/logs/app"));
+    assert!(page.run("recv")[0].ends_with(" {\"id\":1}"));
+    page.run("copy");
+    assert_eq!(page.dir.run("recv archive --from earliest --no-follow").lines(), ["{\"id\":1}"]);
+    page.run("load");
 }

@@ -5,9 +5,10 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use netchan::{
-    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, Record, Sender,
-    Start, Target,
+    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, ProducerId, Record,
+    Sender, Settings, Start, Target,
 };
+use sha2::{Digest, Sha256};
 
 use super::checkpoint::producer_id;
 use super::lane::Lane;
@@ -34,6 +35,7 @@ pub struct Collector<'a> {
     destination: &'a Node,
     from: Selection,
     to: Target,
+    sender: Sender,
     appends: bool,
     lanes: BTreeMap<LogId, (Option<Holder>, ChannelName, Lane)>,
     #[debug(skip)]
@@ -41,19 +43,39 @@ pub struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
-    /// Returns a collector that reads through one node, and writes through the other. Of `from`, only the target, `follows` and `patience` count.
-    pub fn new(source: &'a Node, from: &Selection, destination: &'a Node, to: Target) -> Collector<'a> {
+    /// Opens the destination through one node, to read through the other. Of `from`, only the target, `follows` and `patience` count. `settings`
+    /// are those of a destination that is created.
+    ///
+    /// # Errors
+    /// The destination cannot be opened.
+    pub async fn open(
+        source: &'a Node,
+        from: &Selection,
+        destination: &'a Node,
+        to: Target,
+        settings: Settings,
+    ) -> Result<Collector<'a>> {
         let mut all = Selection::new(&from.target).from(Start::Earliest);
         (all.is_of_all, all.follows, all.patience) = (true, from.follows, from.patience);
-        Collector {
+        // It sends nothing. The same copy, started again, supersedes it.
+        let digest = Sha256::digest(format!("netchan collect\0{}\0{}", source.id(), from.target));
+        let builder = destination.sender(to.to_string()).settings(settings);
+        let sender = builder.producer(ProducerId(std::array::from_fn(|at| digest[at]))).open().await?;
+        Ok(Collector {
             source,
             destination,
             from: all,
             to,
+            sender,
             appends: false,
             lanes: BTreeMap::new(),
             on_event: Box::new(drop),
-        }
+        })
+    }
+
+    /// Returns a sender of the destination, for its events.
+    pub fn sender(&self) -> &Sender {
+        &self.sender
     }
 
     /// Sets whether it accepts a destination that has other records.
@@ -76,14 +98,14 @@ impl<'a> Collector<'a> {
     /// # Cancel safety
     /// The next collector continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<u64> {
-        let sender = self.destination.sender(self.to.to_string()).open().await?;
-        sender.producer().await?;
-        let own = match sender.info().await {
+        // The channel exists once its node has answered.
+        self.sender.producer().await?;
+        let own = match self.sender.info().await {
             // Then it cannot be read as a source either.
             Err(error) if error.kind() == ErrorKind::Permission => LogId::NONE,
             info => info?.id,
         };
-        while !self.copy(&sender, own).await? {}
+        while !self.copy(own).await? {}
         for (_, _, lane) in self.lanes.values() {
             lane.sender.flush().await?;
         }
@@ -91,7 +113,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Copies from where the lanes are. Returns false if a log turns up that an earlier run has begun: receiving has to begin again, there.
-    async fn copy(&mut self, sender: &Sender, own: LogId) -> Result<bool> {
+    async fn copy(&mut self, own: LogId) -> Result<bool> {
         let mut copied = ChannelPositions::default();
         for (holder, channel, lane) in self.lanes.values() {
             if let Some(position) = lane.position() {
@@ -115,7 +137,7 @@ impl<'a> Collector<'a> {
                 Ok(None) => return Ok(true),
                 Err(error) if !source.continues_after_errors() => return Err(error.into()),
                 // The gap may be before what was copied.
-                Err(_) if self.add_lanes(&source, sender, own).await? => return Ok(false),
+                Err(_) if self.add_lanes(&source, own).await? => return Ok(false),
                 Err(error) => {
                     let is_loss = matches!(error.kind(), ErrorKind::Gap { .. } | ErrorKind::Truncated { .. });
                     (self.on_event)(if is_loss { Event::Missing(error) } else { Event::Failed(error) });
@@ -123,7 +145,7 @@ impl<'a> Collector<'a> {
                 }
             };
             let Some(at) = source.position_at(record.offset).filter(|at| at.log != own) else { continue };
-            if !self.lanes.contains_key(&at.log) && self.add_lanes(&source, sender, own).await? {
+            if !self.lanes.contains_key(&at.log) && self.add_lanes(&source, own).await? {
                 return Ok(false);
             }
             let Some((_, channel, lane)) = self.lanes.get_mut(&at.log) else { continue };
@@ -137,7 +159,7 @@ impl<'a> Collector<'a> {
     }
 
     /// Opens a lane for each log of the source that has none. Returns whether an earlier run has begun one of them.
-    async fn add_lanes(&mut self, source: &Source, sender: &Sender, own: LogId) -> Result<bool> {
+    async fn add_lanes(&mut self, source: &Source, own: LogId) -> Result<bool> {
         let (is_first, mut was_begun) = (self.lanes.is_empty(), false);
         for (holder, channel, position) in source.positions().entries() {
             if position.log == own || self.lanes.contains_key(&position.log) {
@@ -162,7 +184,7 @@ impl<'a> Collector<'a> {
             && !self.lanes.is_empty()
             && !was_begun
             && !self.appends
-            && has_records(sender).await?
+            && has_records(&self.sender).await?
             && !self.ends_with_copy().await?
         {
             return Err(Error::NotEmpty(self.to.to_string()));
