@@ -232,8 +232,14 @@ pub const MAX_MEMBER_DATAGRAM: usize = 1200;
 pub const MAX_MEMBER_NAME: usize = 64;
 /// Addresses of a member.
 pub const MAX_MEMBER_ADDRESSES: usize = 4;
-/// Bytes of a message between members.
+/// Bytes of a message between members in a datagram.
 pub const MAX_MEMBER_MESSAGE: usize = 900;
+/// Bytes of a message between members over a connection.
+pub const MAX_LONG_MESSAGE: usize = 1 << 20;
+/// Bytes of such a message in one MESSAGE_PART.
+pub const MAX_MESSAGE_PART: usize = 48 << 10;
+/// Time for sending all its parts, and for which a member keeps parts that nothing follows.
+pub const LONG_MESSAGE_TIME: Duration = Duration::from_secs(30);
 /// Other nodes that a member knows, including failed ones and those that left.
 pub const MAX_MEMBERS: usize = 16 << 10;
 /// Addresses at which a member looks for its cluster.
@@ -243,6 +249,8 @@ pub const MAX_SEEDS: usize = 64;
 pub const MAX_MEMBER_OUTPUT: usize = 16 << 10;
 /// Messages from other members that wait for the program.
 pub const MAX_INBOX: usize = 1024;
+/// Bytes of those messages.
+pub const MAX_INBOX_BYTES: usize = 16 << 20;
 /// Messages to one member that it has not confirmed.
 pub const MAX_OUTBOX: usize = 64;
 /// Messages to all members, in total, that are not confirmed.

@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use netchan_proto::NodeId;
-use netchan_proto::members::{Member, Message, SendError, Standing};
+use netchan_proto::members::{Member, Message, Standing};
 
-use crate::core::cluster::Cluster;
+use crate::core::cluster::{Cluster, refused};
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
@@ -93,25 +93,23 @@ impl<Rt: Runtime> Members<Rt> {
         })
     }
 
-    /// Sends a message of at most 900 bytes to a member. Messages to one member arrive in order, and each at most once. Ready
+    /// Sends a message of at most 1 MiB to a member. Messages to one member arrive in order, and each at most once. Ready
     /// when it is in the member's inbox.
+    ///
+    /// A message of more than 900 bytes takes a connection, so the member has to [listen](crate::NodeBuilder::listen). Later messages to
+    /// that member wait for it, for up to 30 s.
     ///
     /// # Errors
     /// [`ErrorKind::Busy`] if the member's inbox is full, because its program does not read it, or if this node has too many
     /// messages on their way; [`ErrorKind::Unreachable`] if the node is not a member, or if it or this node is gone
-    /// before it confirmed the message, which may have arrived; [`ErrorKind::TooLarge`].
+    /// before it confirmed the message, which may have arrived; [`ErrorKind::TooLarge`]; [`ErrorKind::Unsupported`] if it has
+    /// more than 900 bytes and the member runs a release without such messages.
     ///
     /// # Cancel safety
     /// If dropped before it is ready, the message may or may not arrive.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Rt::Output<Result<(), Error>> {
-        let sent =
-            cluster(&self.runtime).and_then(|cluster| cluster.send(to, message.into()).map_err(refused));
-        Rt::run(async move {
-            match sent?.await? {
-                Ok(()) => Ok(()),
-                Err(why) => Err(undelivered(why).about(to)),
-            }
-        })
+        let sent = cluster(&self.runtime).and_then(|cluster| cluster.send(to, message.into()));
+        Rt::run(async move { sent?.await?.map_err(|error| error.about(to)) })
     }
 
     /// Sends a message to each member, and returns those that did not get it, with the reason.
@@ -125,17 +123,14 @@ impl<Rt: Runtime> Members<Rt> {
             .list()
             .into_iter()
             .filter_map(|member| {
-                Some((
-                    member.node,
-                    cluster.as_ref().ok()?.send(member.node, message.clone()).map_err(refused),
-                ))
+                Some((member.node, cluster.as_ref().ok()?.send(member.node, message.clone())))
             })
             .collect();
         Rt::run(async move {
             let mut failed = Vec::new();
             for (node, sent) in sent {
                 let delivered = match sent {
-                    Ok(delivered) => delivered.await.and_then(|result| result.map_err(undelivered)),
+                    Ok(delivered) => delivered.await.flatten(),
                     Err(error) => Err(error),
                 };
                 failed.extend(delivered.err().map(|error| (node, error.about(node))));
@@ -152,7 +147,7 @@ impl<Rt: Runtime> Members<Rt> {
         cluster(&self.runtime)?.with(|members, now| members.dismiss(now, node)).map_err(refused)
     }
 
-    /// Returns the next message from another member. A node has one inbox, of 1024 messages; while it is full, senders get an
+    /// Returns the next message from another member. A node has one inbox, of 1024 messages and 16 MiB; while it is full, senders get an
     /// error.
     ///
     /// # Cancel safety
@@ -212,23 +207,6 @@ fn next_change(
     let gone =
         reported.keys().find(|node| current.iter().all(|(member, _)| member.node != **node)).copied()?;
     reported.remove(&gone).map(MemberEvent::Failed)
-}
-
-fn refused(why: SendError) -> Error {
-    let kind = match why {
-        SendError::TooLong => ErrorKind::TooLarge,
-        SendError::Full => ErrorKind::Busy,
-        _ => ErrorKind::Unreachable,
-    };
-    Error::new(kind, why.to_string())
-}
-
-fn undelivered(why: netchan_proto::members::Undelivered) -> Error {
-    let kind = match why {
-        netchan_proto::members::Undelivered::InboxFull => ErrorKind::Busy,
-        _ => ErrorKind::Unreachable,
-    };
-    Error::new(kind, why.to_string())
 }
 
 impl<Rt: Runtime> Clone for Members<Rt> {

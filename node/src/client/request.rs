@@ -3,6 +3,7 @@
 //! Owns a connection for as long as that takes. Lists come in pages, which are fetched over the same connection. Nothing is
 //! sent twice: a lost connection is an error, except where the request may [wait](PendingRequest::wait_until) and was not sent yet.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::task::Waker;
 
@@ -26,6 +27,8 @@ pub(crate) const MAX_READERS: usize = 1 << 16;
 pub struct PendingRequest {
     /// The request, or the one for the next page.
     request: Request,
+    /// Requests that are sent after it, one at a time.
+    following: VecDeque<Request>,
     /// The node that it goes to, as errors name it.
     node: String,
     reconnect: Reconnect,
@@ -43,6 +46,7 @@ impl PendingRequest {
     pub fn new(node: &NodeCore, request: Request, to: impl Into<String>) -> PendingRequest {
         PendingRequest {
             request,
+            following: VecDeque::new(),
             node: to.into(),
             reconnect: Reconnect::new(node, Roles::PUBLISHES),
             stream: None,
@@ -59,6 +63,11 @@ impl PendingRequest {
     #[must_use]
     pub fn wait_until(self, until: Instant) -> PendingRequest {
         PendingRequest { retry_until: until, ..self }
+    }
+
+    /// Sends these too, over the same connection, each when the one before has succeeded.
+    pub(crate) fn followed_by(self, requests: impl Iterator<Item = Request>) -> PendingRequest {
+        PendingRequest { following: requests.collect(), ..self }
     }
 
     /// The replies, once: one, or a page each.
@@ -82,6 +91,14 @@ impl PendingRequest {
 
     fn send(&mut self) {
         let Some(connection) = self.reconnect.connection() else { return };
+        // It would close the connection with unread bytes, so that its reason could be lost.
+        if matches!(self.request, Request::MessagePart(_)) && connection.peer_serves().types.is_empty() {
+            return self.finish(Err(Error::new(
+                ErrorKind::Unsupported,
+                "the node is too old for this request",
+            )
+            .about(&self.node)));
+        }
         match connection.request(self.request.clone()) {
             Ok(id) => self.stream = Some(id),
             Err(error @ Full) => {
@@ -94,7 +111,8 @@ impl PendingRequest {
         match event {
             Event::Ready(_) => self.send(),
             Event::Reply(_, reply) => {
-                let next = next_page(&self.request, &reply, &mut self.items);
+                let next =
+                    next_page(&self.request, &reply, &mut self.items).or_else(|| self.following.pop_front());
                 self.replies.push(reply);
                 if let Some(next) = next {
                     self.request = next;

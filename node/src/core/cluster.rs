@@ -2,6 +2,8 @@
 //!
 //! Owns the state machine of `netchan_proto::members`, and wakes the driver, which has the socket, and the program's tasks.
 
+mod messages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
@@ -12,13 +14,15 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use netchan_proto::limits::{MAX_ANSWERS, MAX_LISTED_MEMBERS};
 use netchan_proto::members::{
-    Event, Members, MessageId, Routes, SendError, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
+    Event, Members, MessageId, Routes, Standing, Stats, TooManyLookUps, Transmit, Undelivered,
 };
 use netchan_proto::wire::{ListMembers, MemberInfo, MemberState, MembersReply};
 use netchan_proto::{ChannelName, Instant, NodeId, Timestamp};
 
+use self::messages::{Queues, undelivered};
+pub(crate) use self::messages::{Upload, refused};
 use crate::error::{Error, ErrorKind};
-use crate::reply::{ReplyFuture, ReplySender, oneshot};
+use crate::reply::ReplySender;
 use crate::sync::{AtomicBool, Mutex};
 use crate::wake::{DriverWaker, lock};
 
@@ -26,7 +30,7 @@ use crate::wake::{DriverWaker, lock};
 pub(crate) type Now = Box<dyn Fn() -> Instant + Send + Sync>;
 
 /// Whether a message has arrived.
-pub(crate) type Delivered = Result<(), Undelivered>;
+pub(crate) type Delivered = Result<(), Error>;
 
 /// This node as a member. Clones are the same.
 #[derive(Clone)]
@@ -47,6 +51,7 @@ struct State {
     /// Tasks of the program that wait for a change or a message.
     waiting: Vec<Waker>,
     sent: BTreeMap<(NodeId, MessageId), ReplySender<Delivered>>,
+    queues: Queues,
     /// Channels that members have asked for and got no answer yet.
     questions: BTreeMap<NodeId, BTreeSet<ChannelName>>,
     /// Woken by a question.
@@ -71,6 +76,8 @@ struct LookUp {
 /// What the driver does next.
 pub(crate) struct Step {
     pub(crate) datagrams: Vec<Transmit>,
+    /// Long messages to take to their members.
+    pub(crate) uploads: Vec<Upload>,
     /// `None`: this node has left.
     pub(crate) deadline: Option<Instant>,
 }
@@ -84,6 +91,7 @@ impl Cluster {
             members,
             waiting: Vec::new(),
             sent: BTreeMap::new(),
+            queues: Queues::default(),
             questions: BTreeMap::new(),
             answering: None,
             look_ups: BTreeMap::new(),
@@ -166,11 +174,12 @@ impl Cluster {
             self.leave();
             state = lock(&self.0.state);
         }
+        let uploads = state.begin_uploads(now);
         let datagrams = std::iter::from_fn(|| state.members.poll_transmit()).collect();
         let deadline = state.members.poll_timeout();
         drop(state);
         woken.into_iter().for_each(Waker::wake);
-        Step { datagrams, deadline }
+        Step { datagrams, uploads, deadline }
     }
 
     /// Ready with what `look` finds. It looks again after each change, and each message.
@@ -196,20 +205,6 @@ impl Cluster {
     pub(crate) fn wake_waiting(&self) {
         let waiting = std::mem::take(&mut lock(&self.0.state).waiting);
         waiting.into_iter().for_each(Waker::wake);
-    }
-
-    /// Sends a message to a member. The result tells whether it arrived.
-    pub(crate) fn send(&self, to: NodeId, message: Bytes) -> Result<ReplyFuture<Delivered>, SendError> {
-        let (sender, delivered) = oneshot();
-        let mut state = lock(&self.0.state);
-        if self.has_left() {
-            return Err(SendError::NotMember);
-        }
-        let id = state.members.send((self.0.now)(), to, message)?;
-        state.sent.insert((to, id), sender);
-        drop(state);
-        self.0.driver.wake();
-        Ok(delivered)
     }
 
     /// Notes whether the program to which this node passes connections on has a channel that is about to be [listed](Self::list).
@@ -327,9 +322,9 @@ impl Cluster {
         let mut woken = state.take_events(|_| {});
         woken.append(&mut state.waiting);
         woken.extend(state.answering.take());
-        let sent = std::mem::take(&mut state.sent);
+        let sent = std::mem::take(&mut state.sent).into_values().chain(state.queues.give_up());
         drop(state);
-        sent.into_values().for_each(|sender| sender.send(Err(Undelivered::Gone)));
+        sent.for_each(|sender| sender.send(Err(undelivered(Undelivered::Gone))));
         woken.into_iter().for_each(Waker::wake);
     }
 }
@@ -361,7 +356,7 @@ impl State {
             match event {
                 Event::Delivery { to, message, result } => {
                     if let Some(sender) = self.sent.remove(&(to, message)) {
-                        sender.send(result);
+                        sender.send(result.map_err(undelivered));
                     }
                 }
                 Event::Reached { address } => reached(address),
@@ -409,7 +404,7 @@ mod tests {
     use std::sync::atomic::AtomicU64;
     use std::time::Duration;
 
-    use netchan_proto::limits::MAX_LOOK_UPS;
+    use netchan_proto::limits::{MAX_LOOK_UPS, MAX_OUTBOX};
     use netchan_proto::members::{Config, Timing};
 
     use super::*;
@@ -530,7 +525,10 @@ mod tests {
             pair.clusters[1].leave();
             let result = std::pin::Pin::new(&mut sent).poll(&mut Context::from_waker(Waker::noop()));
             let Poll::Ready(Ok(result)) = result else { panic!("{result:?}") };
-            assert_eq!(result, if is_confirmed { Ok(()) } else { Err(Undelivered::Gone) });
+            assert_eq!(
+                result.err().map(|error| error.kind()),
+                (!is_confirmed).then_some(ErrorKind::Unreachable)
+            );
         }
     }
 
@@ -548,6 +546,25 @@ mod tests {
         assert!(!pair.clusters[0].has_questions(&waker));
         pair.clusters[0].leave();
         assert!(woken.0.load(Ordering::Relaxed) && pair.clusters[0].has_questions(&waker));
+    }
+
+    // NC-MEM-110
+    #[test]
+    fn a_limited_number_of_messages_wait_for_a_long_one_and_go_on_if_it_fails() {
+        let pair = Pair::new();
+        pair.run(Duration::from_secs(2));
+        let send = |len| pair.clusters[1].send(id(0), vec![0; len].into()).map_err(|error| error.kind());
+        let long = send(901).unwrap();
+        let uploads = pair.clusters[1].step().uploads;
+        assert!((1..MAX_OUTBOX).all(|len| send(len).is_ok()));
+        assert_eq!(send(0).err(), Some(ErrorKind::Busy));
+        let next =
+            || pair.clusters[0].with(|members, _| members.poll_message()).map(|message| message.bytes.len());
+        pair.run(Duration::from_secs(1));
+        assert_eq!(next(), None);
+        pair.clusters[1].uploaded(&uploads[0], Err(undelivered(Undelivered::Gone)));
+        pair.run(Duration::from_secs(1));
+        assert!(long.is_ready() && std::iter::from_fn(next).eq(1..MAX_OUTBOX));
     }
 
     // NC-MEM-072

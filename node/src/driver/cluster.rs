@@ -2,6 +2,7 @@
 //! a channel.
 
 mod remembered;
+mod upload;
 
 use std::collections::BTreeSet;
 use std::future::{pending, poll_fn};
@@ -378,6 +379,11 @@ async fn exchange<Rt: Runtime>(
                     && let Some(runtime) = node.upgrade()
                 {
                     runtime.spawn(carry(node.clone(), cluster.clone(), datagram.to));
+                }
+            }
+            for long in step.uploads {
+                if let Some(runtime) = node.upgrade() {
+                    runtime.spawn(upload::upload(Arc::clone(&runtime), cluster.clone(), long));
                 }
             }
             let Some(deadline) = step.deadline else { return Poll::Ready(()) };

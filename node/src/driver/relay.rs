@@ -308,7 +308,7 @@ impl<Rt: Runtime> Relay<Rt> {
 
 /// Whether a frame of the peer is for this node, as a member of a cluster.
 fn is_own(node: &NodeCore, header: &FrameHeader) -> bool {
-    matches!(header.kind, FrameType::MEMBERS | FrameType::DATAGRAMS)
+    matches!(header.kind, FrameType::MEMBERS | FrameType::DATAGRAMS | FrameType::MESSAGE_PART)
         && header.len as usize <= MAX_OWN_FRAME
         && node.cluster().is_some()
 }

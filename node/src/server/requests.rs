@@ -6,17 +6,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use netchan_proto::limits::{MAX_CURSORS, MAX_LIST, MAX_READERS};
+use netchan_proto::members::Undelivered;
 use netchan_proto::wire::{
     Counters, CursorInfo, Cursors, CursorsReply, Done, ErrorFrame, GroupInfo, GroupsReply, ListReply,
     NodeStatus, ReaderInfo, Readers, ReadersReply, Reply, Request, StreamId,
 };
 use netchan_proto::{ChannelName, ErrorCode, Permissions, Rights};
 
-use super::cursors;
 use super::error_frame::stopping;
 use super::job_result::JobResult;
 use super::shared::Shared;
-use super::visible;
+use super::{cursors, visible};
+use crate::core::cluster::Cluster;
 use crate::core::node::NodeCore;
 use crate::target::Names;
 
@@ -33,6 +34,19 @@ pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
 fn keeps_port() -> ErrorFrame {
     let text = "only a program of this machine gets the port, unless this node was told to listen there";
     ErrorFrame::new(ErrorCode::DENIED, text)
+}
+
+/// The cluster, for a peer that may be a member.
+fn cluster_for(node: &NodeCore, rights: &Rights) -> Result<Cluster, ErrorFrame> {
+    let Some(cluster) = node.cluster() else {
+        return Err(ErrorFrame::new(ErrorCode::UNSUPPORTED, "this node has joined no cluster"));
+    };
+    // The datagrams of others are encrypted with a key that the cluster does not accept.
+    if rights.everywhere() != Permissions::ALL {
+        let text = "the token lacks the right to join the cluster, which takes all rights on all channels";
+        return Err(ErrorFrame::new(ErrorCode::PERMISSION, text));
+    }
+    Ok(cluster)
 }
 
 /// Carries out a request of the peer at this address, which has the right to it. Lists have what it sees. May block on the disk.
@@ -127,15 +141,7 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
         }
         Request::Members(asked) => Reply::Members(node.members(&asked)?),
         Request::Datagrams(carried) => {
-            let Some(cluster) = node.cluster() else {
-                return Err(ErrorFrame::new(ErrorCode::UNSUPPORTED, "this node has joined no cluster"));
-            };
-            // The datagrams of others are encrypted with a key that the cluster does not accept.
-            if rights.everywhere() != Permissions::ALL {
-                let text =
-                    "the token lacks the right to join the cluster, which takes all rights on all channels";
-                return Err(ErrorFrame::new(ErrorCode::PERMISSION, text));
-            }
+            let cluster = cluster_for(node, rights)?;
             // They are for the program that passes this connection on, whose build leaves them to the holder.
             let Ok(peer) = peer.parse::<SocketAddr>() else {
                 let text = "datagrams cannot be carried to a program that does not hold its data directory";
@@ -143,6 +149,17 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
             };
             let from = SocketAddr::new(peer.ip().to_canonical(), carried.port);
             cluster.received_carried(from, &carried.datagrams);
+            Reply::Done(Done { final_offset: None })
+        }
+        Request::MessagePart(part) => {
+            let kept = cluster_for(node, rights)?.with(|members, now| members.handle_part(now, &part));
+            kept.map_err(|why| match why {
+                Undelivered::InboxFull => ErrorFrame::new(ErrorCode::CALM, why.to_string()),
+                _ => ErrorFrame::new(
+                    ErrorCode::DENIED,
+                    "the member, or the first part of the message, is not here",
+                ),
+            })?;
             Reply::Done(Done { final_offset: None })
         }
         Request::FreePort(port) => {
@@ -163,16 +180,15 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
 mod tests {
     use bytes::Bytes;
     use netchan_proto::members::{Config, Members, Timing};
-    use netchan_proto::wire::Datagrams;
+    use netchan_proto::wire::{Datagrams, MessagePart};
     use netchan_proto::{Instant, NodeId};
 
     use super::*;
-    use crate::core::cluster::Cluster;
     use crate::core::config::NodeConfig;
 
-    // NC-MEM-085
+    // NC-MEM-085, NC-MEM-113
     #[test]
-    fn datagrams_for_another_program_of_this_machine_are_refused() {
+    fn datagrams_for_another_program_and_messages_of_strangers_are_refused() {
         let config = Config {
             node: NodeId([1; 16]),
             epoch: 1,
@@ -183,6 +199,7 @@ mod tests {
             seed: [1; 32],
         };
         let members = Members::new(config, Instant(0)).unwrap();
+        let session = members.me().session;
         let node = NodeCore::new(NodeConfig::default()).unwrap();
         node.set_cluster(Cluster::new(members, true, Box::new(|| Instant(0))));
         let carry = |peer| {
@@ -191,5 +208,9 @@ mod tests {
         };
         assert!(matches!(carry("10.0.0.2:5000"), Ok(Reply::Done(_))));
         assert_eq!(carry("this machine").unwrap_err().code, ErrorCode::UNSUPPORTED);
+        let part = Request::MessagePart(MessagePart::split(session, session, 1, &"x".into()).remove(0));
+        let upload = |may: Permissions| handle(&node, "10.0.0.2:5000", &may.into(), part.clone());
+        assert_eq!(upload(Permissions::READ).unwrap_err().code, ErrorCode::PERMISSION);
+        assert!(upload(Permissions::ALL).is_ok());
     }
 }

@@ -16,7 +16,9 @@ impl Members {
     pub fn take_over(&mut self, now: Instant, before: &mut Members) {
         before.leave(now);
         let now = self.local(now);
-        self.inbox.append(&mut before.inbox);
+        while let Some(message) = before.inbox.pop() {
+            self.inbox.push(message);
+        }
         if before.me.node == self.me.node {
             self.session_before = before.session;
         } else {

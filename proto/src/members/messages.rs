@@ -7,9 +7,11 @@ use bytes::{BufMut, Bytes};
 use super::Members;
 use super::event::{Event, Message, MessageId, SendError, Undelivered};
 use super::identity::Member;
+use super::inbox::Inbox;
 use super::packet::{Content, kind};
-use crate::limits::{MAX_INBOX, MAX_MEMBER_MESSAGE, MAX_UNCONFIRMED};
+use crate::limits::{MAX_MEMBER_MESSAGE, MAX_UNCONFIRMED};
 use crate::types::{Instant, NodeId};
+use crate::wire::MessagePart;
 
 impl Members {
     /// Sends a message to a member. Messages to one member arrive in order and at most once. An
@@ -27,6 +29,31 @@ impl Members {
         Ok(sent)
     }
 
+    /// Like [`send`](Members::send), for the long message with this id, all [parts](MessagePart::split) of which the member has got
+    /// over a connection. This call decides its place among the others.
+    ///
+    /// # Errors
+    /// [`SendError`] if it was not sent.
+    pub fn send_long(&mut self, now: Instant, to: NodeId, id: u64) -> Result<MessageId, SendError> {
+        let now = self.local(now);
+        let sent =
+            self.post(to, Content { kind: Content::LONG, bytes: Bytes::copy_from_slice(&id.to_le_bytes()) })?;
+        self.settle(now);
+        Ok(sent)
+    }
+
+    /// Keeps a part of a long message. The caller has checked that its sender has the cluster's token.
+    ///
+    /// # Errors
+    /// [`Undelivered::InboxFull`]; [`Undelivered::Gone`] if it is for another run of this node, or the parts before it are missing.
+    pub fn handle_part(&mut self, now: Instant, part: &MessagePart) -> Result<(), Undelivered> {
+        if part.to != self.session || self.leaving.is_some() {
+            return Err(Undelivered::Gone);
+        }
+        let now = self.local(now);
+        self.inbox.add_part(part, now)
+    }
+
     /// Sends a message to each member. Returns the members with what [`send`](Members::send) would have returned.
     pub fn broadcast(
         &mut self,
@@ -37,11 +64,12 @@ impl Members {
         nodes.into_iter().map(|node| (node, self.send(now, node, message.clone()))).collect()
     }
 
-    /// Takes the next message out of the inbox. While [`MAX_INBOX`] messages are there, further ones are refused,
+    /// Takes the next message out of the inbox. While [`MAX_INBOX`](crate::limits::MAX_INBOX) messages or
+    /// [`MAX_INBOX_BYTES`](crate::limits::MAX_INBOX_BYTES) are there, further ones are refused,
     /// and their senders are told.
     #[must_use]
     pub fn poll_message(&mut self) -> Option<Message> {
-        self.inbox.pop_front()
+        self.inbox.pop()
     }
 
     /// Whether there are messages in the inbox.
@@ -102,11 +130,19 @@ impl Members {
         let node = from.node;
         let Some(peer) = self.peers.get_mut(node) else { return };
         if peer.receipts.expects(from.session, oldest, number) {
-            let is_refused = content.kind == Content::PROGRAM && self.inbox.len() >= MAX_INBOX;
+            let deliver = |inbox: &mut Inbox, bytes| inbox.push(Message { from: node, bytes });
+            let is_refused = match content.kind {
+                Content::PROGRAM => !deliver(&mut self.inbox, content.bytes.clone()),
+                Content::LONG => {
+                    let id = content.bytes.first_chunk().copied().map(u64::from_le_bytes);
+                    let bytes = id.and_then(|id| self.inbox.take_upload(from.session, id));
+                    !bytes.is_some_and(|bytes| deliver(&mut self.inbox, bytes))
+                }
+                _ => false,
+            };
             peer.receipts.record(is_refused);
             match content.kind {
-                _ if is_refused => self.stats.over_limit += 1,
-                Content::PROGRAM => self.inbox.push_back(Message { from: node, bytes: content.bytes }),
+                Content::PROGRAM | Content::LONG => self.stats.over_limit += u64::from(is_refused),
                 Content::DISMISSED => self.events.push_back(Event::Dismissed { by: node }),
                 _ => self.handle_names(now, node, &content),
             }
@@ -144,7 +180,7 @@ impl Members {
     }
 
     fn report(&mut self, to: NodeId, number: u64, content: &Content, result: Result<(), Undelivered>) {
-        if content.kind == Content::PROGRAM {
+        if matches!(content.kind, Content::PROGRAM | Content::LONG) {
             self.events.push_back(Event::Delivery { to, message: MessageId(number), result });
         }
     }

@@ -55,7 +55,7 @@
 //! | `checks` | members whose death was rumoured |
 //! | `seeds`, `recall` | addresses at which the cluster is looked for; members of the earlier run |
 //! | `clones` | other running nodes with this node's id |
-//! | `mail`, `directory` | unconfirmed messages; which nodes have which channels |
+//! | `mail`, `inbox`, `directory` | unconfirmed messages; unread ones; which nodes have which channels |
 //! | `receive`, `send`, `upkeep` | datagrams in and out, and what happens from time to time |
 //! | `address`, `reach` | this node's addresses; those at which members answer |
 //! | `routes` | addresses that only a connection reaches |
@@ -71,6 +71,7 @@ mod config;
 mod directory;
 mod event;
 mod identity;
+mod inbox;
 mod inspect;
 mod key;
 mod leave;
@@ -104,6 +105,7 @@ use directory::Directory;
 pub use event::{Event, Message, MessageId, SendError, Stats, TooManyLookUps, Transmit, Undelivered};
 use identity::{Identity, canonical, is_destination};
 pub use identity::{Member, Standing};
+use inbox::Inbox;
 pub use inspect::inspect;
 pub use key::{Key, Opened};
 use peers::Peers;
@@ -147,7 +149,7 @@ pub struct Members {
     checks: Checks,
     sync: Sync,
     directory: Directory,
-    inbox: VecDeque<Message>,
+    inbox: Inbox,
     /// Members with unconfirmed messages, and the number of these messages.
     recipients: BTreeSet<NodeId>,
     unconfirmed: usize,
@@ -205,7 +207,7 @@ impl Members {
             checks: Checks::default(),
             sync: Sync::new(now),
             directory: Directory::default(),
-            inbox: VecDeque::new(),
+            inbox: Inbox::default(),
             recipients: BTreeSet::new(),
             unconfirmed: 0,
             leaving: None,

@@ -147,6 +147,8 @@ impl Content {
     pub(super) const HAVE_NOT: u8 = 3;
     /// The receiver is to leave the cluster.
     pub(super) const DISMISSED: u8 = 4;
+    /// The id of a message between programs that came over a connection.
+    pub(super) const LONG: u8 = 5;
 }
 
 /// News about a member.

@@ -231,7 +231,14 @@ mod tests {
 
     fn identity(node: u8, epoch: u64) -> Identity {
         let (node, session) = (NodeId([node; 16]), SessionId([node; 16]));
-        Identity::of(&Arc::new(Description { node, epoch, session, name: String::new(), addresses: vec![] }))
+        Identity::of(&Arc::new(Description {
+            node,
+            epoch,
+            session,
+            name: String::new(),
+            addresses: vec![],
+            is_advertised: false,
+        }))
     }
 
     #[test]

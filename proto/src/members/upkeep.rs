@@ -141,6 +141,7 @@ impl Members {
     }
 
     fn expire(&mut self, now: Instant) {
+        self.inbox.expire(now);
         for (name, node) in self.directory.expire(now) {
             self.events.push_back(Event::Lost { name, node });
         }

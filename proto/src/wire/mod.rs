@@ -14,7 +14,7 @@
 //! | `publish` | publishing to a channel |
 //! | `request` | STAT, LIST, SEAL, DELETE |
 //! | `cursor` | cursors |
-//! | `members` | the members of a cluster, and their datagrams |
+//! | `members`, `message_part` | the members of a cluster, their datagrams and long messages |
 //! | `admin` | creating and describing channels, and changing their settings |
 //! | `status`, `counter` | STATUS, READERS, and the counters of a node |
 //! | `watch` | announcements of channels that match a pattern |
@@ -32,6 +32,7 @@ mod frame;
 mod handshake;
 mod members;
 mod message;
+mod message_part;
 mod params;
 mod parse;
 mod publish;
@@ -56,6 +57,7 @@ pub use handshake::{
 };
 pub use members::{Datagrams, ListMembers, MemberInfo, MemberState, MembersReply};
 pub use message::{DATA_PREFIX_LEN, data_prefix};
+pub use message_part::MessagePart;
 pub use params::KnownProducers;
 pub(crate) use parse::cut;
 pub use publish::{AckLevel, Note, NoteTooLong, PublishAck, PublishNote, PublishOpen, PublishOpened};

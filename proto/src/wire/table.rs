@@ -13,6 +13,7 @@ use super::decode::{DecodeError, range, whole};
 use super::frame::{FrameType, Scope};
 use super::handshake::{Auth, Hello, Reject, Relayed, Roles, Welcome};
 use super::members::{Datagrams, ListMembers, MembersReply};
+use super::message_part::MessagePart;
 use super::parse::{Payload, Put};
 use super::publish::{PublishAck, PublishNote, PublishOpen, PublishOpened};
 use super::request::{Done, List, ListReply, LogInfo};
@@ -389,5 +390,7 @@ frames! {
         0x44 GROUPS Groups(Cursors) of |it| it.channel.as_ref() => GROUPS_REPLY, NONE, READ;
         /// Asks the holder of a data directory for its port.
         0x46 FREE_PORT FreePort(u16) => DONE, NONE, READ;
+        /// Carries a part of a long message between members.
+        0x47 MESSAGE_PART MessagePart(MessagePart) => DONE, NONE, READ;
     }
 }

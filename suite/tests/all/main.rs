@@ -6,6 +6,7 @@ mod killed_receiver;
 mod killed_workers;
 mod large_records;
 mod many_logs;
+mod member_messages;
 mod members;
 mod scenarios;
 mod sinks;

@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::limits::{MAX_INBOX, MAX_MEMBER_MESSAGE, MAX_OUTBOX, MEMBER_MEMORY};
+use netchan_proto::limits::{
+    LONG_MESSAGE_TIME, MAX_INBOX, MAX_INBOX_BYTES, MAX_LONG_MESSAGE, MAX_MEMBER_MESSAGE, MAX_OUTBOX,
+    MEMBER_MEMORY,
+};
 use netchan_proto::members::{Config, Event, MessageId, SendError, Undelivered};
+use netchan_proto::wire::MessagePart;
 
 use super::net::{Net, address, config, id, slow};
 
@@ -139,4 +143,34 @@ fn a_broadcast_reaches_all_members() {
         let message = net.node(node).poll_message().unwrap();
         assert_eq!((message.from, message.bytes), (id(5), "hello".into()));
     }
+}
+
+// NC-MEM-110, NC-MEM-111, NC-MEM-112
+#[test]
+fn a_long_message_arrives_whole_and_once_and_those_given_up_free_their_room() {
+    let mut net = Net::of(1..=2);
+    let [from, to] = [1, 2].map(|node| net.node(node).me().session);
+    let message = Bytes::from(vec![7; MAX_LONG_MESSAGE]);
+    let parts = |number| MessagePart::split(from, to, number, &message);
+    let upload = |net: &mut Net, parts: &[MessagePart]| {
+        let now = net.now;
+        parts.iter().try_for_each(|part| net.node(2).handle_part(now, part))
+    };
+    assert_eq!(upload(&mut net, &MessagePart::split(from, from, 1, &message)), Err(Undelivered::Gone));
+    upload(&mut net, &parts(1)).unwrap();
+    (2..=40).for_each(|number| upload(&mut net, &parts(number)[..1]).unwrap());
+    assert_eq!(upload(&mut net, &parts(40)[2..]), Err(Undelivered::Gone));
+    assert!(!net.node(2).has_messages());
+    for number in [40, 1, 1] {
+        let now = net.now;
+        net.node(1).send_long(now, id(2), number).unwrap();
+    }
+    net.run(SECOND);
+    assert_eq!(Vec::from_iter(outcomes(&net).iter().map(|(_, result)| result.is_ok())), [false, true, false]);
+    assert!(net.node(2).poll_message().unwrap().bytes == message && !net.node(2).has_messages());
+
+    let kept = (50..99).take_while(|number| upload(&mut net, &parts(*number)).is_ok()).count();
+    assert_eq!(kept, MAX_INBOX_BYTES / MAX_LONG_MESSAGE);
+    net.run(LONG_MESSAGE_TIME + SECOND * 11);
+    upload(&mut net, &parts(99)).unwrap();
 }
