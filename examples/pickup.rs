@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use netchan::{Node, Start};
 
-/// A receiver reads at most 128 channels at a time; with more, a new channel would wait for its turn.
 const CHANNELS: usize = 100;
 const MOST: Duration = Duration::from_millis(100);
 

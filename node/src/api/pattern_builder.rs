@@ -129,7 +129,8 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// arrives at most `window` after those sent later; a record waits no longer than that for silent
     /// channels. [`MERGE_WINDOW`](crate::MERGE_WINDOW) is a good value; zero does not wait.
     ///
-    /// Of more than 128 matching channels, those that are not being read at the moment are not waited for.
+    /// It holds up to 64 KiB, or one batch, of each channel. Channels that wait for a stream (see [`PatternReceiver`]) are not
+    /// waited for.
     ///
     /// [`Record::timestamp`]: netchan_proto::Record::timestamp
     pub fn merge_by_time(self, window: Duration) -> PatternBuilder<Rt> {
@@ -163,7 +164,7 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
 
 impl<Rt: Handles> PatternBuilder<Rt> {
     /// Opens the receiver. Ready once the matching channels are known and reading has a starting point in
-    /// them (in the first 128 if there are more), so that no record sent later is missed; or if the first
+    /// them (unless they wait for a stream), so that no record sent later is missed; or if the first
     /// attempt to connect failed, which `recv` repeats. A channel that cannot be opened is not waited for: it
     /// is tried again each second, which [`Event::Unavailable`] reports.
     ///

@@ -29,8 +29,9 @@ use crate::sync::{Mutex, MutexGuard};
 /// later. Made by [`PatternBuilder::open`].
 ///
 /// All channels share one connection. The records of each channel arrive in order. Channels take turns,
-/// unless [`merge_by_time`](PatternBuilder::merge_by_time) orders them. It reads 128 channels at once; if
-/// more match, the ones read longest make room for others each second. More than 4,096 are not received,
+/// unless [`merge_by_time`](PatternBuilder::merge_by_time) orders them. It reads all channels at once. Only at a
+/// node of an earlier release, or one that is short of memory, do those beyond 128 wait for a stream, which
+/// changes hands each second. More than 16,384 are not received,
 /// which is reported once as [`ErrorKind::Full`].
 ///
 /// [`Sender::receivers`](crate::Sender::receivers) and [`wait_until_ready`](crate::Sender::wait_until_ready)

@@ -5,8 +5,26 @@ use std::time::Duration;
 
 use netchan_node::{Limits, NodeConfig, NodeCore};
 use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_MEMORY, SMALL_WINDOW};
+use netchan_store::disk::RealDisk;
+use netchan_store::{Commit, Store, StoreOptions};
 
 use super::*;
+
+/// The simulated disk is too slow with thousands of files.
+fn on_real_disk(memory: usize) -> (TestNode, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StoreOptions {
+        commit: Commit::Manual,
+        min_free_percent: 0,
+        max_open_files: 64,
+        ..StoreOptions::default()
+    };
+    let store = Store::open(Arc::new(RealDisk::new(dir.path()).unwrap()), options).unwrap();
+    let limits = Limits { memory, ..Limits::default() };
+    let core =
+        NodeCore::new(NodeConfig { store: Some(store.clone()), limits, ..NodeConfig::default() }).unwrap();
+    (TestNode { store, core, ..TestNode::new() }, dir)
+}
 
 fn names(count: usize) -> impl Iterator<Item = String> {
     (0..count).map(|number| format!("logs/{number:04}"))
@@ -33,7 +51,8 @@ fn take_turns(wire: &mut Wire, client: &mut PatternCore, served: &mut ServedNode
 #[test]
 fn all_channels_are_received_without_waiting_also_on_the_next_connection() {
     const CHANNELS: usize = 4 * MAX_CONTROL_RATE as usize + 100;
-    let (mut served, mut wire) = (ServedNode::new(TestNode::new()), Wire::new());
+    let (node, _dir) = on_real_disk(MAX_MEMORY);
+    let (mut served, mut wire) = (ServedNode::new(node), Wire::new());
     let mut client = core(pattern("logs/*"));
     for offset in 0..3 {
         if offset == 2 {
@@ -105,14 +124,7 @@ fn a_node_that_returns_as_an_earlier_release_is_still_received() {
 #[test]
 fn channels_beyond_the_limit_of_the_node_take_turns() {
     const ALLOWED: usize = MAX_SLOTS + MAX_PATTERN_STREAMS / 32;
-    let mut node = TestNode::new();
-    node.core = NodeCore::new(NodeConfig {
-        store: Some(node.store.clone()),
-        clock: Arc::new(node.clock.clone()),
-        limits: Limits { memory: MAX_MEMORY / 32, ..Limits::default() },
-        ..NodeConfig::default()
-    })
-    .unwrap();
+    let (node, _dir) = on_real_disk(MAX_MEMORY / 32);
     add_one(&node, ALLOWED + 200);
     let (mut served, mut wire) = (ServedNode::new(node), Wire::new());
     let mut client = core(pattern("logs/*"));
