@@ -271,7 +271,7 @@ pub(crate) async fn rm(args: args::Rm, status: Status) -> Result<Exit> {
         confirm_rm(&node, &selection).await?;
     }
     let delete = async |target: &Target| {
-        apply(&node, target, async |log| Ok(node.delete(log.to_string()).await?)).await?;
+        node.delete(target.to_string()).await?;
         selection.say(status, format_args!("{target} is deleted"));
         Ok(())
     };

@@ -1,6 +1,6 @@
 //! Commands on a channel with partitions, named without a partition number: they apply to each partition.
 //!
-//! The library does nothing to all partitions at once: its error says that the channel has some.
+//! Only `delete` of the library applies to all partitions. Otherwise its error says that the channel has some.
 
 use anyhow::Result;
 use netchan::{Error, LogInfo, Node, Target};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::program::{TestDir, wait_until};
 use serde_json::Value;
+
+use crate::program::{TestDir, wait_until};
 
 /// Forty records of eight keys, `shopK,N`, where N counts the records of the key.
 fn input() -> Vec<u8> {
@@ -76,6 +77,8 @@ fn commands_apply_to_all_partitions_of_a_channel() {
     dir.run("recv shops --from earliest --partition 0,2").success();
     let sealed = dir.run_with_stdin("send shops --partitions 4", b"x\n").code(1);
     assert!(sealed.stderr.contains("sealed"), "{}", sealed.stderr);
+    // One that is missing does not stop the deletion of the others.
+    dir.run("rm shops@1 --yes").success();
     dir.run("rm shops --yes").success();
     assert!(dir.run("ls").success().lines().is_empty());
     dir.run_with_stdin("send shops", b"plain again\n").success();

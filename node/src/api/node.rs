@@ -290,16 +290,17 @@ impl<Rt: Runtime> Node<Rt> {
         })
     }
 
-    /// Deletes a channel and its records.
+    /// Deletes a channel and its records. Partitions are deleted one after the other: after an error, another call deletes the rest.
     ///
     /// # Errors
     /// [`ErrorKind::NoChannel`](ErrorKind::NoChannel) if the channel does not exist.
     ///
     /// # Cancel safety
-    /// If dropped before it is ready, the channel may or may not be deleted.
+    /// If dropped before it is ready, the channel or some of its partitions may be deleted.
     pub fn delete(&self, target: impl AsRef<str>) -> Rt::Output<Result<(), Error>> {
         let target = Target::parse(target.as_ref());
-        self.request(target.map(|target| (target.remote, Request::Delete(target.name))), done)
+        let runtime = Arc::clone(&self.0);
+        Rt::run(async move { runtime.delete(target?).await })
     }
 
     /// Lists cursors, sorted by channel and name. `""` means all cursors of this machine, `NAME` those of one

@@ -10,6 +10,7 @@ pub(crate) mod client_driver;
 mod clients;
 pub(crate) mod cluster;
 mod connect;
+mod delete;
 mod dial;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
 mod lan;
