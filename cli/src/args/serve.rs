@@ -30,7 +30,7 @@ Examples:
 /// Run a node that serves this machine's channels over the network
 ///
 /// Other machines can connect only with --listen and an address that they can reach, such as 0.0.0.0:4747. Programs on
-/// this machine need no such node. SIGHUP reads the grants and the files with tokens again.
+/// this machine need no such node. SIGHUP reads the grants, tokens and certificates again.
 ///
 /// To back a node up, stop all programs that use its data directory, and copy that; `netchan verify --data-dir` checks the copy. `netchan copy`
 /// copies the records of a channel while it runs.

@@ -17,7 +17,7 @@ use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
 use crate::settings::node;
-use crate::settings::reload::reload;
+use crate::settings::reload::{reload, reload_certificates};
 use crate::stop::{Hangup, Stop};
 use crate::terminal::status::Status;
 use crate::{args, metrics};
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
                 never = &mut watch => match never {},
-                () = hangup.wait() => reload_tokens(&args, &node, status),
+                () = hangup.wait() => reload_files(&args, &node, status),
                 _ = stop.wait() => {
                     node.shutdown(SHUTDOWN).await?;
                     return Ok(Exit::Done);
@@ -73,7 +73,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
     loop {
         tokio::select! {
-            () = hangup.wait() => reload_tokens(&args, &node, status),
+            () = hangup.wait() => reload_files(&args, &node, status),
             _ = stop.wait() => break,
         }
     }
@@ -156,8 +156,11 @@ async fn mention_unlimited(node: Node, status: Status) {
     }
 }
 
-/// Reads the grants and the files with tokens again. If that fails, the tokens from before remain.
-fn reload_tokens(args: &args::Serve, node: &Node, status: Status) {
+/// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
+fn reload_files(args: &args::Serve, node: &Node, status: Status) {
+    if reload_certificates(node, &args.home, status) {
+        status.tell("SIGHUP: the certificates were read again; new connections use them");
+    }
     match reload(node, &args.home, |warning| status.warn(warning)) {
         Ok(()) => {
             status.tell("SIGHUP: the tokens were read again; connections whose token is gone are closed")

@@ -1,6 +1,6 @@
-//! Gives a running node its tokens again, from the grants and the files as they are now.
+//! Gives a running node its tokens and certificates again, from the grants and the files as they are now.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -35,6 +35,24 @@ pub(crate) fn reload(node: &Node, home: &Home, warn: impl Fn(String)) -> Result<
     Ok(node.set_tokens(tokens::accepted(home, &grants)?)?)
 }
 
+fn certificate_files(home: &Home) -> impl Iterator<Item = &PathBuf> {
+    [&home.tls.tls_cert, &home.tls.tls_key, &home.tls.tls_ca].into_iter().flatten()
+}
+
+/// Reads the certificates again, and warns if those from before remain. Returns whether there are any, and they were replaced.
+pub(crate) fn reload_certificates(node: &Node, home: &Home, status: Status) -> bool {
+    if certificate_files(home).next().is_none() || certificate_files(home).any(|file| is_pipe(file)) {
+        return false;
+    }
+    let warn = |error| status.warn(format_args!("the certificates from before remain in use: {error}"));
+    node.reload_certificates().map_err(warn).is_ok()
+}
+
+/// A pipe can be read only once.
+fn is_pipe(file: &Path) -> bool {
+    file.exists() && !file.is_file()
+}
+
 /// Reloads whenever one of the files changes. Nobody sends SIGHUP to a sender, which is the node while `serve` is down.
 pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
     // A short command does not get here.
@@ -48,10 +66,10 @@ pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
                 .map(|grant| grant.file)
                 .chain(home.token_file.clone())
                 .chain(config)
+                .chain(certificate_files(&home).filter(|file| !is_pipe(file)).cloned())
                 .collect();
         }
-        // A pipe can be read only once.
-        if files.is_empty() || files.iter().any(|file| file.exists() && !file.is_file()) {
+        if files.is_empty() || files.iter().any(|file| is_pipe(file)) {
             return;
         }
         let read = || files.iter().map(|file| tokens::contents(file).ok()).collect::<Vec<_>>();
@@ -60,6 +78,7 @@ pub(crate) async fn keep_current(node: Node, home: Home, status: Status) {
         if let Err(error) = reload(&node, &home, |_| {}) {
             status.warn(format_args!("the tokens from before remain valid: {error:#}"));
         }
+        reload_certificates(&node, &home, status);
         while read() == before {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }

@@ -115,6 +115,11 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
         (None, None) => Vec::new(),
     };
     let mut tokens = Tokens::new();
+    if let Some(path) = home.token_file.clone() {
+        // A pipe can be read only once.
+        tokens = tokens
+            .renew_with(move || if path.is_file() { read(&path).unwrap_or_default() } else { Vec::new() });
+    }
     for (index, token) in own.iter().enumerate() {
         tokens = if index == 0 { tokens.main(token) } else { tokens.grant(token, netchan::Permissions::ALL) };
     }

@@ -1,5 +1,7 @@
 //! TLS with OpenSSL as the other side, and what users see of it.
 
+mod renewal;
+
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 

@@ -169,8 +169,8 @@ fn rights_hold_at_a_node_beside_a_sender() {
     assert!(run(&format!("info {at}/app")).code(1).stderr.contains("lacks the right"));
     assert_eq!(run(&format!("ls {at} --json")).success().lines().len(), 1);
 
-    let receiver = far
-        .spawn(&format!("recv {at}/logs/web --from earliest --token-file {}", dir.path("reader").display()));
+    fs::copy(dir.path("reader"), far.path("reader")).unwrap();
+    let receiver = far.spawn(&format!("recv {at}/logs/web --from earliest --token-file reader"));
     receiver.wait_for_stdout(4);
     fs::write(dir.path("reader"), "another token of readers").unwrap();
     node.signal("HUP");

@@ -86,6 +86,17 @@ impl<Rt: Runtime> Node<Rt> {
         self.0.set_tokens(tokens)
     }
 
+    /// Reads the files of [`tls_certificate`](crate::NodeBuilder::tls_certificate) and
+    /// [`tls_authorities`](crate::NodeBuilder::tls_authorities) again, and blocks for that. New connections use them; those that are
+    /// open continue.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if a file cannot be used, or peers would refuse the new certificate: it has expired, for example. The
+    /// certificates from before then remain.
+    pub fn reload_certificates(&self) -> Result<(), Error> {
+        self.0.reload_certificates()
+    }
+
     /// Prepares a sender into a channel: `NAME` on this machine, or `HOST:PORT/NAME`.
     pub fn sender(&self, target: impl AsRef<str>) -> SenderBuilder<Rt> {
         SenderBuilder::new(Arc::clone(&self.0), target.as_ref())

@@ -13,6 +13,7 @@ use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{ErrorCode, Instant, NodeId, Roles, Side};
 
 use crate::core::node::NodeCore;
+use crate::core::tokens::ClientToken;
 use crate::error::{Error, ErrorKind};
 use crate::machine::{DisconnectReason, is_final};
 
@@ -54,6 +55,7 @@ pub struct GiveUp {
 pub(crate) struct Reconnect {
     node: NodeCore,
     roles: Roles,
+    token: ClientToken,
     backoff: Backoff,
     state: State,
     /// This program's side of the last connection.
@@ -83,6 +85,7 @@ impl Reconnect {
         Reconnect {
             node: node.clone(),
             roles,
+            token: ClientToken::default(),
             backoff,
             state: State::Due,
             side: Side::Dialler,
@@ -151,6 +154,14 @@ impl Reconnect {
                 return Some(Err(closed));
             }
             self.unreachable_since = None;
+            self.token.on_accepted();
+            return Some(frame);
+        }
+        if let Err(ConnectionError::Theirs { code: ErrorCode::AUTH_FAILED, .. }) = &frame {
+            if self.side == Side::Dialler && self.token.renew(self.node.tokens()) {
+                let text = "the node refused the token; trying another one".to_owned();
+                return Some(Err(ConnectionError::Ours { code: ErrorCode::GOING_AWAY, text }));
+            }
             return Some(frame);
         }
         if let Ok(
@@ -199,7 +210,7 @@ impl Reconnect {
             node: self.node.id(),
             roles: self.roles.and(Roles::of_this_build()),
             nonce: self.node.nonce(),
-            token: self.node.tokens().get().0.main.clone(),
+            token: self.token.get(self.node.tokens()),
             grants: Arc::default(),
             trusted,
             peer_timeout: self.node.ping_timeout(),
@@ -215,6 +226,11 @@ impl Reconnect {
     pub(crate) fn knows_peer(&mut self) -> bool {
         self.side == Side::Dialler
             || self.connection().is_some_and(|connection| connection.proven().is_some())
+    }
+
+    /// Whether the token was refused, and another one is being tried.
+    pub(crate) fn tries_other_token(&self) -> bool {
+        self.token.is_renewed()
     }
 
     /// Returns true if the next connection would fail in the same way.

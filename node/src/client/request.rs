@@ -8,7 +8,7 @@ use std::fmt;
 use std::task::Waker;
 
 use netchan_proto::conn::{Connection, ConnectionError, Event, Full};
-use netchan_proto::limits::{MAX_MEMBERS, MAX_NODE_CURSORS};
+use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_MEMBERS, MAX_NODE_CURSORS};
 use netchan_proto::wire::{Cursors, List, ListMembers, Readers, Reply, Request, Roles, StreamId};
 use netchan_proto::{ErrorCode, Instant, LogInfo, Side};
 
@@ -38,6 +38,8 @@ pub struct PendingRequest {
     items: usize,
     outcome: Option<Result<Vec<Reply>, Error>>,
     retry_until: Instant,
+    /// It was given time to try other tokens.
+    has_renewed: bool,
     is_over: bool,
 }
 
@@ -54,6 +56,7 @@ impl PendingRequest {
             items: 0,
             outcome: None,
             retry_until: Instant(0),
+            has_renewed: false,
             is_over: false,
         }
     }
@@ -151,6 +154,9 @@ impl PendingRequest {
             }
             error => connection_error(error, self.about()),
         };
+        if self.reconnect.tries_other_token() && !std::mem::replace(&mut self.has_renewed, true) {
+            self.retry_until = self.retry_until.max(now.plus(HANDSHAKE_TIMEOUT));
+        }
         if is_final(error) || !self.retry(&told, now) {
             self.finish(Err(told));
         }

@@ -98,7 +98,7 @@ impl NodeCore {
     /// [`ErrorKind::Io`] if the operating system has no randomness.
     pub fn new(config: NodeConfig) -> Result<NodeCore, Error> {
         let granted = config.grants.iter().map(|(token, may)| (token.clone(), (*may).into()));
-        let tokens = AcceptedTokens { main: config.token.clone(), granted: granted.collect() };
+        let tokens = AcceptedTokens { main: config.token.clone(), granted: granted.collect(), renewal: None };
         NodeCore::with(
             config,
             Arc::new(CurrentTokens::new(tokens)),

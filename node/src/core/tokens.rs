@@ -32,8 +32,13 @@ use crate::wake::lock;
 pub struct Tokens {
     main: Option<Token>,
     granted: Vec<(Token, Rights)>,
+    renewal: Option<Renewal>,
     error: Option<Error>,
 }
+
+/// See [`Tokens::renew_with`].
+#[derive(Clone, derive_more::Debug)]
+pub(crate) struct Renewal(#[debug(skip)] Arc<dyn Fn() -> Vec<Vec<u8>> + Send + Sync>);
 
 impl Tokens {
     /// No tokens: peers need none.
@@ -69,6 +74,15 @@ impl Tokens {
             Err(error) => error.to_string(),
         };
         self.fail(format!("{channels:?} is not a pattern for the channels of a token: {refused}"));
+        self
+    }
+
+    /// Has receivers, senders, workers and requests call `read` when a node refuses their token. They try the first 16 tokens that
+    /// it returns, once each, before they fail with [`ErrorKind::Auth`]. The tokens that this node accepts do not change.
+    ///
+    /// It runs in the task that was refused, so it should do no more than read a small file.
+    pub fn renew_with(mut self, read: impl Fn() -> Vec<Vec<u8>> + Send + Sync + 'static) -> Tokens {
+        self.renewal = Some(Renewal(Arc::new(read)));
         self
     }
 
@@ -112,7 +126,7 @@ impl Tokens {
                 "the patterns of all tokens take {size} bytes, of {MAX_CHANNEL_RIGHTS} that they may: use fewer or shorter ones"
             ));
         }
-        Ok(AcceptedTokens { main: self.main, granted: self.granted.into() })
+        Ok(AcceptedTokens { main: self.main, granted: self.granted.into(), renewal: self.renewal })
     }
 }
 
@@ -128,6 +142,7 @@ impl fmt::Debug for Tokens {
 pub(crate) struct AcceptedTokens {
     pub(crate) main: Option<Token>,
     pub(crate) granted: Arc<[(Token, Rights)]>,
+    pub(crate) renewal: Option<Renewal>,
 }
 
 impl AcceptedTokens {
@@ -206,6 +221,49 @@ impl CurrentTokens {
     }
 }
 
+/// The token that one client uses with its node: the main one until that is refused.
+#[derive(Debug, Default)]
+pub(crate) struct ClientToken {
+    /// The version of the node's tokens that `token` goes back to.
+    version: Option<u64>,
+    token: Option<Token>,
+    /// Since the last successful handshake.
+    refused: Vec<Token>,
+}
+
+impl ClientToken {
+    /// The token for a new connection.
+    pub(crate) fn get(&mut self, tokens: &CurrentTokens) -> Option<Token> {
+        let (tokens, version) = tokens.get();
+        if self.version.replace(version) != Some(version) {
+            self.token.clone_from(&tokens.main);
+        }
+        self.token.clone()
+    }
+
+    pub(crate) fn on_accepted(&mut self) {
+        self.refused.clear();
+    }
+
+    /// The token was refused. Returns whether there is another one to try.
+    pub(crate) fn renew(&mut self, tokens: &CurrentTokens) -> bool {
+        self.refused.extend(self.token.clone());
+        let (tokens, _) = tokens.get();
+        let read = tokens.renewal.iter().flat_map(|renewal| renewal.0()).take(MAX_TOKENS);
+        let mut all = read.filter_map(|token| Token::new(token).ok()).chain(tokens.main.clone());
+        match all.find(|token| !self.refused.contains(token)).filter(|_| self.refused.len() <= MAX_TOKENS) {
+            Some(token) => self.token = Some(token),
+            None => self.refused.clear(),
+        }
+        self.is_renewed()
+    }
+
+    /// Whether it replaces a refused one, and was not accepted yet.
+    pub(crate) fn is_renewed(&self) -> bool {
+        !self.refused.is_empty()
+    }
+}
+
 #[cfg(all(test, loom))]
 mod models {
     use std::future::poll_fn;
@@ -243,6 +301,17 @@ mod models {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_source_of_ever_new_tokens_is_given_up() {
+        let count = std::sync::atomic::AtomicU8::new(0);
+        let tokens = Tokens::new()
+            .main("old")
+            .renew_with(move || vec![vec![], vec![count.fetch_add(1, Ordering::Relaxed)]]);
+        let (tokens, mut token) = (CurrentTokens::new(tokens.check().unwrap()), ClientToken::default());
+        token.get(&tokens);
+        assert_eq!((0..100).take_while(|_| token.renew(&tokens)).count(), MAX_TOKENS);
+    }
 
     fn refused(tokens: Tokens) -> String {
         let error = tokens.check().unwrap_err();

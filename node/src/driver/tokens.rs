@@ -1,4 +1,4 @@
-//! The tokens of a node, replaced while it runs.
+//! The tokens and certificates of a node, replaced while it runs.
 
 use std::net::SocketAddr;
 
@@ -23,6 +23,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     pub(super) fn caller(&self, address: Option<SocketAddr>) -> Caller {
         let needs_certificate = self.tls().has_authorities() && self.tokens.get().0.is_empty();
         Caller { address: address.map(|address| address.ip()), needs_certificate }
+    }
+
+    /// See [`Node::reload_certificates`](crate::Node::reload_certificates).
+    pub(crate) fn reload_certificates(&self) -> Result<(), Error> {
+        self.tls().reload()
     }
 
     /// See [`Node::set_tokens`](crate::Node::set_tokens).

@@ -121,8 +121,8 @@ mod tests {
         let tls = Tls::new(TlsSettings::default(), None).unwrap();
         loop {
             let name = ServerName::from(IpAddr::from(Ipv4Addr::LOCALHOST));
-            let mut dialler = ClientConnection::new(Arc::clone(&tls.client), name).unwrap();
-            let mut listener = ServerConnection::new(Arc::clone(&tls.accepting().unwrap().config)).unwrap();
+            let mut dialler = ClientConnection::new(tls.client(), name).unwrap();
+            let mut listener = ServerConnection::new(tls.accepting().unwrap().config()).unwrap();
             let (mut hello, mut flight) = (Vec::new(), Vec::new());
             dialler.write_tls(&mut hello).unwrap();
             listener.read_tls(&mut &hello[..]).unwrap();

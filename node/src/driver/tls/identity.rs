@@ -46,6 +46,9 @@ pub(super) fn from_files(certificate: &Path, key: &Path) -> Result<Identity, Err
     let chain = certificates(certificate)?;
     let key_text = read(key)?;
     let found = PrivateKeyDer::from_pem_slice(&key_text);
+    if found.is_err() && String::from_utf8_lossy(&key_text).contains("ENCRYPTED") {
+        return Err(invalid(key, "private key", &"it has a passphrase; store it without one"));
+    }
     Ok((chain, found.map_err(|error| invalid(key, "private key", &error))?))
 }
 

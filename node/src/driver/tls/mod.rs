@@ -8,10 +8,13 @@
 //! | `stream` | a byte stream with or without TLS; telling them apart |
 //! | `session` | one TLS connection: its buffers |
 //! | `handshake` | the dialler's side: TLS, or a peer that does not understand it |
+//! | `config`, `flaws` | configurations for rustls; what is wrong with a certificate |
 //! | `identity` | the node's key and certificate; authorities |
 //! | `known` | nodes that were met by TLS |
 //! | `private_file` | writing the files of the last two |
 
+mod config;
+mod flaws;
 mod handshake;
 mod identity;
 mod known;
@@ -24,23 +27,21 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::version::TLS13;
-use rustls::{ClientConfig, DigitallySignedStruct, ServerConfig, SignatureScheme};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 
+use self::config::Certificates;
+use self::flaws::Flaw;
 pub(crate) use self::handshake::Dialled;
-use self::identity::Identity;
 use self::known::{KnownNodes, Warned};
 pub(crate) use self::session::refusal;
 pub(crate) use self::stream::{Accepting, Caller, News, Security, TlsStream};
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
+use crate::sync::Mutex;
 use crate::target::Remote;
+use crate::wake::lock;
 
 /// The protocol within TLS, so that no server of another one takes part (RFC 7301).
 const ALPN: &[u8] = b"netchan/1";
@@ -76,12 +77,27 @@ pub(crate) struct TlsSettings {
     pub(crate) known_nodes: Option<PathBuf>,
 }
 
+impl TlsSettings {
+    fn explain(&self, flaw: Option<Flaw>) -> Option<String> {
+        Some(flaw?.in_file(&self.certificate.as_ref()?.0))
+    }
+
+    /// A flaw is no error at the start: local channels work, and so do peers that rely on the token.
+    fn warn_of(&self, flaw: Option<Flaw>) {
+        if let Some(text) = self.explain(flaw) {
+            tracing::warn!("{text}. Until then, peers that check certificates refuse it");
+        }
+    }
+}
+
 /// What the connections of a node need for TLS.
 #[derive(Debug)]
 pub(crate) struct Tls {
     settings: TlsSettings,
     data_dir: Option<PathBuf>,
-    client: Arc<ClientConfig>,
+    certificates: Mutex<Certificates>,
+    /// Held while files are read, so that older contents never replace newer ones.
+    loading: Mutex<()>,
     accepting: OnceLock<Arc<Accepting>>,
     known: KnownNodes,
     /// Nodes that do not understand TLS.
@@ -94,32 +110,14 @@ impl Tls {
     /// # Errors
     /// A file cannot be read, or does not have what it should.
     pub(crate) fn new(settings: TlsSettings, data_dir: Option<&Path>) -> Result<Tls, Error> {
-        let provider = provider();
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_protocol_versions(&[&TLS13]).map_err(config_error)?;
-        let builder = match &settings.authorities {
-            Some(path) => builder.with_root_certificates(identity::authorities(path)?),
-            None => {
-                let anyone = AnyCertificate(provider.signature_verification_algorithms);
-                builder.dangerous().with_custom_certificate_verifier(Arc::new(anyone))
-            }
-        };
-        let mut client = match &settings.certificate {
-            Some((certificate, key)) => {
-                let (chain, key) = identity::from_files(certificate, key)?;
-                builder.with_client_auth_cert(chain, key).map_err(config_error)?
-            }
-            None => builder.with_no_client_auth(),
-        };
-        client.alpn_protocols = vec![ALPN.to_vec()];
-        client.resumption = Resumption::disabled();
-        // Without authorities nobody needs to know which name was asked for.
-        client.enable_sni = settings.authorities.is_some();
+        let certificates = Certificates::read(&settings)?;
+        settings.warn_of(certificates.flaw(false));
         let known = settings.known_nodes.clone().or_else(|| Some(data_dir?.join(known::FILE)));
         Ok(Tls {
             settings,
             data_dir: data_dir.map(Path::to_owned),
-            client: client.into(),
+            certificates: Mutex::new(certificates),
+            loading: Mutex::new(()),
             accepting: OnceLock::new(),
             known: KnownNodes::new(known),
             warned: Warned::default(),
@@ -155,7 +153,7 @@ impl Tls {
                 true => Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{}: {error}", remote.host))),
                 false => Ok(ServerName::from(IpAddr::from(Ipv4Addr::UNSPECIFIED))),
             })?;
-        handshake::shake_hands::<Rt>(stream, Arc::clone(&self.client), name).await
+        handshake::shake_hands::<Rt>(stream, self.unexpired_client::<Rt>().await, name).await
     }
 
     /// Whether this program has met `remote` by TLS.
@@ -206,89 +204,53 @@ impl Tls {
         if let Some(accepting) = self.accepting.get() {
             return Ok(Arc::clone(accepting));
         }
-        let identity = match &self.settings.certificate {
-            Some((certificate, key)) => identity::from_files(certificate, key)?,
-            None => identity::own(self.data_dir.as_deref())?,
-        };
+        let _loading = lock(&self.loading);
+        let certificates = lock(&self.certificates).clone();
+        self.settings.warn_of(certificates.flaw(true).filter(|flaw| flaw.is_of_listener()));
         let accepting = Accepting {
-            config: self.server(identity)?,
+            config: Mutex::new(certificates.server(self.data_dir.as_deref())?),
             is_required: self.settings.is_required || self.has_authorities(),
             warned: Warned::default(),
         };
         Ok(Arc::clone(self.accepting.get_or_init(|| accepting.into())))
     }
 
-    fn server(&self, (chain, key): Identity) -> Result<Arc<ServerConfig>, Error> {
-        let provider = provider();
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
-        let builder = builder.with_protocol_versions(&[&TLS13]).map_err(config_error)?;
-        let builder = match &self.settings.authorities {
-            Some(path) => {
-                let roots = Arc::new(identity::authorities(path)?);
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-                builder.with_client_cert_verifier(verifier.map_err(config_error)?)
+    /// Reads the files again, for new connections. Blocks.
+    ///
+    /// # Errors
+    /// They cannot be used, or the certificate has a flaw that the current one has not. Nothing changes then.
+    pub(crate) fn reload(&self) -> Result<(), Error> {
+        let _loading = lock(&self.loading);
+        let (renewed, accepting) = (Certificates::read(&self.settings)?, self.accepting.get());
+        let flaw = renewed.flaw(accepting.is_some());
+        if flaw != lock(&self.certificates).flaw(accepting.is_some())
+            && let Some(text) = self.settings.explain(flaw)
+        {
+            return Err(Error::new(ErrorKind::Config, text));
+        }
+        if let Some(accepting) = accepting {
+            let config = renewed.server(self.data_dir.as_deref())?;
+            *lock(&accepting.config) = config;
+        }
+        self.settings.warn_of(flaw);
+        *lock(&self.certificates) = renewed;
+        Ok(())
+    }
+
+    fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&lock(&self.certificates).client)
+    }
+
+    /// The configuration for a new connection. Nobody tells a receiver to reload, so it looks for the successor of an expired
+    /// certificate itself.
+    async fn unexpired_client<Rt: Runtime>(&self) -> Arc<ClientConfig> {
+        let flaw = lock(&self.certificates).flaw(false);
+        if let Some(Flaw::Expired(_)) = flaw {
+            let settings = self.settings.clone();
+            if let Ok(Ok(renewed)) = Rt::spawn_blocking(move || Certificates::read(&settings)).await {
+                return renewed.client;
             }
-            None => builder.with_no_client_auth(),
-        };
-        let mut server = builder.with_single_cert(chain, key).map_err(config_error)?;
-        server.alpn_protocols = vec![ALPN.to_vec()];
-        // Each connection has a handshake of its own, so that nothing has to be kept for the next one.
-        server.send_tls13_tickets = 0;
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(server.into())
-    }
-}
-
-/// The algorithms of TLS 1.3, the quickest first.
-#[allow(
-    deprecated,
-    reason = "its algorithms are those that ring has; aws-lc-rs has one against quantum computers, and needs cmake"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
-    provider.cipher_suites.sort_by_key(|suite| *suite != ring::cipher_suite::TLS13_AES_128_GCM_SHA256);
-    provider.into()
-}
-
-fn config_error(error: impl std::fmt::Display) -> Error {
-    Error::new(ErrorKind::Config, format!("the settings for TLS do not work: {error}"))
-}
-
-/// Accepts any certificate whose key the peer has: the token proves who it is.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("only TLS 1.3 is used".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        }
+        self.client()
     }
 }

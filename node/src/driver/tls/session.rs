@@ -202,7 +202,7 @@ fn failed(error: rustls::Error) -> io::Error {
         rustls::Error::AlertReceived(_) => io::ErrorKind::ConnectionAborted,
         _ => io::ErrorKind::InvalidData,
     };
-    io::Error::new(kind, format!("TLS failed: {error}"))
+    io::Error::new(kind, format!("TLS failed: {}", super::flaws::of_handshake(&error)))
 }
 
 /// What reading failed with, if that is this side's refusal of the peer's certificate, or of bytes that are no TLS.
@@ -231,8 +231,6 @@ impl Write for Copied<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use rustls::pki_types::ServerName;
     use rustls::{ClientConnection, ServerConnection};
 
@@ -243,9 +241,9 @@ mod tests {
     fn pair() -> [Session; 2] {
         let tls = || Tls::new(TlsSettings::default(), None).unwrap();
         let name = ServerName::try_from("anything").unwrap();
-        let dialler = ClientConnection::new(Arc::clone(&tls().client), name).unwrap();
+        let dialler = ClientConnection::new(tls().client(), name).unwrap();
         let accepting = tls().accepting().unwrap();
-        let listener = ServerConnection::new(Arc::clone(&accepting.config)).unwrap();
+        let listener = ServerConnection::new(accepting.config()).unwrap();
         [Session::new(dialler), Session::new(listener)]
     }
 

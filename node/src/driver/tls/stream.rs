@@ -12,6 +12,8 @@ use rustls::{ServerConfig, ServerConnection};
 use super::known::Warned;
 use super::session::Session;
 use crate::driver::Runtime;
+use crate::sync::Mutex;
+use crate::wake::lock;
 
 /// The first byte of a TLS connection: that of a handshake record.
 const TLS: u8 = 0x16;
@@ -19,11 +21,17 @@ const TLS: u8 = 0x16;
 /// What a listener does with connections of other machines.
 #[derive(Debug)]
 pub(crate) struct Accepting {
-    pub(super) config: Arc<ServerConfig>,
+    pub(super) config: Mutex<Arc<ServerConfig>>,
     /// Peers beyond this machine must use TLS.
     pub(super) is_required: bool,
     /// Those that do not.
     pub(super) warned: Warned,
+}
+
+impl Accepting {
+    pub(super) fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&lock(&self.config))
+    }
 }
 
 /// A peer that has connected, and what keeps strangers out.
@@ -108,7 +116,7 @@ impl<Rt: Runtime> TlsStream<Rt> {
                 return Poll::Ready(Ok(into.len() - held));
             }
             let first = into.split_off(held);
-            let tls = ServerConnection::new(Arc::clone(&accepting.config)).map_err(io::Error::other)?;
+            let tls = ServerConnection::new(accepting.config()).map_err(io::Error::other)?;
             let mut session = Box::new(Session::new(tls));
             let received = session.receive(&first, into);
             self.security = Security::Tls(session);
