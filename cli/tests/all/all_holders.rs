@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -268,6 +268,9 @@ fn twenty_nodes_are_collected_exactly_through_200_kills_joins_and_swaps() {
                 "joins"
             }
             0 => {
+                // Most kills are to hit it at work, also on a busy machine.
+                let (before, since) = (length(), Instant::now());
+                wait_until("output", || (length() > before || since.elapsed().as_secs() > 1).then_some(()));
                 assert!(collector.is_running(), "{}", collector.stderr());
                 collector.kill();
                 collector = collect();

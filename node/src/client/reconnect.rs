@@ -2,6 +2,8 @@
 //!
 //! Owns when to connect, and which failures are final. The driver makes the byte stream; see [`crate::Machine`].
 
+mod peer_check;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use netchan_proto::subscription::backoff::Backoff;
 use netchan_proto::wire::ErrorFrame;
 use netchan_proto::{ErrorCode, Instant, NodeId, Roles, Side};
 
+use self::peer_check::{Checked, PeerCheck};
 use crate::core::node::NodeCore;
 use crate::core::tokens::ClientToken;
 use crate::error::{Error, ErrorKind};
@@ -75,7 +78,7 @@ pub(crate) struct Reconnect {
     /// Why the last connection was lost or could not be made.
     last_loss: Option<Error>,
     /// The only node that may be the peer.
-    peer: Option<NodeId>,
+    peer: Option<PeerCheck>,
 }
 
 impl Reconnect {
@@ -111,7 +114,7 @@ impl Reconnect {
 
     /// Treats a connection to any other node as a failed attempt: addresses change hands.
     pub(crate) fn only_to(&mut self, peer: NodeId) {
-        self.peer = Some(peer);
+        self.peer = Some(PeerCheck::new(peer));
     }
 
     /// Ends the back-off, since the peer is known to be back.
@@ -125,6 +128,12 @@ impl Reconnect {
     /// Whether there is a connection whose handshake is complete.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(&self.state, State::Up { connection } if connection.is_ready())
+            && self.peer.as_ref().is_none_or(|peer| peer.asked.is_none())
+    }
+
+    /// The connection, if streams can be opened on it.
+    pub(crate) fn ready_connection(&mut self) -> Option<&mut Connection> {
+        if self.is_ready() { self.connection() } else { None }
     }
 
     /// Whether there is a connection, and it has not failed.
@@ -143,16 +152,22 @@ impl Reconnect {
     /// they are returned all the same, so that the caller's budget counts them.
     pub(crate) fn poll_frame(&mut self, now: Instant) -> Option<Result<Frame, ConnectionError>> {
         self.note_time(now);
-        let expected = self.peer;
-        let connection = self.connection()?;
-        let frame = connection.poll_event(now).transpose()?;
-        if let Ok(Frame::Ready(peer)) = &frame {
-            // Earlier releases do not tell their id if they require a token.
-            if peer.node != NodeId::NONE && expected.is_some_and(|expected| expected != peer.node) {
-                let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
-                self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
-                return Some(Err(closed));
-            }
+        let (State::Up { connection } | State::Failed { connection, .. }) = &mut self.state else {
+            return None;
+        };
+        let frame = match (connection.poll_event(now).transpose()?, &mut self.peer) {
+            (Ok(frame), Some(peer)) => match peer.check(frame, connection) {
+                Checked::Passed(frame) => Ok(frame),
+                Checked::Held => return self.poll_frame(now),
+                Checked::Stranger => {
+                    let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
+                    self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
+                    return Some(Err(closed));
+                }
+            },
+            (frame, _) => frame,
+        };
+        if let Ok(Frame::Ready(_)) = &frame {
             self.unreachable_since = None;
             self.token.on_accepted();
             return Some(frame);
@@ -217,6 +232,7 @@ impl Reconnect {
         };
         let connection = Box::new(Connection::new(config, now));
         self.state = State::Up { connection };
+        self.peer.iter_mut().for_each(|peer| peer.asked = None);
         self.side = side;
         self.useful_since = None;
     }

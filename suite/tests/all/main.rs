@@ -1,6 +1,7 @@
 //! Tests of netchan in programs: on each runtime and between two of them, over real sockets.
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+mod all_holders;
 mod cancel_safety;
 mod killed_receiver;
 mod killed_workers;

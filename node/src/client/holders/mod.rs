@@ -161,6 +161,10 @@ impl HoldersCore {
     /// Whether the outcome of the first attempt is known, for the cluster and for each node that is waited for.
     pub fn is_settled(&self) -> bool {
         match self.began {
+            // A node that answers later is read from when the wait began.
+            Some(_) if self.patience_ends() <= Some(self.now) => {
+                !self.parts.iter().any(|part| part.is_connected() && self.waits_for(part))
+            }
             Some(_) => !self.parts.iter().any(|part| self.waits_for(part)),
             None => self.unanswered.is_some(),
         }

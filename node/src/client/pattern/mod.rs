@@ -274,7 +274,7 @@ impl PatternCore {
         self.commits = CursorCommits::after_seek();
         self.phase = Phase::Reading;
         self.reconnect.wake_up();
-        if self.reconnect.connection().is_some_and(|connection| connection.is_ready()) {
+        if self.reconnect.is_ready() {
             self.begin_watching(now);
         }
     }

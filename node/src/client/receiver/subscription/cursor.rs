@@ -109,7 +109,7 @@ impl ChannelSubscription {
         let start = start_before_wait(start, reconnect);
         let take = CursorTake { key, start, make: previous == 0, wait, mine: previous };
         tracing::debug!(channel = %take.key.channel, cursor = %take.key.cursor, previous, "CURSOR_TAKE");
-        let connection = reconnect.connection().filter(|connection| connection.is_ready());
+        let connection = reconnect.ready_connection();
         let request = connection.and_then(|connection| connection.request(Request::CursorTake(take)).ok());
         if let Some(cursor) = &mut self.cursor {
             cursor.take_request = request;
@@ -141,7 +141,7 @@ impl ChannelSubscription {
         };
         let key = self.cursor_key(&cursor.name);
         let commit = CursorCommit { key, generation, position: position.clone() };
-        let connection = reconnect.connection().filter(|connection| connection.is_ready());
+        let connection = reconnect.ready_connection();
         let request =
             connection.and_then(|connection| connection.request(Request::CursorCommit(commit)).ok());
         if let Some(cursor) = &mut self.cursor {

@@ -486,7 +486,7 @@ impl ChannelSubscription {
         if self.needs_cursor() {
             return;
         }
-        let Some(connection) = reconnect.connection().filter(|connection| connection.is_ready()) else {
+        let Some(connection) = reconnect.ready_connection() else {
             return;
         };
         if let (Some(Stream { id, is_opened: true }), Some(seek_id)) = (self.stream, self.pending_seek) {

@@ -1,0 +1,120 @@
+//! Makes sure that a connection leads to one particular member: addresses change hands.
+
+use netchan_proto::NodeId;
+use netchan_proto::conn::{Connection, Event as Frame, Peer};
+use netchan_proto::wire::{ListMembers, MemberState, Reply, Request, StreamId};
+
+/// What becomes of a frame.
+#[derive(Debug)]
+pub(super) enum Checked {
+    Passed(Frame),
+    /// The connection is not ready before the peer has answered.
+    Held,
+    Stranger,
+}
+
+#[derive(Debug)]
+pub(super) struct PeerCheck {
+    expected: NodeId,
+    /// The request for the id of a peer whose handshake has none: earlier releases leave it out if they require a token.
+    pub(super) asked: Option<(StreamId, Peer)>,
+}
+
+impl PeerCheck {
+    pub(super) fn new(expected: NodeId) -> PeerCheck {
+        PeerCheck { expected, asked: None }
+    }
+
+    pub(super) fn check(&mut self, frame: Frame, connection: &mut Connection) -> Checked {
+        match (frame, self.asked) {
+            (Frame::Ready(peer), _) if peer.node == NodeId::NONE => {
+                let after = NodeId(u128::from_be_bytes(self.expected.0).saturating_sub(1).to_be_bytes());
+                let asked = connection.request(Request::Members(ListMembers { after, channel: None }));
+                self.asked = asked.ok().map(|id| (id, peer));
+                if self.asked.is_some() { Checked::Held } else { Checked::Stranger }
+            }
+            (Frame::Ready(peer), _) if peer.node != self.expected => Checked::Stranger,
+            (Frame::Reply(id, Reply::Members(page)), Some((asked, peer))) if id == asked => {
+                self.asked = None;
+                match page.members.iter().find(|member| member.state == MemberState::Replies) {
+                    Some(itself) if itself.node == self.expected => {
+                        Checked::Passed(Frame::Ready(Peer { node: itself.node, ..peer }))
+                    }
+                    _ => Checked::Stranger,
+                }
+            }
+            (Frame::StreamError(id, _), Some((asked, _))) if id == asked => Checked::Stranger,
+            (frame, _) => Checked::Passed(frame),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::{Buf, BufMut};
+    use netchan_proto::conn::ConnectionConfig;
+    use netchan_proto::limits::PEER_TIMEOUT;
+    use netchan_proto::wire::{MemberInfo, MembersReply};
+    use netchan_proto::{Instant, Roles, Side, Timestamp, Token};
+
+    use super::*;
+    use crate::client::reconnect::Reconnect;
+    use crate::{NodeConfig, NodeCore};
+
+    const NOW: Instant = Instant(0);
+    const NODE: NodeId = NodeId([7; 16]);
+
+    fn pass(from: &mut Connection, to: &mut Connection) {
+        let count = from.outbound().remaining();
+        to.read_buf().put(from.outbound());
+        to.received(count, NOW);
+    }
+
+    /// The first frame of a client that expects a node, at one whose handshake has no id.
+    fn first_frame(expected: NodeId) -> Option<Frame> {
+        let token = Token::new("secret").ok();
+        let node = NodeCore::new(NodeConfig { token: token.clone(), ..NodeConfig::default() }).unwrap();
+        let mut client = Reconnect::new(&node, Roles::RECEIVES);
+        client.only_to(expected);
+        client.connected(Side::Dialler, false, NOW);
+        let config = ConnectionConfig {
+            side: Side::Listener,
+            node: NODE,
+            roles: Roles::RECEIVES,
+            nonce: node.nonce(),
+            token,
+            grants: Default::default(),
+            trusted: false,
+            peer_timeout: PEER_TIMEOUT,
+        };
+        let mut server = Connection::new(config, NOW);
+        let first = (0..8).find_map(|_| {
+            assert!(!client.is_ready());
+            pass(client.connection()?, &mut server);
+            while let Some(frame) = server.poll_event(NOW).unwrap() {
+                if let Frame::Request(id, Request::Members(asked)) = frame {
+                    let itself = MemberInfo {
+                        node: NODE,
+                        state: MemberState::Replies,
+                        is_carried: false,
+                        since: Timestamp(0),
+                        name: String::new(),
+                        addresses: Vec::new(),
+                    };
+                    let members = (asked.after < NODE).then_some(itself).into_iter().collect();
+                    server.reply(id, Reply::Members(MembersReply { more: false, members }));
+                }
+            }
+            pass(&mut server, client.connection()?);
+            client.poll_frame(NOW)
+        });
+        first.unwrap().ok()
+    }
+
+    // NC-ALL-002
+    #[test]
+    fn a_peer_whose_handshake_has_no_id_is_asked_for_it() {
+        assert!(matches!(first_frame(NODE), Some(Frame::Ready(Peer { node: NODE, .. }))));
+        assert_eq!([6, 8].map(|other| first_frame(NodeId([other; 16]))), [None, None]);
+    }
+}
