@@ -22,7 +22,7 @@ use crate::driver::roster::Roster;
 use crate::driver::{Connector, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::machine::Machine;
+use crate::machine::{DisconnectReason, Machine};
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -209,7 +209,14 @@ impl<Rt: Runtime> PoolDriver<Rt> {
         for listed in all {
             match self.nodes.get_mut(&listed.holder.node()) {
                 Some(node) if node.listed.as_ref() != Some(&listed) => {
-                    node.links.iter_mut().for_each(|link| link.set_member(&listed));
+                    for (link, connection) in node.links.iter_mut().zip(&mut node.connections) {
+                        if link.is_misled(&listed) {
+                            link.disconnected(DisconnectReason::Io("it has another address now".into()), now);
+                            let connector = self.search.reach.connector(listed.holder.node());
+                            *connection = ClientLink::new(Arc::clone(&self.search.runtime), connector);
+                        }
+                        link.set_member(&listed);
+                    }
                     (node.listed, node.retry_at) = (Some(listed), now);
                 }
                 None if wants_more => {

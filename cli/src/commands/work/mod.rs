@@ -48,7 +48,7 @@ pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let finding = async {
         let Some(target) = target else {
             let wait = args.wait.filter(|wait| !wait.is_zero());
-            return Ok(ConnectTimeout::new(&args.target, wait, false, true)
+            return Ok(ConnectTimeout::new(&args.target, wait, args.no_follow && !args.all, true)
                 .of_pattern()
                 .local(remote.is_none()));
         };

@@ -88,6 +88,13 @@ impl Link {
         (self.member, self.retry_at) = (Some(listed.clone()), None);
     }
 
+    /// Whether it may lead to a stranger at an address that the member has left. Earlier releases do not tell their id if they require a
+    /// token.
+    pub(crate) fn is_misled(&self, listed: &Listed) -> bool {
+        let mut before = self.member.iter().flat_map(|member| &member.addresses);
+        self.peer != Some(listed.holder.node()) && before.any(|address| !listed.addresses.contains(address))
+    }
+
     /// Whether to take on the channels that are created from now on.
     pub(crate) fn set_follows(&mut self, follows: bool) {
         self.follows = follows;
@@ -320,6 +327,76 @@ impl ConnectingMachine for Link {
     fn connected(&mut self, side: Side, trusted: bool, now: Instant) {
         if self.failure.is_none() {
             self.reconnect.connected(side, trusted, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use netchan_proto::limits::MAX_WORKER_LOGS;
+    use netchan_proto::wire::{Assign, Work};
+    use netchan_proto::{CursorName, Roles};
+
+    use super::*;
+    use crate::client::jobs::pool::Pool;
+    use crate::client::jobs::pool::logs::{LogOptions, Logs};
+    use crate::core::config::NodeConfig;
+    use crate::core::node::NodeCore;
+    use crate::event::Source;
+    use crate::wake::lock;
+
+    fn name() -> ChannelName {
+        ChannelName::new("jobs").unwrap()
+    }
+
+    /// A link to a node that has announced so many logs.
+    fn link(peer: NodeId, logs: usize) -> Link {
+        let reconnect = Reconnect::new(&NodeCore::new(NodeConfig::default()).unwrap(), Roles::RECEIVES);
+        let link = Link::new(reconnect, Selection::Name(name()), Events::new("", Source::Worker), None, true);
+        let announced: VecDeque<_> = (0..logs as u128).map(|log| LogId(log.to_be_bytes())).collect();
+        Link {
+            peer: Some(peer),
+            offered: announced.iter().map(|log| (*log, name())).collect(),
+            announced,
+            ..link
+        }
+    }
+
+    // NC-WRK-070
+    #[test]
+    fn a_log_of_two_members_counts_once_and_those_over_the_limit_wait() {
+        let work = Work {
+            name: name(),
+            group: CursorName::new("workers").unwrap(),
+            worker: "w".into(),
+            assign: Assign::Any,
+            wait: false,
+            room: 0,
+            max_attempts: 0,
+            lease: RETRY_PAUSE,
+            credit: 0,
+        };
+        let options = LogOptions { work, content: None, number: 0, follows: true, is_one_channel: false };
+        let mut logs = Logs::new(options, Pool::new(Assign::Any), Events::new("", Source::Worker));
+        for (announced, taken) in [(2, 2), (3, 3), (MAX_WORKER_LOGS + 1, MAX_WORKER_LOGS)] {
+            let mut link = link(NodeId::NONE, announced);
+            logs.take_announced(&mut link, Instant(0));
+            assert_eq!(
+                (lock(&logs.pool.state).queues.len(), link.announced.len()),
+                (taken, announced - taken)
+            );
+            assert_eq!(logs.events.try_next().is_some(), announced > taken);
+        }
+    }
+
+    #[test]
+    fn a_peer_without_an_id_is_left_when_its_member_moves() {
+        let id = NodeId([1; 16]);
+        let at = |port| Listed::new(Holder::new(id, ""), true, vec![([127, 0, 0, 1], port).into()]);
+        for (peer, port, is_misled) in [(id, 2, false), (NodeId::NONE, 1, false), (NodeId::NONE, 2, true)] {
+            let mut link = link(peer, 0);
+            link.set_member(&at(1));
+            assert_eq!(link.is_misled(&at(port)), is_misled);
         }
     }
 }
