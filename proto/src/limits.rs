@@ -219,6 +219,8 @@ pub const MAX_LINK_LOGS: usize = 120;
 pub const TURN_TIME: Duration = Duration::from_millis(500);
 /// Time that a worker of many logs by key gives the other workers to reach a log, before it takes jobs of it.
 pub const GATHER_TIME: Duration = Duration::from_secs(2);
+/// The same while the log has fewer workers than its other ones.
+pub const MAX_GATHER_TIME: Duration = Duration::from_secs(15);
 /// Time that the program of a worker of many logs waits for a node that is away.
 pub const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 /// Bytes of a worker's name.

@@ -153,7 +153,12 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
     nodes.remove(0).kill();
     send_round(2);
     hosts[1..].iter().for_each(|dir| wait_for_group(dir, "app", "done", 3 * JOBS));
+    // One worker reaches it late.
+    workers[2].signal("STOP");
     nodes.push(serve(&hosts[0], &free_address(), &addresses[1]));
+    wait_for_group(&hosts[0], "app", "workers", 2);
+    std::thread::sleep(netchan_proto::limits::GATHER_TIME * 3 / 2);
+    workers[2].signal("CONT");
     wait_for_all("done", 3 * JOBS);
 
     send_round(3);

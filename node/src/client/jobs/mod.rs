@@ -5,6 +5,7 @@
 
 mod backlog;
 pub mod caller;
+mod group_query;
 pub(crate) mod pool;
 mod stream;
 pub mod worker;

@@ -58,7 +58,7 @@ impl<R: Role> JobStream<R> {
         else {
             return false;
         };
-        self.id() == Some(*id) || self.backlog.as_ref().is_some_and(|backlog| backlog.request() == Some(*id))
+        self.id() == Some(*id) || self.backlog.as_ref().is_some_and(|backlog| backlog.query.owns(frame))
     }
 
     /// Opens the stream. There is none after this if the connection has as many as it may.
@@ -95,8 +95,8 @@ impl<R: Role> JobStream<R> {
                 self.role.on_end(end);
                 return Err(StreamEnd::Done);
             }
-            Frame::Reply(_, reply) => self.backlog.iter_mut().for_each(|it| it.on_reply(Some(&reply), now)),
-            Frame::StreamError(id, error) => {
+            Frame::Reply(..) => self.backlog.iter_mut().for_each(|it| it.on_frame(&frame, now)),
+            Frame::StreamError(id, ref error) => {
                 let why = Error::of_code(error.code, error.at, &error.text, &self.name);
                 if !error.retryable && !error.code.is_retryable() {
                     return Err(StreamEnd::Final(why));
@@ -105,7 +105,7 @@ impl<R: Role> JobStream<R> {
                     self.lost(&why, error.code != ErrorCode::CURSOR_MOVED);
                     return Err(StreamEnd::Retryable(why));
                 }
-                self.backlog.iter_mut().for_each(|backlog| backlog.on_reply(None, now));
+                self.backlog.iter_mut().for_each(|backlog| backlog.on_frame(&frame, now));
             }
             _ => {}
         }

@@ -164,7 +164,7 @@ impl Link {
                 }
             }
             frame => {
-                let Some(index) = self.workers.iter().position(|it| it.stream.owns(&frame)) else { return };
+                let Some(index) = self.workers.iter().position(|it| it.owns(&frame)) else { return };
                 match self.workers[index].on_frame(frame, &self.events, now) {
                     Ok(()) => {}
                     Err(StreamEnd::Protocol(wrong)) => {
@@ -271,7 +271,10 @@ impl Machine for Link {
             }
         }
         for index in (0..self.workers.len()).rev() {
-            let stream = &mut self.workers[index].stream;
+            let LogWorker { stream, gathering, .. } = &mut self.workers[index];
+            if let (Some(gathering), Some(connection)) = (gathering, self.reconnect.connection()) {
+                gathering.work(connection, index == 0, now);
+            }
             stream.role.set_driver(waker);
             stream.work(self.reconnect.connection(), now, waker);
             if stream.role.is_done() {
@@ -282,7 +285,9 @@ impl Machine for Link {
 
     fn deadline(&self) -> Option<Instant> {
         let streams = self.workers.iter().filter_map(|worker| worker.stream.deadline());
-        streams.chain(self.reconnect.deadline()).chain(self.retry_at).min()
+        let counts = self.workers.iter().enumerate();
+        let counts = counts.filter_map(|(index, worker)| worker.gathering.as_ref()?.deadline(index == 0));
+        streams.chain(counts).chain(self.reconnect.deadline()).chain(self.retry_at).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) {

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::{ANSWER_PATIENCE, MAX_WORKER_LOGS};
-use netchan_proto::wire::Work;
+use netchan_proto::wire::{Assign, Work};
 use netchan_proto::{ChannelName, Instant, LogId, Partitions};
 
 use super::Pool;
+use super::gathering::Gathering;
 use super::link::Link;
 use crate::client::jobs::Role;
 use crate::client::jobs::backlog::Backlog;
@@ -32,6 +33,8 @@ const KEEP_TIME: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(super) struct LogWorker {
     pub(super) stream: JobStream<WorkerRole>,
+    /// Set by key, once the stream is open.
+    pub(super) gathering: Option<Gathering>,
     log: LogId,
     pool: Arc<Pool>,
     partitions: Option<Partitions>,
@@ -42,7 +45,17 @@ pub(super) struct LogWorker {
 }
 
 impl LogWorker {
+    pub(super) fn owns(&self, frame: &Frame) -> bool {
+        self.stream.owns(frame) || self.gathering.as_ref().is_some_and(|it| it.query.owns(frame))
+    }
+
     pub(super) fn on_frame(&mut self, frame: Frame, events: &Events, now: Instant) -> Result<(), StreamEnd> {
+        if let Some(gathering) = self.gathering.as_mut().filter(|it| it.query.owns(&frame)) {
+            if gathering.on_frame(&frame, &self.pool, now) {
+                self.stream.role.queue.set_gathered();
+            }
+            return Ok(());
+        }
         let Frame::Opened(_, opened) = frame else { return self.stream.on_frame(frame, now) };
         let channel = self.stream.name.clone();
         if opened.log != self.log {
@@ -53,6 +66,8 @@ impl LogWorker {
         }
         self.stream.on_opened(&opened, now).map_err(StreamEnd::Final)?;
         (self.partitions, self.away_since, self.is_unavailable) = (opened.partitions, None, false);
+        let work = &self.stream.role.work;
+        self.gathering = (work.assign == Assign::ByKey).then(|| Gathering::new(work, now));
         events.push(Event::Joined { channel, log: self.log });
         Ok(())
     }
@@ -171,6 +186,7 @@ impl Logs {
                 self.events.push(Event::Unavailable { channel, why });
             }
             worker.away_since.get_or_insert(now);
+            worker.gathering = None;
             worker.retry_at = now.plus(pause);
             self.parked.push(worker);
         }
@@ -220,6 +236,7 @@ impl Logs {
         let pool = Arc::clone(&self.pool);
         self.parked.push(LogWorker {
             stream,
+            gathering: None,
             log,
             pool,
             partitions: None,

@@ -3,6 +3,7 @@
 //! Each log has a stream and a [`WorkQueue`] of its own, like a worker of one channel. [`Pool`] gives their jobs to the program in
 //! turns. A [`link`] is a connection with such streams, and [`logs`] decides which log is worked on over which link.
 
+mod gathering;
 pub(crate) mod link;
 pub(crate) mod logs;
 pub(crate) mod selection;
@@ -45,6 +46,8 @@ struct State {
     /// Until when the program counts as wanting jobs. `None`: for a while from now.
     active_until: Option<Instant>,
     was_busy: bool,
+    /// By key: the workers of the log that has counted them last.
+    workers: u64,
     is_closing: bool,
     /// The program has closed it, and need not wait for the outcome.
     is_drained: bool,

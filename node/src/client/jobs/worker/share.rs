@@ -11,7 +11,7 @@ use bytes::Bytes;
 use netchan_proto::Instant;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{MessageFlow, UNSTORED};
-use netchan_proto::limits::{AHEAD_TIME, GATHER_TIME, TURN_TIME};
+use netchan_proto::limits::{AHEAD_TIME, TURN_TIME};
 use netchan_proto::wire::{Assign, Work};
 
 use super::{Answer, IDLE_TIME, State, TakenJob, WaitingJob, WorkQueue};
@@ -46,8 +46,8 @@ enum Turn {
 pub(super) struct Share {
     demand: Demand,
     turn: Turn,
-    /// When the node of this stream is first told of room.
-    begins_at: Option<Instant>,
+    /// By key: the other workers have reached the log too, so that this stream may have room.
+    is_gathered: bool,
     /// When the leases of waiting jobs are renewed.
     renews_at: Option<Instant>,
     /// Jobs that waited when the stream was lost.
@@ -72,15 +72,12 @@ impl Share {
             state.push_job(record, attempt, now);
         }
         // By key they stay: a node that has restarted does not know their keys yet, and would give them to any worker.
-        if self.begins_at.is_none() && work.assign != Assign::ByKey {
+        if state.room.is_none() && work.assign != Assign::ByKey {
             state.return_jobs();
             state.send_answers(flow, usize::MAX);
         }
-        // The first worker to reach a log would get the keys of all.
-        let gathering = if work.assign == Assign::ByKey { GATHER_TIME } else { Duration::ZERO };
-        let begins_at = *self.begins_at.get_or_insert(now.plus(gathering));
-        if now < begins_at {
-            self.deadline = self.keep_leases(state, flow, work.lease, now).into_iter().chain([begins_at]).min();
+        if work.assign == Assign::ByKey && !self.is_gathered {
+            self.deadline = self.keep_leases(state, flow, work.lease, now);
             return;
         }
         self.turn = match self.turn {
@@ -172,6 +169,10 @@ impl WorkQueue {
         share.turn == Turn::Missed
     }
 
+    pub(crate) fn set_gathered(&self) {
+        lock(&self.state).share.get_or_insert_default().is_gathered = true;
+    }
+
     pub(crate) fn forget_turn(&self) {
         if let Some(share) = &mut lock(&self.state).share {
             share.turn = Turn::None;
@@ -184,7 +185,9 @@ impl WorkQueue {
         if let Some(gap) = state.gaps.pop_front() {
             return Offer::Gap(gap);
         }
-        let Some(share) = state.share.as_mut().filter(|_| !state.is_closing && state.room.is_some()) else { return Offer::Nothing };
+        let Some(share) = state.share.as_mut().filter(|_| !state.is_closing && state.room.is_some()) else {
+            return Offer::Nothing;
+        };
         let is_free = |job: &WaitingJob| job.record.key().is_none_or(|key| !keys.contains(key));
         match (state.jobs.iter().position(is_free), share.turn) {
             (Some(index), _) => {
