@@ -31,7 +31,7 @@ pub const MAX_DATA: usize = 64 << 10;
 pub const MAX_FRAME: usize = MAX_DATA + 256;
 /// Bytes of a frame's payload until the handshake is complete.
 pub const MAX_HANDSHAKE_FRAME: usize = 4 << 10;
-/// Streams that are open at the same time on one connection.
+/// Streams that are open at the same time on one connection, besides one for each watched channel.
 pub const MAX_STREAMS: usize = 256;
 /// Bytes of text in an ERROR frame.
 pub const MAX_ERROR_TEXT: usize = 512;
@@ -134,14 +134,18 @@ pub const SERVED_TIMEOUT: Duration = Duration::from_secs(600);
 pub const CREDIT_WINDOW: u64 = 1 << 20;
 /// Credit of a publisher whose connection already has eight publishers: 64 KiB.
 pub const SMALL_WINDOW: u64 = 64 << 10;
+/// Credit that the channels of a pattern receiver share, besides the windows of the first eight: 8 MiB.
+pub const SHARED_WINDOW: u64 = 8 << 20;
 /// Shortest time between two PROGRESS frames of a stream.
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that the peer gets to read the final ERROR frame before the byte stream is closed.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Channels that a pattern receiver reads at the same time; the others wait for a slot.
+/// Channels that a pattern receiver reads at the same time if the node allows no more; the others wait for a slot.
 pub const MAX_SLOTS: usize = 128;
 /// Channels that a pattern receiver tracks in total.
-pub const MAX_MATCHES: usize = 4096;
+pub const MAX_MATCHES: usize = 16 << 10;
+/// Streams of pattern receivers that a node with [`MAX_MEMORY`] serves beyond the first [`MAX_SLOTS`] of each connection.
+pub const MAX_PATTERN_STREAMS: usize = 64 << 10;
 /// Consecutive records that a pattern receiver takes from one channel while others have records.
 pub const SLOT_TURN: usize = 64;
 /// Time for which a channel keeps its slot in a pattern receiver while others wait for one, and the delay

@@ -1,6 +1,6 @@
 //! The active channels: opening their streams, and the credit that they share.
 
-use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, SLOT_TIME, SMALL_WINDOW};
+use netchan_proto::limits::{MAX_DATA, MAX_MATCHES, SHARED_WINDOW, SLOT_TIME, SMALL_WINDOW};
 use netchan_proto::wire::StreamId;
 use netchan_proto::{ChannelName, Instant, Start};
 
@@ -287,4 +287,3 @@ fn subscribe(options: &PatternOptions, name: &ChannelName, start: Start, window:
     // Programs get the events of the pattern; those of one channel are only logged.
     ChannelSubscription::new(options, Events::new(name, Source::Receiver))
 }
-const SHARED_WINDOW: u64 = 8 << 20;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use netchan_proto::limits::MAX_MEMORY;
+use netchan_proto::limits::{MAX_MEMORY, MAX_PATTERN_STREAMS};
 
 use super::Budget;
 
@@ -24,4 +24,3 @@ impl Drop for StreamPermit {
         self.0.0.streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
-const MAX_PATTERN_STREAMS: usize = 64 << 10;

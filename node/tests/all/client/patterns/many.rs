@@ -1,30 +1,13 @@
 //! Patterns over more channels than a connection has streams otherwise.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_node::{Limits, NodeConfig, NodeCore};
-use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_MEMORY, SMALL_WINDOW};
-use netchan_store::disk::RealDisk;
-use netchan_store::{Commit, Store, StoreOptions};
+use netchan_proto::limits::{MAX_MEMORY, MAX_PATTERN_STREAMS, SHARED_WINDOW, SMALL_WINDOW};
+use netchan_proto::wire::Watch;
 
 use super::*;
-
-/// The simulated disk is too slow with thousands of files.
-fn on_real_disk(memory: usize) -> (TestNode, tempfile::TempDir) {
-    let dir = tempfile::tempdir().unwrap();
-    let options = StoreOptions {
-        commit: Commit::Manual,
-        min_free_percent: 0,
-        max_open_files: 64,
-        ..StoreOptions::default()
-    };
-    let store = Store::open(Arc::new(RealDisk::new(dir.path()).unwrap()), options).unwrap();
-    let limits = Limits { memory, ..Limits::default() };
-    let core =
-        NodeCore::new(NodeConfig { store: Some(store.clone()), limits, ..NodeConfig::default() }).unwrap();
-    (TestNode { store, core, ..TestNode::new() }, dir)
-}
+use crate::test_node::Link;
 
 fn names(count: usize) -> impl Iterator<Item = String> {
     (0..count).map(|number| format!("logs/{number:04}"))
@@ -50,8 +33,8 @@ fn take_turns(wire: &mut Wire, client: &mut PatternCore, served: &mut ServedNode
 /// NC-PAT-021
 #[test]
 fn all_channels_are_received_without_waiting_also_on_the_next_connection() {
-    const CHANNELS: usize = 4 * MAX_CONTROL_RATE as usize + 100;
-    let (node, _dir) = on_real_disk(MAX_MEMORY);
+    const CHANNELS: usize = 400;
+    let node = TestNode::new();
     let (mut served, mut wire) = (ServedNode::new(node), Wire::new());
     let mut client = core(pattern("logs/*"));
     for offset in 0..3 {
@@ -123,15 +106,25 @@ fn a_node_that_returns_as_an_earlier_release_is_still_received() {
 /// NC-PAT-034, NC-PAT-036
 #[test]
 fn channels_beyond_the_limit_of_the_node_take_turns() {
-    const ALLOWED: usize = MAX_SLOTS + MAX_PATTERN_STREAMS / 32;
-    let (node, _dir) = on_real_disk(MAX_MEMORY / 32);
-    add_one(&node, ALLOWED + 200);
+    const LEFT: usize = 50;
+    let mut node = TestNode::new();
+    let limits = Limits { memory: MAX_MEMORY / 16, ..Limits::default() };
+    node.core =
+        NodeCore::new(NodeConfig { store: Some(node.store.clone()), limits, ..NodeConfig::default() })
+            .unwrap();
+    add_one(&node, 300);
+    // Another receiver takes nearly all streams.
+    let mut other = Link::new(&node);
+    for number in 0..MAX_SLOTS + MAX_PATTERN_STREAMS / 16 - LEFT {
+        if number % 300 == 0 {
+            other.peer.watch(&Watch { pattern: Pattern::new("logs/*").unwrap() }).unwrap();
+        }
+        other.read("logs/0000", Start::Latest);
+    }
     let (mut served, mut wire) = (ServedNode::new(node), Wire::new());
     let mut client = core(pattern("logs/*"));
     let mut got = wire.run(&mut client, &mut served);
-    assert_eq!(got.len(), ALLOWED);
+    assert_eq!(got.len(), MAX_SLOTS + LEFT);
     got.extend(take_turns(&mut wire, &mut client, &mut served));
-    assert_eq!(by_channel(&got), all(ALLOWED + 200, 0..1));
+    assert_eq!(by_channel(&got), all(300, 0..1));
 }
-const MAX_PATTERN_STREAMS: usize = 64 << 10;
-const SHARED_WINDOW: u64 = 8 << 20;
