@@ -126,7 +126,9 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
         hosts.iter().zip(&addresses).map(|(dir, at)| serve(dir, at, &addresses[0])).collect();
     let start_worker = |name: usize, seed: &str| {
         let script = format!(
-            "mkdir $PPID.$NETCHAN_KEY || touch overlap; sleep 0.02; echo $(cat) $NETCHAN_KEY {name} $NETCHAN_NODE >> done; \
+            "mkdir $PPID.$NETCHAN_KEY || touch overlap; sleep 0.02; job=$(cat); \
+             while [ \"$job\" = '1 0 22' ] && [ ! -e killed ] && touch held; do sleep 0.05; done; \
+             echo $job $NETCHAN_KEY {name} $NETCHAN_NODE >> done; \
              rmdir $PPID.$NETCHAN_KEY"
         );
         work(
@@ -149,8 +151,11 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
     wait_for_all("done", JOBS);
 
     // The only node that the workers were told of returns at another address, with jobs for all of them.
+    // A worker has one of its jobs when it is killed, and answers that after the restart.
     send_round(1);
+    wait_until("a job to be held", || out.path("held").exists().then_some(()));
     nodes.remove(0).kill();
+    fs::write(out.path("killed"), "").unwrap();
     send_round(2);
     hosts[1..].iter().for_each(|dir| wait_for_group(dir, "app", "done", 3 * JOBS));
     // One worker reaches it late.

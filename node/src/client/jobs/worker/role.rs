@@ -95,6 +95,14 @@ impl Role for WorkerRole {
     fn on_message(&mut self, message: JobMessage, now: Instant) -> Result<(), &'static str> {
         let mut state = lock(&self.queue.state);
         match message {
+            // A quick answer after a lost stream gets a job ahead even without room. It may be that of a worker that is not back yet.
+            JobMessage::Job { attempt, record } if state.share.is_some() && state.room.is_none() => {
+                state.answers.push_back(Answer::new(
+                    JobMessage::Returned(record.offset.0, attempt),
+                    None,
+                    None,
+                ));
+            }
             JobMessage::Job { attempt, record } => {
                 state.push_job(record, attempt, now);
                 let taker = state.takers.pop().map(|(_, waker)| waker);
