@@ -24,6 +24,8 @@ use crate::sync::{Mutex, locked};
 
 /// Bytes of newest batches that each log may keep, however many logs there are, while a quarter of the budget is free.
 const MIN_TAIL: usize = 64 << 10;
+/// Logs among which an eviction looks for an unused one. If all are in use, a longer search only costs time.
+const MAX_SPARED: usize = 16;
 
 /// A log that can be evicted.
 pub(crate) trait Evict {
@@ -152,8 +154,8 @@ impl<L: Evict> LogCache<L> {
 
     /// Evicts from the front of the queue: first logs that were not used lately, then any.
     fn evict_until(&self, reason: EvictReason, is_enough: impl Fn(&LogCache<L>) -> bool) {
-        for spare_used in [true, false] {
-            let mut left = locked(&self.logs).len();
+        for (spare_used, most) in [(true, MAX_SPARED), (false, usize::MAX)] {
+            let mut left = locked(&self.logs).len().min(most);
             while left > 0 && !is_enough(self) {
                 left -= 1;
                 self.try_front(|log| {
