@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
 use netchan_proto::limits::{CLOSE_TIMEOUT, MAX_SLOTS, MAX_STREAMS, SERVED_TIMEOUT, WATCH_SCANS};
-use netchan_proto::wire::{End, ErrorFrame, Open, StreamId};
+use netchan_proto::wire::{End, ErrorFrame, Open, Request, StreamId};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
 
 use super::call_stream::CallStream;
@@ -327,6 +327,10 @@ impl Served {
                 | Event::CallRequest(..)
         );
         let watches = matches!(event, Event::WatchRequest(..));
+        let is_for_member = matches!(
+            event,
+            Event::Request(_, Request::Members(_) | Request::Datagrams(_) | Request::MessagePart(_))
+        );
         // A receiver by pattern needs one stream that watches and one that reads.
         let has_stream = !self.readers.is_empty() || self.publishers.len() + self.job_streams.len() > 0;
         let is_further = (opens && has_stream) || (watches && !self.watchers.is_empty());
@@ -335,7 +339,7 @@ impl Served {
             error
         } else if self.drain_until.is_some() {
             ErrorFrame::new(ErrorCode::GOING_AWAY, "the node is stopping")
-        } else if !self.shared.node.roles().has(Roles::SENDS) {
+        } else if !self.shared.node.roles().has(Roles::SENDS) && !is_for_member {
             ErrorFrame::new(ErrorCode::DENIED, "this node has no channels of its own")
         } else if !peer.is_some_and(|peer| peer.roles.has(access.role)) {
             ErrorFrame::new(ErrorCode::DENIED, "the peer did not announce the role that this frame needs")

@@ -93,9 +93,11 @@ fn a_long_message_needs_a_member_that_listens_which_may_be_beside_the_holder<Rt:
 fn a_member_listens_without_a_data_directory<Rt: TestRuntime>() {
     let node = start(builder::<Rt>().listen("127.0.0.1:0"));
     let (other, address) = (joined(&node), node.local_addr().unwrap().to_string());
-    send(&other, node.id(), 900).unwrap();
-    assert_eq!(recv(&node.members().unwrap()), 900);
+    send(&other, node.id(), MIB).unwrap();
+    assert_eq!(recv(&node.members().unwrap()), MIB);
     let guest = start(builder::<Rt>());
+    let (asking, asked) = (guest.clone(), address.clone());
+    assert_eq!(Rt::wait(move || asking.list_members(asked)).unwrap().len(), 2);
     let error = Rt::wait(move || guest.channels(address)).unwrap_err();
     assert!(!error.is_retryable() && error.to_string().contains("no channels"), "{error}");
 }
