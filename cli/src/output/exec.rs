@@ -208,8 +208,6 @@ pub(crate) fn environment(
     let text = key.and_then(|key| std::str::from_utf8(key).ok()).filter(|key| !key.contains('\0'));
     [
         ("NETCHAN_CHANNEL", Some(channel.to_string())),
-        ("NETCHAN_NODE", record.holder().map(|holder| holder.node().to_string())),
-        ("NETCHAN_NODE_NAME", record.holder().map(|holder| holder.name().to_owned())),
         ("NETCHAN_OFFSET", Some(record.offset.to_string())),
         ("NETCHAN_EPOCH", after.map(|after| after.epoch.0.to_string())),
         ("NETCHAN_POSITION", after.map(|after| after.to_string())),
@@ -219,6 +217,8 @@ pub(crate) fn environment(
         ("NETCHAN_KEY", text.map(String::from)),
         ("NETCHAN_KEY_BASE64", key.map(|key| BASE64_STANDARD.encode(key))),
         ("NETCHAN_HEADERS", String::from_utf8(headers).ok().filter(|text| fits_variable(text))),
+        ("NETCHAN_NODE", record.holder().map(|holder| holder.node().to_string())),
+        ("NETCHAN_NODE_NAME", record.holder().map(|holder| holder.name().to_owned())),
     ]
 }
 
@@ -286,12 +286,14 @@ mod tests {
                 None,
                 some("k"),
                 some("aw=="),
-                some(r#"[{"name":"n","value":"1"}]"#)
+                some(r#"[{"name":"n","value":"1"}]"#),
+                None,
+                None
             ]
         );
         assert_eq!(
             found(NewRecord::new("p")),
-            [some("a/b"), offset, some("3"), position, time, None, None, None, None, some("[]")]
+            [some("a/b"), offset, some("3"), position, time, None, None, None, None, some("[]"), None, None]
         );
         let known = found(NewRecord::new("p").event_time(Timestamp(0)).content_type("text/csv"));
         assert_eq!(known[5..7], [some("1970-01-01T00:00:00.000000000Z"), some("text/csv")]);

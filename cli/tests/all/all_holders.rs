@@ -174,6 +174,25 @@ fn the_position_file_of_one_node_carries_over_to_all_but_not_back() {
 }
 
 #[test]
+fn without_all_a_cursor_or_a_position_in_partitions_leads_to_its_own_holder() {
+    let fleet = Fleet::new();
+    for node in ["a", "b"] {
+        for number in 1..=2 {
+            fleet.send(node, "parts --partitions 2 --key k", &format!("{node}{number}"));
+        }
+    }
+    for (channel, option) in [("app", "--cursor"), ("parts", "--position")] {
+        for node in ["a", "b"] {
+            let next = |at: &str| {
+                fleet.run(&format!("recv {at}{channel} {option} of-{node} --from earliest --no-follow -n 1"))
+            };
+            next(&format!("{}/", fleet.nodes[node].1)).success();
+            assert_eq!(next("").success().lines(), [format!("{node}2")], "{option}");
+        }
+    }
+}
+
+#[test]
 fn a_batch_that_fails_comes_again_from_every_node() {
     let fleet = Fleet::new();
     let batch = "--from earliest --position at --batch 10 --exec";

@@ -209,12 +209,7 @@ impl<Rt: Runtime> PoolDriver<Rt> {
         for listed in all {
             match self.nodes.get_mut(&listed.holder.node()) {
                 Some(node) if node.listed.as_ref() != Some(&listed) => {
-                    for (link, connection) in node.links.iter_mut().zip(&mut node.connections) {
-                        if link.is_misled(&listed) {
-                            link.disconnected(DisconnectReason::Io("it has another address now".into()), now);
-                            let connector = self.search.reach.connector(listed.holder.node());
-                            *connection = ClientLink::new(Arc::clone(&self.search.runtime), connector);
-                        }
+                    for link in &mut node.links {
                         link.set_member(&listed);
                     }
                     (node.listed, node.retry_at) = (Some(listed), now);

@@ -109,7 +109,10 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
             done => done,
         };
     }
-    if !args.partitions.is_empty() || has_position_in_partitions(&args) {
+    if let Some(saved) = positions_in_partitions(&args) {
+        return receive(&all_partitions(at_holder_of(&saved, args).await?), status).await;
+    }
+    if !args.partitions.is_empty() {
         return receive(&all_partitions(args), status).await;
     }
     match receive(&args, status).await {
@@ -171,7 +174,9 @@ async fn located(mut args: args::Recv, status: Status) -> Result<args::Recv> {
     let target: Target = args.target.parse()?;
     if target.remote.is_none() && args.via.is_none() {
         let node = existing::finder(&args.home, &args.cluster)?.start().await?;
-        if let Some(remote) = members::elsewhere(&node, &args.cluster, &target.name, status).await? {
+        if let Some(remote) =
+            members::with_cursor(&node, &args.cluster, &target.name, args.cursor.as_ref(), status).await?
+        {
             args.target = format!("{remote}/{}", target.name);
         }
         node.shutdown(SHUTDOWN).await?;
@@ -184,11 +189,41 @@ fn all_partitions(args: args::Recv) -> args::Recv {
     args::Recv { target: format!("{}@*", args.target), ..args }
 }
 
-/// Whether an earlier run found that the channel has partitions, and saved its positions in them.
-fn has_position_in_partitions(args: &args::Recv) -> bool {
-    let Some(path) = args.position.as_deref() else { return false };
-    let Ok(target) = args.target.parse::<Target>() else { return false };
-    export::has_positions_in_partitions(path, &target.name)
+/// The positions in the channel's partitions, if an earlier run found that it has some.
+fn positions_in_partitions(args: &args::Recv) -> Option<ChannelPositions> {
+    export::positions_in_partitions(args.position.as_deref()?, &args.target.parse::<Target>().ok()?.name)
+}
+
+/// The same command with the address of the member that has the `saved` logs, unless they are this machine's.
+async fn at_holder_of(saved: &ChannelPositions, mut args: args::Recv) -> Result<args::Recv> {
+    let (true, Some((partition, position))) = (is_named_alone(&args)?, saved.iter().next()) else {
+        return Ok(args);
+    };
+    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let has_log = async |at: &str| {
+        node.info(format!("{at}/{partition}")).await.is_ok_and(|info| info.id == position.log)
+    };
+    if !has_log(".").await {
+        let name = partition.base();
+        let holders = members::holders(&node, &args.cluster, name.as_str()).await.unwrap_or_default();
+        for at in holders.iter().filter_map(members::address) {
+            if has_log(&at).await {
+                args.target = format!("{at}/{name}");
+            }
+        }
+        // Receiving here would save that the channel is deleted.
+        let is_in_cluster = !holders.is_empty() || args.cluster.is_given();
+        if is_in_cluster
+            && is_named_alone(&args)?
+            && node.channels(format!("./{name}@")).await.unwrap_or_default().is_empty()
+        {
+            bail!(
+                "no running member has the channel {name} of the saved position: start its node, or write HOST:PORT/{name}"
+            );
+        }
+    }
+    node.shutdown(SHUTDOWN).await?;
+    Ok(args)
 }
 
 fn is_partitioned(error: &anyhow::Error) -> bool {

@@ -326,11 +326,11 @@ pub fn first_run_began(path: &Path, is_here: bool) -> Option<Timestamp> {
     began(&serde_json::from_slice(&fs::read(path).ok()?).ok()?, is_here)
 }
 
-/// Returns whether an earlier run has found that the channel has partitions, and saved its positions in them.
+/// Returns the positions in the channel's partitions, if an earlier run has found that it has some.
 #[doc(hidden)]
-pub fn has_positions_in_partitions(path: &Path, channel: &ChannelName) -> bool {
-    let saved = PositionFile::new(path, Scope::Pattern(format!("{channel}@*"))).load();
-    saved.is_ok_and(|saved| saved.is_some_and(|saved| !saved.positions.is_empty()))
+pub fn positions_in_partitions(path: &Path, channel: &ChannelName) -> Option<ChannelPositions> {
+    let saved = PositionFile::new(path, Scope::Pattern(format!("{channel}@*"))).load().ok()??;
+    Some(saved.positions).filter(|positions| !positions.is_empty())
 }
 
 fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {

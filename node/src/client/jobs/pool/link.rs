@@ -88,13 +88,6 @@ impl Link {
         (self.member, self.retry_at) = (Some(listed.clone()), None);
     }
 
-    /// Whether it may lead to a stranger at an address that the member has left. Earlier releases do not tell their id if they require a
-    /// token.
-    pub(crate) fn is_misled(&self, listed: &Listed) -> bool {
-        let mut before = self.member.iter().flat_map(|member| &member.addresses);
-        self.peer != Some(listed.holder.node()) && before.any(|address| !listed.addresses.contains(address))
-    }
-
     /// Whether to take on the channels that are created from now on.
     pub(crate) fn set_follows(&mut self, follows: bool) {
         self.follows = follows;
@@ -391,17 +384,6 @@ mod tests {
                 (taken, announced - taken)
             );
             assert_eq!(logs.events.try_next().is_some(), announced > taken);
-        }
-    }
-
-    #[test]
-    fn a_peer_without_an_id_is_left_when_its_member_moves() {
-        let id = NodeId([1; 16]);
-        let at = |port| Listed::new(Holder::new(id, ""), true, vec![([127, 0, 0, 1], port).into()]);
-        for (peer, port, is_misled) in [(id, 2, false), (NodeId::NONE, 1, false), (NodeId::NONE, 2, true)] {
-            let mut link = link(peer, 0);
-            link.set_member(&at(1));
-            assert_eq!(link.is_misled(&at(port)), is_misled);
         }
     }
 }
