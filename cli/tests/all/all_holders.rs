@@ -193,6 +193,30 @@ fn without_all_a_cursor_or_a_position_in_partitions_leads_to_its_own_holder() {
 }
 
 #[test]
+fn a_machine_whose_own_member_is_down_reads_those_that_it_remembers() {
+    let mut fleet = Fleet::new();
+    let knows_b = |text: &String| text.contains(&fleet.nodes["b"].1);
+    wait_until("a to remember b", || fs::read_to_string(fleet.dir.path("a/members")).ok().filter(knows_b));
+    fleet.kill("a");
+    fleet.join.clear();
+    assert_eq!(fleet.recv("--from earliest --data-dir a"), ["a1", "b1", "b2", "a2"]);
+}
+
+#[test]
+fn a_collector_that_waits_for_its_seed_gets_what_was_sent_meanwhile_and_no_more() {
+    let mut fleet = Fleet::new();
+    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    fleet.join = format!("--join {address}");
+    fleet.send("c", "app", "old");
+    fleet.send("data", "other", "x");
+    let mut collector = fleet.spawn("recv app --all -n 1");
+    collector.wait_for_line("retrying");
+    fleet.send("c", "app", "new");
+    let _seed = fleet.spawn(&format!("serve --data-dir c --listen {address}"));
+    assert_eq!(collector.wait().success().lines(), ["new"]);
+}
+
+#[test]
 fn a_batch_that_fails_comes_again_from_every_node() {
     let fleet = Fleet::new();
     let batch = "--from earliest --position at --batch 10 --exec";

@@ -211,6 +211,11 @@ impl Reconnect {
         (self.has_failed || waited > PROMPT).then_some(waited)
     }
 
+    /// The client had to wait from `since` on to learn of its peer.
+    pub(crate) fn set_waiting_since(&mut self, since: Instant) {
+        (self.began, self.has_failed) = (Some(since), true);
+    }
+
     /// The client wants another start: it waits from now on.
     pub(crate) fn begin_again(&mut self) {
         self.began = None;

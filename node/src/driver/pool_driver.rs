@@ -22,7 +22,7 @@ use crate::driver::roster::Roster;
 use crate::driver::{Connector, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
-use crate::machine::{DisconnectReason, Machine};
+use crate::machine::Machine;
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -237,7 +237,7 @@ impl<Rt: Runtime> PoolDriver<Rt> {
     fn handle_failures(&mut self, now: Instant) -> Result<(), Error> {
         for node in self.nodes.values_mut() {
             let Some(why) = node.links.iter().find_map(Link::failure).cloned() else { continue };
-            let matters = node.links.iter().any(Link::may_have_logs) && why.kind() != ErrorKind::Denied;
+            let matters = node.links.iter().any(Link::may_have_logs) || why.kind() == ErrorKind::Auth;
             node.close(&why, &mut self.logs, now);
             node.retry_at = now.plus(REFUSED_PAUSE);
             let Some(Listed { holder, .. }) = &node.listed else { return Err(why) };

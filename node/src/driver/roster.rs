@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use netchan_proto::limits::{MAX_MEMBERS, MEMBER_MEMORY};
 use netchan_proto::wire::{MemberInfo, MemberState, Reply, Request};
-use netchan_proto::{Holder, Instant, NodeId};
+use netchan_proto::{Holder, Instant, NodeId, Timestamp};
+use netchan_store::ClusterFile;
 
 use crate::client::holders::Listed;
 use crate::driver::waiting::within;
@@ -65,7 +66,7 @@ impl<Rt: Runtime> Roster<Rt> {
             while search.runtime.other_nodes().is_empty() && search.runtime.now() < until {
                 search.runtime.pause(INTERVAL / 10).await;
             }
-            let error = search.look().await.err();
+            let error = search.look(true).await.err();
             (search, error)
         });
         Ok(Roster { runtime: Arc::clone(runtime), nodes, looking })
@@ -76,7 +77,7 @@ impl<Rt: Runtime> Roster<Rt> {
         let (mut search, error) = ready!(self.looking.as_mut().poll(cx));
         self.looking = Box::pin(async move {
             search.runtime.pause(INTERVAL).await;
-            let error = search.look().await.err();
+            let error = search.look(false).await.err();
             (search, error)
         });
         Poll::Ready((lock(&self.nodes).values().map(|(listed, _)| listed.clone()).collect(), error))
@@ -121,30 +122,61 @@ struct Search<Rt: Runtime> {
 }
 
 impl<Rt: Runtime> Search<Rt> {
-    async fn look(&mut self) -> Result<(), Error> {
+    async fn look(&mut self, is_first: bool) -> Result<(), Error> {
         self.find_here().await?;
         let mut members = None;
         if let Some((node, true)) = self.informant {
             members = self.ask_informant(node).await.filter(|members| has_others(members));
         }
-        let members = match members {
+        let mut members = match members {
             Some(members) => members,
             None => self.ask_usual_then_informant().await?,
         };
+        let second =
+            members.iter().find(|member| member.state == MemberState::Alive && !member.node.is_temporary());
+        // A node that was started again does not know those that were down by then.
+        if let Some(second) = second.filter(|_| is_first) {
+            self.learn(members.clone());
+            let mut more = self.ask_informant(second.node).await.unwrap_or_default();
+            more.retain(|other| {
+                members.iter().all(|member| member.node != other.node || member.name != other.name)
+            });
+            members.extend(more);
+            self.informant = None;
+        }
         self.learn(members);
         Ok(())
+    }
+
+    /// The members that this machine's node knew when it last ran.
+    async fn remembered(&self) -> Result<Vec<MemberInfo>, Error> {
+        let dir = self.runtime.data_dir()?.to_owned();
+        let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&dir)).await?;
+        let member = |line: &str| {
+            let (node, address) = line.split_once(' ')?;
+            let (node, addresses) = (node.parse().ok()?, vec![address.parse().ok()?]);
+            Some(MemberInfo {
+                node,
+                state: MemberState::Alive,
+                is_carried: false,
+                since: Timestamp(0),
+                name: String::new(),
+                addresses,
+            })
+        };
+        Ok(text.lines().filter_map(member).collect())
     }
 
     async fn ask_usual_then_informant(&mut self) -> Result<Vec<MemberInfo>, Error> {
         let Some(next) = self.next_informant() else {
             return match self.runtime.list_members(self.remote.clone(), None).await {
-                // This machine is a cluster of its own until it joins one.
+                // This machine's member is down, or it has none.
                 Err(error)
                     if error.kind() == ErrorKind::Unsupported
                         && self.here.is_some()
                         && self.runtime.other_nodes().is_empty() =>
                 {
-                    Ok(Vec::new())
+                    self.remembered().await
                 }
                 members => members,
             };

@@ -94,7 +94,7 @@ fn a_log_that_two_members_serve_is_read_once_through_either<Rt: TestRuntime>() {
         let owner = Rt::wait(|| builder.start()).unwrap();
         send(&owner, "1");
         let mut members = vec![member(dir.path(), "a", Some(&seed)), member(dir.path(), "a", Some(&seed))];
-        let builder = seed.receiver_of("*").from(Start::Earliest);
+        let builder = seed.receiver_of("app").from(Start::Earliest);
         let mut receiver = open(if has_cursor { builder.cursor("k") } else { builder });
         let first = Rt::recv_of(&mut receiver).unwrap().unwrap().record;
         let used = members.iter().position(|member| member.id() == first.holder().unwrap().node());

@@ -5,8 +5,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use netchan::{
-    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, ProducerId, Record,
-    Sender, Settings, Start, Target,
+    AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, Position, ProducerId,
+    Record, Sender, Settings, Start, Target,
 };
 use sha2::{Digest, Sha256};
 
@@ -119,6 +119,11 @@ impl<'a> Collector<'a> {
             if let Some(position) = lane.position() {
                 copied.set_on(holder.clone(), channel.clone(), position);
             }
+        }
+        if own != LogId::NONE && !copied.is_empty() {
+            // What retention has deleted of the destination is no gap.
+            let info = self.sender.info().await?;
+            copied.set(info.name, Position { log: info.id, epoch: info.epoch, offset: info.next });
         }
         let mut source =
             Source::open(self.source, &self.from, Some(copied).filter(|copied| !copied.is_empty())).await?;

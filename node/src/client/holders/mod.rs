@@ -48,8 +48,8 @@ pub struct HoldersCore {
     given_in_turn: usize,
     /// When the nodes were first told.
     began: Option<Instant>,
-    /// Why no member of the cluster has answered so far.
-    unanswered: Option<Error>,
+    /// When the cluster was first asked in vain, before that.
+    unanswered: Option<Instant>,
     /// Where reading begins on the nodes that were known at first. `None` until their cursors are known.
     start: Option<Start>,
     /// It ends with the records that exist, and so does not wait for nodes.

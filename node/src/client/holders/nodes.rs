@@ -108,19 +108,12 @@ impl HoldersCore {
     pub fn set_nodes(&mut self, nodes: &[Listed], unanswered: Option<Error>, now: Instant) {
         self.now = now;
         let is_first = self.began.is_none();
-        if is_first || self.unanswered.is_some() {
-            match unanswered {
-                Some(why) => {
-                    if !self.on_unanswered(why, now) || nodes.is_empty() {
-                        return;
-                    }
-                }
-                None => {
-                    self.unanswered = None;
-                    let node = nodes.first().map_or(NodeId::NONE, |listed| listed.holder.node());
-                    self.events.forward(Event::Connected { node });
-                }
+        if is_first {
+            if let Some(why) = unanswered {
+                return self.on_unanswered(why, now);
             }
+            let node = nodes.first().map_or(NodeId::NONE, |listed| listed.holder.node());
+            self.events.forward(Event::Connected { node });
         }
         self.began.get_or_insert(now);
         for listed in nodes {
@@ -144,6 +137,9 @@ impl HoldersCore {
                 self.parts.remove(index);
             }
         }
+        if let Some(since) = self.unanswered.take() {
+            self.machines().for_each(|(_, core)| core.set_waiting_since(since));
+        }
         if is_first && self.is_closing {
             self.report_unlisted();
         }
@@ -151,20 +147,19 @@ impl HoldersCore {
         self.tend(now);
     }
 
-    /// No member has ever answered. Returns whether to read this machine's channels meanwhile.
-    fn on_unanswered(&mut self, why: Error, now: Instant) -> bool {
+    /// No member has ever answered.
+    fn on_unanswered(&mut self, why: Error, now: Instant) {
         let gives_up = match self.options.give_up {
             Some(GiveUp { after, since }) => now.since(since) >= after,
             None => self.is_closing,
         };
         // A node may join a cluster later.
         if gives_up || !(why.is_retryable() || why.kind() == ErrorKind::Unsupported) {
-            self.failure.get_or_insert(why.clone());
+            self.failure.get_or_insert(why);
         } else if self.unanswered.is_none() {
-            self.events.push(Event::Lost { why: why.clone(), retry_in: Duration::ZERO });
+            self.events.push(Event::Lost { why, retry_in: Duration::ZERO });
         }
-        self.unanswered = Some(why);
-        !self.is_closing
+        self.unanswered.get_or_insert(now);
     }
 
     pub(super) fn core_for(&self, listed: &Listed) -> Box<PatternCore> {
@@ -236,7 +231,9 @@ impl HoldersCore {
         let error = error.about(&part.listed.holder);
         if error.kind() == ErrorKind::CursorTaken {
             self.failure.get_or_insert(error);
-        } else if part.matters() && part.failed_with.replace(error.kind()) != Some(error.kind()) {
+        } else if (part.matters() || error.kind() == ErrorKind::Auth)
+            && part.failed_with.replace(error.kind()) != Some(error.kind())
+        {
             self.may_have_matched = true;
             self.errors.push_back(error);
         }
@@ -288,7 +285,7 @@ impl HoldersCore {
         let unknown = || self.parts.iter().filter(|part| had_cursor(part).is_none());
         let was_used = self.parts.iter().any(|part| had_cursor(part) == Some(true));
         if was_used || !unknown().any(|part| self.waits_for(part)) {
-            let is_unsure = self.unanswered.is_some() || unknown().any(|part| !part.node().is_temporary());
+            let is_unsure = unknown().any(|part| !part.node().is_temporary());
             self.start =
                 Some(if was_used || is_unsure { self.options.later_start() } else { self.options.start });
         }

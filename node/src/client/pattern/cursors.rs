@@ -297,6 +297,7 @@ impl PatternCore {
             && (options.follow || self.share.is_some())
             && commits.were_used == Some(false)
             && !commits.has_sought
+            && !self.is_spare()
             && let (Some(channel), Some(cursor)) = (options.placeholder(), options.cursor.clone())
             && let Some(connection) = self.reconnect.connection()
         {

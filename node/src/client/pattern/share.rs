@@ -121,6 +121,18 @@ impl PatternCore {
         first == node
     }
 
+    /// Whether its node serves a log that is read through another one, and so shares the cursors of that.
+    pub(super) fn is_spare(&self) -> bool {
+        self.share.as_ref().is_some_and(|share| {
+            lock(&share.logs).spares.iter().any(|(_, spare)| *spare == share.holder.node())
+        })
+    }
+
+    /// Counts the records as new that were sent from `since` on.
+    pub(crate) fn set_waiting_since(&mut self, since: Instant) {
+        self.reconnect.set_waiting_since(since);
+    }
+
     /// Where reading continues in a log that an earlier receiver has read.
     pub(super) fn shared_start(&self, channel: &ChannelName, log: LogId) -> Option<Start> {
         let share = self.share.as_ref()?;

@@ -252,6 +252,12 @@ impl Logs {
         let mut has_any = false;
         for index in (0..self.parked.len()).rev() {
             let worker = &self.parked[index];
+            let lacks_log = |first: &Link| first.is_listed() && !first.offered.contains_key(&worker.log);
+            if self.options.is_one_channel && links.first().is_some_and(lacks_log) {
+                self.failure.get_or_insert(
+                    Error::new(ErrorKind::Deleted, "the channel was deleted").about(&worker.stream.name),
+                );
+            }
             if now < worker.retry_at
                 || !links.first().is_some_and(|first| first.offered.contains_key(&worker.log))
             {
