@@ -307,7 +307,7 @@ mod tests {
             Some("from") => "earliest",
             Some("grant") => "read=a",
             Some("header") => "a=b",
-            Some("join" | "listen" | "metrics") => "a:1",
+            Some("advertise" | "join" | "listen" | "metrics") => "a:1",
             Some("since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age") => "1s",
             Some("peer-timeout") => "9s",
             _ => "1",
