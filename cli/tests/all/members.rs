@@ -210,9 +210,9 @@ fn a_pattern_that_matches_nothing_here_says_how_to_receive_from_other_members() 
     let away = format!("--join {seed} --token secret");
     let mut waiting = here.spawn(&format!("recv logs/* {away}"));
     let said = waiting.wait_for_line("no channel matches; waiting for one");
-    assert!(said.contains("netchan ls --all") && said.contains("recv 'HOST:PORT/logs/*'"), "{said}");
+    assert!(said.contains("netchan ls --all") && said.contains("--all receives"), "{said}");
     let done = here.run(&format!("recv logs/* --from earliest --no-follow {away}")).code(1);
-    assert!(done.stderr.contains("recv 'HOST:PORT/logs/*'"), "{}", done.stderr);
+    assert!(done.stderr.contains("--all receives"), "{}", done.stderr);
     let there = here.run(&format!("recv {seed}/logs/* --from earliest --no-follow {away}")).success();
     assert_eq!((there.stdout, there.stderr), (b"hello\n".to_vec(), String::new()));
 }
@@ -504,7 +504,7 @@ fn commands_that_name_a_cluster_say_when_they_use_this_machine_alone() {
         (send, &format!("netchan serve --join {seed}")),
         ("ls logs/", &all),
         ("info logs/*", &all),
-        ("recv logs/* --from earliest --no-follow", "netchan recv 'HOST:PORT/logs/*'"),
+        ("recv logs/* --from earliest --no-follow", "--all receives"),
     ] {
         let text = said(args);
         assert_eq!(text.matches(advice).count(), 1, "{args}: {text}");

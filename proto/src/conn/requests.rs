@@ -5,7 +5,7 @@ use super::{Connection, Full};
 use crate::wire::{Message, Reply, Request, StreamId, Watch, Watched};
 
 impl Connection {
-    /// Sends a request. [`Event::Reply`] or [`Event::StreamError`] answers it.
+    /// Sends a request. [`Reply`](super::Event::Reply) or [`StreamError`](super::Event::StreamError) answers it.
     ///
     /// # Errors
     /// [`Full`] if there are too many open streams.
