@@ -64,6 +64,11 @@ impl Members {
     fn joined(&mut self, now: Instant, member: Arc<Member>) {
         let node = member.node;
         self.peers.set(member.clone(), Standing::Alive, now);
+        // A member believes a loopback address only once a datagram has come from it, and a probe may take many seconds.
+        let is_local = |member: &Member| member.addresses.iter().any(|address| address.ip().is_loopback());
+        if is_local(&self.me) && is_local(&member) {
+            self.tell(node, kind::HERE, |_| {});
+        }
         self.events.push_back(Event::Joined(member));
         self.swim.resize(self.peers.alive());
         self.ask(node);
