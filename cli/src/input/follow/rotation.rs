@@ -3,11 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+use std::{fs, io};
 
 use super::identity::Identity;
 use crate::input::content::{Content, FileId, Version};
@@ -74,15 +73,20 @@ pub(super) fn find(
     let is_rotated = rotated_names(log, &name);
     // `gzip app.log` is a rotation by hand.
     let packed = name_after_gzip(&dir.join(&name));
-    let mut files = neighbours(&dir, |other, other_inode| {
+    let is_named = |other: &OsStr| {
         other == name
-            || identity.is_some_and(|identity| identity.may_have(other_inode))
             || (is_rotated(other) || dir.join(other) == packed) && !others.contains(&dir.join(other))
+    };
+    let is_same =
+        |file: &Neighbour| identity.is_some_and(|identity| identity.matches(file.id.inode, file.created));
+    let mut files = neighbours(&dir, |other, inode| {
+        is_named(other) || identity.is_some_and(|identity| identity.may_have(inode))
     })?;
+    // Any new file may have got the inode of a deleted log, and a copy of its lines begins alike.
+    files.retain(|file| is_same(file) || file.path.file_name().is_some_and(is_named));
     files.sort_by_key(|file| {
         let is_log = file.path.file_name() == Some(&name);
-        let is_same = identity.is_some_and(|identity| identity.matches(file.id.inode, file.created));
-        (!is_same, !is_log, Reverse(file.modified))
+        (!is_same(file), !is_log, Reverse(file.modified))
     });
     for file in files {
         // A file that cannot be read is not the one: it may be half compressed.
@@ -344,6 +348,8 @@ pub(super) fn date(path: &Path, log: &Path) -> Option<Vec<u64>> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -392,6 +398,21 @@ mod tests {
         drop(content);
         fs::remove_file(path("app.log.2")).unwrap();
         assert_eq!(files[0].open(true).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_file_that_has_got_the_inode_of_a_deleted_log_is_not_taken_for_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, other) = (dir.path().join("app.log"), dir.path().join("received"));
+        fs::write(&other, "one").unwrap();
+        let file = Content::open(&other, true).unwrap();
+        let is_found = |identity| find(&log, Some(identity), true, &[], |_| Ok(true)).unwrap().is_some();
+        let deleted = Identity::new(file.id.inode, Some(SystemTime::UNIX_EPOCH + Duration::from_secs(1000)));
+        assert!(!is_found(deleted));
+        assert!(is_found(Identity::of(&file)), "renamed");
+        assert!(is_found(Identity::new(file.id.inode, None)), "without a creation time");
+        fs::rename(other, dir.path().join("app.log.1")).unwrap();
+        assert!(is_found(deleted), "a rotation may be a copy");
     }
 
     #[test]
