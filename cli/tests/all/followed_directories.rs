@@ -48,6 +48,14 @@ fn follow(dir: &TestDir, what: &str) -> Process {
     dir.spawn(&format!("send x --follow {what} --listen none"))
 }
 
+/// Kills the sender, and returns what it has said, except about waiting for the node. A `recv` may have the data directory first, and on a
+/// busy machine it is slow to answer and to hand it over.
+fn notices(sender: Process) -> String {
+    let is_of_node =
+        |line: &str| ["does not answer", "retrying", "x: connected"].iter().any(|text| line.contains(text));
+    sender.kill().stderr.split_inclusive('\n').filter(|line| !is_of_node(line)).collect()
+}
+
 #[test]
 fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     let dir = with_directory();
@@ -61,7 +69,7 @@ fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     append(&dir, "a.log", "a3\n");
     rename(&dir, "b.csv.part", "b.csv");
     wait_for(&dir, "x", "a1 a2 a3 b1");
-    assert_eq!(sender.kill().stderr.lines().count(), 3);
+    assert_eq!(notices(sender).lines().count(), 3);
     // The next run finds rotated files without their log.
     append(&dir, "a.log", "a4\n");
     rename(&dir, "a.log.1", "a.log.2");
@@ -71,7 +79,7 @@ fn logs_that_appear_in_a_directory_are_sent_once_over_rotations_and_restarts() {
     append(&dir, "a.log", "a5\n");
     append(&dir, "c.log", "c1\n");
     wait_for(&dir, "x", "a1 a2 a3 a4 a5 b1 c1");
-    assert!(sender.kill().stderr.lines().all(|line| line.contains("c.log")));
+    assert!(notices(sender).lines().all(|line| line.contains("c.log")));
     assert_eq!(dir.run("recv x --from earliest --no-follow").success().lines().len(), 7);
 }
 
@@ -122,7 +130,7 @@ fn a_log_that_appears_and_is_rotated_between_two_runs_is_sent_whole_and_older_fi
     fs::create_dir(dir.path("logs/c")).unwrap();
     append(&dir, "c/c.log", "c1\n");
     wait_for(&dir, "x", "a1 b1 b2 c1");
-    assert!(sender.kill().stderr.lines().all(|line| line.contains("b/b.log") || line.contains("c/c.log")));
+    assert!(notices(sender).lines().all(|line| line.contains("b/b.log") || line.contains("c/c.log")));
 }
 
 #[test]
@@ -155,12 +163,12 @@ fn the_logs_of_a_renamed_directory_go_on_where_they_were() {
     rename(&dir, "b/x.log", "b/x.1.log");
     append(&dir, "b/x.log", "3\n");
     wait_for(&dir, "x", "1 2 3");
-    assert_eq!(sender.kill().stderr, "");
+    assert_eq!(notices(sender), "");
     rename(&dir, "b", "c");
     append(&dir, "c/x.log", "4\n");
     let sender = follow(&dir, "logs/*/*.log --file-header file");
     wait_for(&dir, "x", "1 2 3 4");
-    assert_eq!(sender.kill().stderr, "");
+    assert_eq!(notices(sender), "");
 }
 
 #[test]
@@ -260,7 +268,7 @@ fn what_appears_in_a_directory_and_is_not_sent_once_is_named() {
     fs::copy(dir.path("logs/orders.csv"), dir.path("logs/copy.csv")).unwrap();
     sender.wait_for_line_with(&["copy.csv", "orders.csv"]);
     wait_for(&dir, "x", "1 1 id id");
-    assert_eq!(sender.kill().stderr.lines().count(), 5);
+    assert_eq!(notices(sender).lines().count(), 5);
     assert!(dir.run("send y logs").success().stderr.contains("orders.csv.bak"));
 }
 
@@ -273,7 +281,7 @@ fn rotations_that_resume_has_sent_are_not_called_missing() {
     let sender = follow(&dir, "logs");
     append(&dir, "a.log", "a3\n");
     wait_for(&dir, "x", "a1 a2 a3");
-    assert_eq!(sender.kill().stderr, "");
+    assert_eq!(notices(sender), "");
 }
 
 #[test]
