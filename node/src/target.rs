@@ -1,5 +1,7 @@
 //! Addresses of channels and nodes as users write them: `HOST:PORT/NAME`, or `NAME` for a channel on this machine.
 //!
+//! `HOST:PORT,HOST:PORT/NAME` lists nodes that take over from each other. It is valid wherever a target has `HOST:PORT`.
+//!
 //! Channels are named like paths, so `logs/web` is a name and `build7.example.com/app` may be an address whose port is
 //! missing. The rule: **`HOST/NAME` without a port, where HOST is `localhost`, an IP address or a name with a dot, is a
 //! channel of this machine if there are channels below `HOST/`, and otherwise an error that says how to write either.**
@@ -19,21 +21,50 @@ use crate::error::{Error, ErrorKind};
 /// The port of a node that is given without one.
 pub const DEFAULT_PORT: u16 = 4747;
 
+/// The most addresses in a list.
+const MAX_LISTED: usize = 16;
+
 /// Endings of file names, and so of channel names, that are no top-level domains.
 const FILE_EXTENSIONS: [&str; 5] = ["log", "txt", "csv", "json", "conf"];
 
-/// A node on the network.
+/// A node on the network. In a target it may be a list of nodes, of which one serves at a time: see [`addresses`](Self::addresses).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Remote {
-    /// A host name or an IP address; an IPv6 address without brackets.
+    /// A host name or an IP address; an IPv6 address without brackets. Of a list, its whole text.
     pub host: String,
-    /// The port.
+    /// The port. Of a list, that of its first address.
     pub port: u16,
+}
+
+impl Remote {
+    /// Each address of a list, or else this one.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<Remote> {
+        let listed = self.host.split(',').map(str::parse).collect::<Result<_, _>>();
+        listed.unwrap_or_else(|_| vec![self.clone()])
+    }
+
+    /// Parses one address, or several with commas between them.
+    fn parse_list(text: &str) -> Result<Remote, Error> {
+        if text.split(',').any(|address| !address.contains(':')) {
+            return Err(refuse(text, "each address of a list needs its port, as in a:4747,b:4747"));
+        }
+        match &text.split(',').map(str::parse).collect::<Result<Vec<Remote>, _>>()?[..] {
+            [only] => Ok(only.clone()),
+            all @ [first, ..] if all.len() <= MAX_LISTED => {
+                let all: Vec<_> = all.iter().map(Remote::to_string).collect();
+                Ok(Remote { host: all.join(","), port: first.port })
+            }
+            _ => Err(refuse(text, &format!("a list has at most {MAX_LISTED} addresses"))),
+        }
+    }
 }
 
 impl fmt::Display for Remote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
+        if self.host.contains(',') {
+            f.write_str(&self.host)
+        } else if self.host.contains(':') {
             write!(f, "[{}]:{}", self.host, self.port)
         } else {
             write!(f, "{}:{}", self.host, self.port)
@@ -46,6 +77,9 @@ impl FromStr for Remote {
 
     /// Parses `HOST:PORT`, `HOST:`, `[IPV6]:PORT` or `[IPV6]:`.
     fn from_str(text: &str) -> Result<Remote, Error> {
+        if text.contains(',') {
+            return Err(refuse(text, "expected one address, not a list"));
+        }
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => rest.split_once("]:").filter(|(host, _)| host.contains(':')),
             None => text.split_once(':').filter(|(_, port)| !port.contains(':')),
@@ -84,7 +118,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Parses `HOST:PORT/NAME`, `HOST:/NAME` (port 4747), `[IPV6]:PORT/NAME`, `NAME` or `./NAME`.
+    /// Parses `HOST:PORT/NAME`, `HOST:/NAME` (port 4747), `[IPV6]:PORT/NAME`, `HOST:PORT,HOST:PORT/NAME`, `NAME` or `./NAME`.
     ///
     /// # Errors
     /// [`ErrorKind::Target`] says what is wrong.
@@ -103,8 +137,8 @@ fn split(text: &str) -> Result<(Option<Remote>, Option<&str>), Error> {
     }
     match text.split_once('/') {
         Some((".", name)) => Ok((None, Some(name))),
-        Some((at, name)) if at.contains(':') => Ok((Some(at.parse()?), Some(name))),
-        None if text.contains(':') => Ok((Some(text.parse()?), None)),
+        Some((at, name)) if at.contains(':') => Ok((Some(Remote::parse_list(at)?), Some(name))),
+        None if text.contains(':') => Ok((Some(Remote::parse_list(text)?), None)),
         _ => Ok((None, Some(text))),
     }
 }
@@ -301,6 +335,22 @@ mod tests {
             let target = Target::parse(text).unwrap();
             assert_eq!((target.remote, target.name.as_str()), (None, text));
         }
+    }
+
+    // NC-TKO-001
+    #[test]
+    fn a_target_may_list_up_to_16_addresses() {
+        let target = Target::parse("a:,[::1]:2,10.0.0.1:3/x,y").unwrap();
+        assert_eq!(target.to_string(), "a:4747,[::1]:2,10.0.0.1:3/x,y");
+        let addresses = target.remote.unwrap().addresses();
+        assert_eq!(addresses, ["a:4747", "[::1]:2", "10.0.0.1:3"].map(|text| text.parse().unwrap()));
+        assert_eq!(addresses[1].addresses(), addresses[1..2]);
+        assert_eq!(Target::parse("a,b/x").unwrap().remote, None);
+        assert!(parse_node(&["a:1"; 16].join(",")).is_ok());
+        for text in ["a,b:1", "a:1,b", "a:1,", ",a:1", "a:1, b:1", "a:1,b:0", &["a:1"; 17].join(",")] {
+            assert_eq!(parse_node(text).expect_err(text).kind(), ErrorKind::Target);
+        }
+        assert!("a:1,b:1".parse::<Remote>().is_err(), "a seed is one node");
     }
 
     /// What each mix of a name and an address means.

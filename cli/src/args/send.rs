@@ -23,6 +23,7 @@ Examples:
   netchan send app --follow app.log                  # each line once, over restarts and rotations
   netchan send app app.log* --resume                 # with its rotated files, up to the present end
   netchan send build7:4747/app app.log --token-file token
+  netchan send app app.log --in-cluster
   printf 'id,item\\n7,tea\\n' | netchan send orders --csv
   netchan send app --follow '*.log' --file-header file --source web1
   netchan send app app.log --multiline '^[0-9]{4}-' --event-time '%Y-%m-%d %H:%M:%S'
@@ -179,6 +180,11 @@ pub(crate) struct Send {
     /// Connect through the stdin and stdout of this shell command, such as 'ssh HOST netchan serve --stdio'
     #[arg(long, help_heading = CONNECTION, value_name = "COMMAND", conflicts_with_all = ["listen", "insecure", "metrics", "grant", "serve"], hide_short_help = true)]
     pub(crate) via: Option<String>,
+    /// Send to the member of the cluster that has the channel, and to whichever takes over from it
+    ///
+    /// The channel must exist. See docs/takeover.md.
+    #[arg(long, help_heading = CONNECTION, conflicts_with_all = ["via", "serve"], hide_short_help = true)]
+    pub(crate) in_cluster: bool,
     #[command(flatten, next_help_heading = NODE)]
     pub(crate) listen: Listen,
     #[command(flatten)]
@@ -219,4 +225,11 @@ fn event_time(text: &str) -> Result<EventTime, String> {
         return Err("a format is written with %, as in '%Y-%m-%d %H:%M:%S'".into());
     }
     text.parse::<EventTime>().map_err(|error| error.to_string())
+}
+
+impl Send {
+    /// Whether a name without an address may be that of another machine's channel.
+    pub(crate) fn is_indirect(&self) -> bool {
+        self.via.is_some() || self.in_cluster
+    }
 }

@@ -44,17 +44,24 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
         None => args.home.here_or_in(&args.cluster)?,
     };
     let node = node.start().await?;
+    let mut is_in_cluster = false;
     if target.remote.is_none() {
         let found = tokio::select! {
             found = members::with_cursor(&node, &args.cluster, &target.name, Some(&args.group), status) => found,
             exit = stop.wait() => return Ok(exit),
         };
+        is_in_cluster = found.is_ok();
         target.remote = match found {
             Err(error) if args.cluster.is_given() => return Err(error),
             found => found.unwrap_or_default(),
         };
     }
-    let sender = node.sender(target.to_string()).open().await?;
+    let sender = node.sender(target.to_string());
+    let sender = if is_in_cluster { sender.in_cluster() } else { sender };
+    let sender = tokio::select! {
+        sender = sender.open() => sender?,
+        exit = stop.wait() => return Ok(exit),
+    };
     let is_local = target.remote.is_none();
     let unreachable = ConnectTimeout::new(&args.target, args.wait, false, true).local(is_local);
     let calling = async {

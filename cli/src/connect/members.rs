@@ -61,6 +61,8 @@ pub(crate) async fn with_cursor(
 ) -> Result<Option<Remote>> {
     match node.info(format!("./{name}")).await {
         Err(error) if existing::is_elsewhere(&error) => {}
+        // This machine's node may be the follower of the holder.
+        Err(error) if error.is_retryable() && list(node, cluster, None).await.is_ok() => {}
         _ => return Ok(None),
     }
     let found = holders(node, cluster, name.as_str()).await?;

@@ -216,7 +216,7 @@ pub(crate) fn token_as_file(words: &[OsString]) -> Option<&'static str> {
 /// A notice if the command line `words` gives a token to a `send` that connects to no other node, and names no port: its address may be missing.
 pub(crate) fn needless_token(words: &[OsString], send: &args::Send) -> Option<String> {
     let is_local = matches!(parse_names(&send.target), Ok((None, _)))
-        && send.via.is_none()
+        && !send.is_indirect()
         && host_without_port(&send.target).is_none()
         && !Path::new(&send.target).is_file();
     let serves = send.serve || send.listen.listen.is_some() || send.cluster.is_given();

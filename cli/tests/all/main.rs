@@ -60,6 +60,7 @@ mod sent_before;
 mod sigkill;
 mod starts;
 mod system_calls;
+mod takeover;
 mod tls;
 mod tokens;
 mod top;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::{CursorName, Filter, Side, Start, Timestamp};
+use netchan_proto::{ChannelName, CursorName, Filter, Side, Start, Timestamp};
 
 use crate::api::PatternReceiver;
 use crate::api::handles::Handles;
@@ -184,8 +184,11 @@ impl<Rt: Handles> PatternBuilder<Rt> {
             let core = HoldersCore::new(&runtime.node(), options);
             PatternDriver::All(Box::new(HoldersDriver::new(core, runtime, roster)))
         } else {
-            let (runtime, options, connector) =
-                self.source.resolve(|runtime, _| runtime.connector(None)).await?;
+            let channel = |options: &PatternOptions| {
+                ChannelName::new(options.pattern.as_str().strip_suffix("@*")?).ok()
+            };
+            let source = self.source.following(channel).await?;
+            let (runtime, options, connector) = source.resolve(|runtime, _| runtime.connector(None)).await?;
             let core = PatternCore::new(&runtime.node(), options);
             PatternDriver::One(ClientDriver::new(core, runtime, connector))
         };

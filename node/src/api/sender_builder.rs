@@ -121,6 +121,8 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     /// that is nowhere is [created](Self::create) on this machine. By default a name without an address always means this
     /// machine's channel.
     ///
+    /// The sender goes on at the member that takes its channel over from a bucket. So does one whose target has a member's IP address.
+    ///
     /// [`open`](Self::open) fails if the cluster or that member cannot be asked.
     pub fn in_cluster(self) -> SenderBuilder<Rt> {
         SenderBuilder { in_cluster: true, ..self }
@@ -214,13 +216,19 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             false => None,
         };
         let (runtime, is_elsewhere) = (Arc::clone(&self.runtime), member.is_some());
+        let member = match member {
+            None if self.in_cluster => Finder::starting_at(&runtime, remote.as_ref(), name.clone(), &chosen),
+            member => member,
+        };
+        let follows = member.is_some();
         let connector = move || match &member {
             Some(member) => member.connector(),
-            None => runtime.connector(remote.clone()),
+            None => runtime.target_connector(remote.clone()),
         };
-        let callers = self.way.is_none().then(|| {
-            Callers::new(&self.runtime, connector.clone(), is_elsewhere.then(|| chosen.clone()), &name)
-        });
+        let callers = self
+            .way
+            .is_none()
+            .then(|| Callers::new(&self.runtime, connector.clone(), follows.then(|| chosen.clone()), &name));
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));

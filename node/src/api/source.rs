@@ -3,9 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use netchan_proto::Side;
+use netchan_proto::{ChannelName, Side};
 
 use crate::api::sender_builder::through;
+use crate::client::chosen_log::ChosenLog;
+use crate::driver::by_name::Finder;
 use crate::driver::roster::Roster;
 use crate::driver::{ConnectWith, Connected, Connector, FromStream, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
@@ -46,6 +48,20 @@ impl<Rt: Runtime, O> Source<Rt, O> {
             Ok((remote, options))
         });
         Source { what, ..self }
+    }
+
+    /// If the options select the partitions of one `channel`, follows them to the member of the cluster that takes them over.
+    pub(crate) async fn following(
+        self,
+        channel: impl FnOnce(&O) -> Option<ChannelName>,
+    ) -> Result<Source<Rt, O>, Error> {
+        let (Ok((remote, options)), None) = (&self.what, &self.connector) else { return Ok(self) };
+        let finder = channel(options).and_then(|name| {
+            Finder::starting_at(&self.runtime, remote.as_ref(), name, &ChosenLog::default())
+        });
+        let Some(finder) = finder else { return Ok(self) };
+        self.runtime.require_port(&self.text).await?;
+        Ok(self.reached_by(finder.connector()?))
     }
 
     /// Uses this one connection.
@@ -113,7 +129,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
             None => {
                 self.runtime.require_port(&self.text).await?;
                 match remote {
-                    Some(remote) => self.runtime.connector(Some(remote))?,
+                    Some(remote) => self.runtime.target_connector(Some(remote))?,
                     None => by_name(&self.runtime, &options)?,
                 }
             }

@@ -1,8 +1,10 @@
 //! Connects to a channel that was given by its name alone, wherever it is: on this machine, or else on a member of the cluster.
 //!
-//! Once a client has opened a log, all its connections lead to that log. [`choice`] decides among several holders of the name.
+//! Once a client has opened a log, all its connections lead to that log. [`choice`] decides among several holders of the name, and
+//! [`moves`] finds the log again.
 
 mod choice;
+mod moves;
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -14,13 +16,17 @@ use std::time::Duration;
 use netchan_proto::limits::MAX_LOOK_UPS;
 use netchan_proto::wire::{MemberInfo, Reply, Request};
 use netchan_proto::{ChannelName, CursorName, Holder, Instant, LogId, NodeId};
+use netchan_store::ClusterFile;
 
 use crate::client::chosen_log::{ChosenLog, Expected, ServedLog};
+use crate::client::request::PendingRequest;
+use crate::driver::client_driver::drive;
 use crate::driver::{Connected, Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
 use crate::machine::DisconnectReason;
 use crate::sync::Mutex;
+use crate::target::Remote;
 use crate::wake::lock;
 
 /// How long a receiver that does not wait for its channel looks for it on other members.
@@ -59,10 +65,20 @@ pub(crate) struct ByName {
 }
 
 /// Where a connection leads.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Place {
     Here,
     Member { addresses: Vec<SocketAddr>, node: NodeId },
+}
+
+impl Place {
+    fn node(&self) -> Option<NodeId> {
+        if let Place::Member { node, .. } = self { Some(*node) } else { None }
+    }
+
+    fn addresses(&self) -> Vec<SocketAddr> {
+        if let Place::Member { addresses, .. } = self { addresses.clone() } else { Vec::new() }
+    }
 }
 
 /// Finds the channel of one client, for each of its connections.
@@ -70,6 +86,8 @@ pub(crate) struct Finder<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     wanted: ByName,
     chosen: ChosenLog,
+    /// Where the client begins, if it has no choice.
+    start: Option<Place>,
     state: Mutex<State>,
 }
 
@@ -81,12 +99,36 @@ struct State {
     found: Vec<MemberInfo>,
     /// Members that were reported to have another log.
     others: BTreeSet<NodeId>,
+    /// Searches in a row that have not found its log.
+    failures: u32,
 }
 
 impl<Rt: Runtime> Finder<Rt> {
     pub(crate) fn new(runtime: &Arc<NodeRuntime<Rt>>, wanted: ByName, chosen: &ChosenLog) -> Arc<Finder<Rt>> {
         let (runtime, chosen) = (Arc::clone(runtime), chosen.clone());
-        Arc::new(Finder { runtime, wanted, chosen, state: Mutex::default() })
+        Arc::new(Finder { runtime, wanted, chosen, start: None, state: Mutex::default() })
+    }
+
+    /// For a client that begins at a member's IP address, or without one on this machine, and then follows the log that it finds
+    /// there. `None` if the node knows no cluster, or has that log itself.
+    pub(crate) fn starting_at(
+        runtime: &Arc<NodeRuntime<Rt>>,
+        remote: Option<&Remote>,
+        name: ChannelName,
+        chosen: &ChosenLog,
+    ) -> Option<Arc<Finder<Rt>>> {
+        let start = Some(match remote {
+            Some(Remote { host, port }) => Place::Member {
+                addresses: vec![SocketAddr::new(host.parse().ok()?, *port)],
+                node: NodeId::NONE,
+            },
+            None => Place::Here,
+        });
+        let wanted = ByName { name, waits: false, looks_first: false, log: None, cursor: None, events: None };
+        let (runtime, chosen) = (Arc::clone(runtime), chosen.clone());
+        let finder = Finder { runtime, wanted, chosen, start, state: Mutex::default() };
+        let may_move = if remote.is_some() { finder.is_in_cluster() } else { finder.is_guest_in_cluster() };
+        may_move.then(|| Arc::new(finder))
     }
 
     /// Makes connections to the node that has the channel.
@@ -144,12 +186,13 @@ impl<Rt: Runtime> Finder<Rt> {
 
     async fn connect(self: Arc<Self>, until: Instant) -> Result<Connected<Rt::Stream>, DisconnectReason> {
         let last = lock(&self.state).place.clone();
-        let place = match self.chosen.get().zip(last) {
-            Some((opened, Place::Member { addresses, .. })) => {
-                self.where_now(opened, addresses).await.map_err(io::Error::other)?
-            }
-            Some((_, Place::Here)) => Place::Here,
-            None => self.first_place(until).await?.ok_or_else(|| {
+        let place = match (self.chosen.get().zip(last), &self.start) {
+            (Some((opened, last)), _) => self.where_now(opened.log, last).await.map_err(io::Error::other)?,
+            (None, Some(start)) => match self.learn_log(start).await {
+                true => lock(&self.state).place.clone().unwrap_or_else(|| start.clone()),
+                false => start.clone(),
+            },
+            (None, None) => self.first_place(until).await?.ok_or_else(|| {
                 let what = format!("no member of the cluster has the channel {} yet", self.wanted.name);
                 io::Error::new(io::ErrorKind::NotFound, what)
             })?,
@@ -162,17 +205,28 @@ impl<Rt: Runtime> Finder<Rt> {
                 connector.map_err(|error| DisconnectReason::Final(error.to_string()))?().await?
             }
             Place::Member { addresses, node } => {
-                self.chosen.expect(Expected::Node(*node));
+                self.chosen.expect(if *node == NodeId::NONE {
+                    Expected::Unknown
+                } else {
+                    Expected::Node(*node)
+                });
                 self.runtime.dial_member(addresses.clone()).await?
             }
         };
+        let replaced =
+            (place != Place::Here || self.is_guest_in_cluster()).then(|| self.replaced(place.clone()));
         let moved = async move {
+            let mut pause = FIRST_PAUSE;
+            while self.start.is_some() && !self.learn_log(&place).await {
+                self.runtime.pause(pause).await;
+                pause = (pause * 2).min(IDLE_PAUSE);
+            }
             if !self.is_elsewhere(&place).await {
                 self.report_others().await;
                 pending::<()>().await;
             }
         };
-        Ok(Connected { moved: Some(Box::pin(moved)), ..connected })
+        Ok(Connected { moved: Some(Box::pin(moved)), replaced, ..connected })
     }
 
     /// Where a client connects to that has opened no log yet. Without a holder that is this machine's node, which says that there is
@@ -183,6 +237,7 @@ impl<Rt: Runtime> Finder<Rt> {
         if holders.is_empty() {
             // A node that cannot be asked says why when it is connected to.
             if self.has_directory()
+                && !self.is_refused_here().await
                 && (self.begins_here() || self.runtime.has_channel(name).await.unwrap_or(true))
             {
                 return self.here_or_with_position().await.map(Some);
@@ -217,6 +272,23 @@ impl<Rt: Runtime> Finder<Rt> {
         found
             .map(|found| found.unwrap_or(Place::Here))
             .map_err(|error| DisconnectReason::Failed(error.about(&self.wanted.name)))
+    }
+
+    /// Whether this machine's node serves no channels now, while another member may: it follows that one.
+    async fn is_refused_here(&self) -> bool {
+        self.is_guest_in_cluster() && self.ask(Vec::new()).await.is_err_and(|error| error.is_retryable())
+    }
+
+    /// Whether another program has this machine's channels, from which a member may take them over.
+    fn is_guest_in_cluster(&self) -> bool {
+        self.has_directory() && self.runtime.node().store().is_none() && self.is_in_cluster()
+    }
+
+    fn is_in_cluster(&self) -> bool {
+        let settings = &self.runtime.settings;
+        // The program that holds the data directory may be a member.
+        let remembers = |dir| !ClusterFile::Members.read(dir).is_empty();
+        settings.joining.lan || self.knows_cluster() || settings.data_dir.as_deref().is_some_and(remembers)
     }
 
     fn knows_cluster(&self) -> bool {
@@ -360,7 +432,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     async fn has_here(self: &Arc<Self>, name: &ChannelName) -> bool {
-        self.settings.data_dir.is_some() && self.has_channel(name).await.unwrap_or(false)
+        if let Some(store) = self.node().store() {
+            return store.has_channel(name);
+        }
+        // Asks once: a follower would refuse again and again.
+        let Ok(connector) = self.connector(None) else { return false };
+        let request = PendingRequest::new(&self.node(), Request::Stat(name.clone()), "this machine");
+        let reply = drive(Arc::clone(self), request, connector, PendingRequest::take_replies).await;
+        reply.err().is_none_or(|error| error.partitions().is_some())
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use netchan_proto::Instant;
 
@@ -11,6 +12,14 @@ use crate::driver::stream_driver::{StreamDriver, work};
 use crate::driver::tls::TlsStream;
 use crate::driver::{BoxFuture, Connected, Connector, NodeRuntime, Runtime, Timer};
 use crate::machine::{ConnectingMachine, DisconnectReason};
+
+/// The silence after which a peer that may be replaced is sent PING.
+const EARLY_PING: Duration = Duration::from_secs(3);
+/// How long its answer may take before the client looks for a successor, and the pause between two looks.
+const OVERDUE: Duration = Duration::from_secs(1);
+
+/// Finds out whether another node has taken over from the peer of a connection.
+pub(crate) type Replaced = Box<dyn Fn() -> BoxFuture<bool> + Send>;
 
 enum Link<Rt: Runtime> {
     Down,
@@ -26,6 +35,11 @@ pub(super) struct ClientLink<Rt: Runtime> {
     link: Link<Rt>,
     /// Ready when the connection is to be replaced.
     moved: Option<BoxFuture<()>>,
+    replaced: Option<Replaced>,
+    /// The look for a successor, while the peer is silent.
+    look: Option<BoxFuture<bool>>,
+    /// When the last one has ended.
+    looked_at: Instant,
     timer: Rt::Timer,
 }
 
@@ -33,7 +47,16 @@ impl<Rt: Runtime> ClientLink<Rt> {
     /// Not connected yet.
     pub(super) fn new(runtime: Arc<NodeRuntime<Rt>>, connector: Connector<Rt::Stream>) -> ClientLink<Rt> {
         let timer = runtime.runtime().timer();
-        ClientLink { runtime, connector, link: Link::Down, moved: None, timer }
+        ClientLink {
+            runtime,
+            connector,
+            link: Link::Down,
+            moved: None,
+            replaced: None,
+            look: None,
+            looked_at: Instant(0),
+            timer,
+        }
     }
 
     /// One step: connects, writes, reads, or waits. Ready: the machine may have something to do.
@@ -50,9 +73,12 @@ impl<Rt: Runtime> ClientLink<Rt> {
             }
             Link::Down => {}
             Link::Connecting(attempt) => match attempt.as_mut().poll(cx) {
-                Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, .. })) => {
-                    self.moved = moved;
+                Poll::Ready(Ok(Connected { stream, side, trusted, moved, replaced, security, .. })) => {
+                    (self.moved, self.replaced) = (moved, replaced);
                     machine.connected(side, trusted, now);
+                    if let Some(connection) = machine.connection().filter(|_| self.replaced.is_some()) {
+                        connection.ping_after(EARLY_PING);
+                    }
                     let stream = TlsStream::new(stream, security);
                     self.link = Link::Up(StreamDriver::new(stream, self.runtime.runtime().timer()));
                     return Poll::Ready(());
@@ -67,9 +93,10 @@ impl<Rt: Runtime> ClientLink<Rt> {
                 return self.lost(machine, DisconnectReason::Moved);
             }
             Link::Up(driver) => {
-                return match ready!(driver.poll_turn(machine, cx)) {
-                    Ok(()) => Poll::Ready(()),
-                    Err(lost) => self.lost(machine, lost),
+                return match driver.poll_turn(machine, cx) {
+                    Poll::Ready(Ok(())) => Poll::Ready(()),
+                    Poll::Ready(Err(lost)) => self.lost(machine, lost),
+                    Poll::Pending => self.poll_successor(machine, cx),
                 };
             }
         }
@@ -80,8 +107,25 @@ impl<Rt: Runtime> ClientLink<Rt> {
         Poll::Pending
     }
 
+    /// Leaves a silent peer as soon as another node has taken over. One that is only slow keeps its connection.
+    fn poll_successor(&mut self, machine: &mut impl ConnectingMachine, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(replaced) = &self.replaced else { return Poll::Pending };
+        let since = machine.connection().and_then(|connection| connection.unanswered_since());
+        if since.is_none_or(|since| {
+            self.timer.poll(Some(since.max(self.looked_at).plus(OVERDUE)), cx).is_pending()
+        }) {
+            self.look = None;
+            return Poll::Pending;
+        }
+        if ready!(self.look.get_or_insert_with(replaced).as_mut().poll(cx)) {
+            return self.lost(machine, DisconnectReason::Moved);
+        }
+        (self.look, self.looked_at) = (None, self.timer.now());
+        Poll::Ready(())
+    }
+
     fn lost(&mut self, machine: &mut impl ConnectingMachine, lost: DisconnectReason) -> Poll<()> {
-        (self.link, self.moved) = (Link::Down, None);
+        (self.link, self.moved, self.look) = (Link::Down, None, None);
         machine.disconnected(lost, self.timer.now());
         Poll::Ready(())
     }

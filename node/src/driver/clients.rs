@@ -38,7 +38,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let waits = remote.is_none() && !self.settings.guest;
         let patience = if waits { OWNER_TIMEOUT } else { Duration::ZERO };
         let to = remote.as_ref().map_or_else(|| "this machine".into(), Remote::to_string);
-        let connector = self.connector(remote)?;
+        let connector = self.target_connector(remote)?;
         let request = PendingRequest::new(&self.node(), request, to).wait_until(self.now().plus(patience));
         drive(self, request, connector, PendingRequest::take_replies).await
     }
@@ -51,11 +51,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         remote: Remote,
     ) -> Result<(Vec<Reply>, Option<SocketAddr>), Error> {
         let (to, reached) = (remote.to_string(), Arc::new(Mutex::new(None)));
-        let (runtime, address) = (Arc::clone(&self), Arc::clone(&reached));
+        let (mut connect, address) = (self.target_connector(Some(remote))?, Arc::clone(&reached));
         let connector: Connector<Rt::Stream> = Box::new(move || {
-            let (runtime, remote, address) = (Arc::clone(&runtime), remote.clone(), Arc::clone(&address));
+            let (connecting, address) = (connect(), Arc::clone(&address));
             Box::pin(async move {
-                let connected = runtime.dial(remote).await?;
+                let connected = connecting.await?;
                 *lock(&address) = connected.address;
                 Ok(connected)
             })

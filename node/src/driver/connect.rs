@@ -74,7 +74,7 @@ pub(super) async fn first_connected<S>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::future::{pending, ready};
     use std::pin::pin;
     use std::sync::{Arc, Mutex};
@@ -90,7 +90,7 @@ mod tests {
 
     /// Virtual time, in milliseconds.
     #[derive(Clone, Default)]
-    struct Clock(Arc<Mutex<u64>>);
+    pub(in crate::driver) struct Clock(pub(in crate::driver) Arc<Mutex<u64>>);
 
     impl Timer for Clock {
         fn now(&self) -> Instant {

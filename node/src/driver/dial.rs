@@ -1,6 +1,9 @@
 //! Connections to other nodes: to the first address that answers, with TLS or without; and from them, for a receiver that
 //! listens.
 
+mod list;
+pub(super) mod search;
+
 use std::collections::HashMap;
 use std::future::Future;
 use std::io;

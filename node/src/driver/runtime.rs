@@ -1,20 +1,20 @@
 //! The trait that a runtime implements, and its parts.
 
-use std::fmt;
 use std::future::Future;
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::BytesMut;
 use netchan_proto::conn::Outbound;
 use netchan_proto::{Instant, Side};
 use socket2::{SockRef, TcpKeepalive};
 
+use crate::driver::client_driver::Replaced;
 use crate::driver::tls::Security;
 use crate::error::Error;
 use crate::machine::DisconnectReason;
@@ -38,6 +38,9 @@ pub struct Connected<S> {
     /// Ready when another connection should take this one's place.
     #[debug(skip)]
     pub moved: Option<BoxFuture<()>>,
+    /// Set if another node may take over from the peer.
+    #[debug(skip)]
+    pub(crate) replaced: Option<Replaced>,
     /// How the bytes are protected.
     pub(crate) security: Security,
     /// The address that was connected to.
@@ -47,7 +50,15 @@ pub struct Connected<S> {
 impl<S> Connected<S> {
     /// A connection whose peer has to prove its identity.
     pub fn new(stream: S, side: Side) -> Connected<S> {
-        Connected { stream, side, trusted: false, moved: None, security: Security::Plain, address: None }
+        Connected {
+            stream,
+            side,
+            trusted: false,
+            moved: None,
+            replaced: None,
+            security: Security::Plain,
+            address: None,
+        }
     }
 }
 

@@ -144,6 +144,8 @@ pub struct Connection {
     shared: SharedCredit,
     started: Instant,
     last_received: Instant,
+    /// How much sooner than usual PING is sent.
+    ping_lead: Duration,
     /// Whether bytes have arrived since the connection was last idle.
     busy: bool,
     pinged: Option<Instant>,
@@ -176,6 +178,7 @@ impl Connection {
             scratch: Vec::new(),
             started: now,
             last_received: now,
+            ping_lead: Duration::ZERO,
             busy: true,
             pinged: None,
             rate_limit: RateLimit::full(now),
@@ -330,14 +333,27 @@ impl Connection {
 
     // ---- time ----
 
+    /// Sends PING after this much `silence` already. The peer is given up no sooner for that.
+    pub fn ping_after(&mut self, silence: Duration) {
+        self.ping_lead = PING_INTERVAL.min(self.config.peer_timeout).saturating_sub(silence);
+    }
+
+    /// Since when the peer owes an answer: to PING, or in the handshake.
+    pub fn unanswered_since(&self) -> Option<Instant> {
+        if self.is_ready() { self.pinged } else { Some(self.started) }
+    }
+
     /// When to call [`handle_timeout`](Self::handle_timeout), and what will happen.
     pub fn deadline(&self) -> Option<(Instant, Deadline)> {
         match (self.phase, self.pinged) {
             (Phase::Over, _) => None,
-            (Phase::Ready, Some(sent)) => Some((sent.plus(self.config.peer_timeout), Deadline::Silence)),
+            (Phase::Ready, Some(sent)) => {
+                Some((sent.plus(self.config.peer_timeout).plus(self.ping_lead), Deadline::Silence))
+            }
             (Phase::Ready, None) if self.busy => Some((self.last_received.plus(IDLE_TIME), Deadline::Idle)),
             (Phase::Ready, None) => {
-                Some((self.last_received.plus(PING_INTERVAL.min(self.config.peer_timeout)), Deadline::Ping))
+                let silence = PING_INTERVAL.min(self.config.peer_timeout).saturating_sub(self.ping_lead);
+                Some((self.last_received.plus(silence), Deadline::Ping))
             }
             _ => Some((self.started.plus(HANDSHAKE_TIMEOUT), Deadline::Handshake)),
         }

@@ -566,9 +566,10 @@ async fn start_node(args: &args::Recv, is_remote: bool) -> Result<Node> {
     if args.via.is_some() {
         return node::via().await;
     }
-    let builder = if is_remote {
+    // A channel that was found by its name may move to another member.
+    let builder = if is_remote && !args.is_here {
         args.home.away()?
-    } else if args.all {
+    } else if is_remote || args.all {
         existing::finder(&args.home, &args.cluster)?
     } else {
         args.home.here_or_in(&args.cluster)?

@@ -60,16 +60,16 @@ use self::namesake::Search;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
 use self::stand_in::{SHUTDOWN, StandIn};
-use crate::args;
 use crate::commands::kept_settings;
+use crate::connect::existing;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
-use crate::metrics;
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::hints::with_outcome;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+use crate::{args, metrics};
 
 /// How long a stop may take until all that was sent is known to be durable.
 const CONFIRMATION: Duration = Duration::from_secs(5);
@@ -105,6 +105,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if args.via.is_some() && target.remote.is_some() {
         bail!("--via reaches the channels of the machine where the command runs: give the NAME alone");
     }
+    if args.in_cluster && !args.keeping.settings().is_empty() {
+        status.warn("with --in-cluster the channel keeps its settings: netchan set changes them");
+    }
     let input = Input::open(&args, &target, status)?;
     forgotten::check_csv(&args, &target)?;
     let builder = record_builder(&args);
@@ -119,14 +122,21 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let is_piped = input.is_piped();
     let progress = input.progress(&args, status);
     let are_settings_known = args.keeping.settings().is_empty()
-        || args.via.is_some()
+        || args.is_indirect()
         || kept_settings::apply(&node, &target, &args.keeping, args.partitions, status).await?;
     let (connections, events) = Connections::new();
-    let (is_holder, limit, beginning) =
-        (node.is_holder(), connect_timeout(&args, &target, &node)?, announcement(&node, &target));
+    let (is_holder, limit, beginning) = (
+        node.is_holder() && !args.in_cluster,
+        connect_timeout(&args, &target, &node)?,
+        announcement(&node, &args, &target),
+    );
     let (node, mut stand_in) = StandIn::start(node, (&args, &target), &connections, status).await?;
     let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
-    let mut senders = input.open_senders(channel).await?;
+    // In a cluster this may wait for a takeover.
+    let mut senders = tokio::select! {
+        senders = input.open_senders(channel) => senders?,
+        exit = stop.wait(), if args.in_cluster => return Ok(exit),
+    };
     let Some(sender) = senders.first() else { bail!("there is no file to send") };
     let marked = if args.mark_invalid { Some(channel.open(None).await?) } else { None };
     let applying = (!are_settings_known).then(|| {
@@ -332,6 +342,7 @@ async fn apply_settings_later(
 async fn start_node(args: &args::Send, target: &Target, status: Status) -> Result<Node> {
     match (&args.via, &target.remote) {
         (Some(_), _) => node::via().await,
+        (None, _) if args.in_cluster => Ok(existing::finder(&args.home, &args.cluster)?.start().await?),
         (None, Some(_)) => args.home.reach(target).await,
         (None, None) => {
             let node = stand_in::start_node(args, status).await?;
@@ -352,14 +363,15 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
 /// How long to wait for the node that has the channel.
 fn connect_timeout(args: &args::Send, target: &Target, node: &Node) -> Result<ConnectTimeout> {
     let timeout = ConnectTimeout::new(&args.target, args.wait, args.via.is_some(), true);
-    let has_owner = target.remote.is_none() && args.via.is_none() && !node.is_holder();
+    let has_owner = target.remote.is_none() && !args.is_indirect() && !node.is_holder();
     Ok(if has_owner { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }
 
-fn announcement(node: &Node, target: &Target) -> String {
+fn announcement(node: &Node, args: &args::Send, target: &Target) -> String {
     let name = &target.name;
     match (&target.remote, node.local_addr()) {
         (Some(_), _) => format!("sending to {target}"),
+        (None, _) if args.in_cluster => format!("sending to {name} in the cluster"),
         (None, Some(addr)) => format!("sending to {name}; to receive from it: netchan recv {addr}/{name}"),
         (None, None) if node.is_holder() => format!("sending to {name}"),
         (None, None) => format!("sending to {name} through this machine's node"),
@@ -368,7 +380,12 @@ fn announcement(node: &Node, target: &Target) -> String {
 
 /// Says that the cluster cannot read the records after this command, if it is this machine's node.
 fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Status) {
-    if args.cluster.is_given() && target.remote.is_none() && node.is_holder() && !args.serve {
+    if args.cluster.is_given()
+        && target.remote.is_none()
+        && node.is_holder()
+        && !args.serve
+        && !args.in_cluster
+    {
         status.tell(format_args!(
             "{0} is stored on this machine only, and others can read it only while a node runs here: run netchan serve {1}, or send \
              to another node with netchan send HOST:PORT/{0}",

@@ -19,7 +19,7 @@ use crate::input::follow;
 
 /// The producer of a file that is sent over several runs. See [`follow::producer`].
 pub(super) fn producer(args: &args::Send, target: &Target, path: &Path, generation: u32) -> ProducerId {
-    let is_remote = target.remote.is_some() || args.via.is_some();
+    let is_remote = target.remote.is_some() || args.is_indirect();
     let (place, path) = match (&args.source, path.file_name()) {
         (Some(source), Some(name)) => (format!("--source {source}"), Path::new(name)),
         _ if is_remote => (follow::machine(), path),
@@ -56,6 +56,9 @@ impl Channel<'_> {
         let mut builder = node.sender(target.to_string()).settings(args.keeping.settings());
         if let Some(producer) = producer {
             builder = builder.producer(producer);
+        }
+        if args.in_cluster {
+            builder = builder.in_cluster().create(false);
         }
         if let Some(command) = args.via.clone() {
             builder = builder.connect_with(move || via::run(command.clone()));

@@ -28,7 +28,7 @@ impl Check {
     ) -> (Check, oneshot::Sender<Sent>) {
         let (give, first) = oneshot::channel::<Sent>();
         let (node, target) = (node.clone(), target.clone());
-        let can_ask = args.via.is_none() && args.partitions.is_none() && !status.is_quiet();
+        let can_ask = !args.is_indirect() && args.partitions.is_none() && !status.is_quiet();
         let task = tokio::spawn(async move {
             let first = first.await.ok().filter(|_| can_ask)?;
             first.written().await.ok()?;

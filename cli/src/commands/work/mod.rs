@@ -87,7 +87,10 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
             Err(error) if error.kind() == ErrorKind::Permission => break,
             Err(error) if partitions::has_partitions(&error, target) => break,
             // The worker looks for it in the cluster.
-            Err(error) if error.kind() == ErrorKind::NoChannel && is_elsewhere(node, target, args).await => {
+            Err(error)
+                if (error.kind() == ErrorKind::NoChannel || error.is_retryable())
+                    && is_elsewhere(node, target, args).await =>
+            {
                 break;
             }
             Err(error) if error.kind() == ErrorKind::NoChannel => Event::Waiting,

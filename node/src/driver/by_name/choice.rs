@@ -10,13 +10,12 @@ use netchan_proto::wire::{Cursors, ListMembers, MemberInfo, MemberState, Reply, 
 use netchan_proto::{LogId, NodeId, Timestamp};
 
 use super::{Finder, Place, reachable};
-use crate::client::chosen_log::{ServedLog, address_taken};
+use crate::client::chosen_log::address_taken;
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::drive;
 use crate::driver::{BoxFuture, Connector, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::machine::Machine;
-use crate::wake::lock;
 
 /// Members that are asked at the same time.
 const MAX_ASKED: usize = 32;
@@ -34,14 +33,12 @@ pub(super) struct Holding {
 }
 
 impl Holding {
-    fn place(&self) -> Place {
+    pub(super) fn place(&self) -> Place {
+        if self.addresses.is_empty() {
+            return Place::Here;
+        }
         Place::Member { addresses: self.addresses.clone(), node: self.node }
     }
-}
-
-/// Leaves a refusal, as of the token, to the client: it meets the same on its own connection.
-fn refused_at(addresses: Vec<SocketAddr>, node: NodeId, why: Error) -> Result<Place, Error> {
-    if why.is_retryable() { Err(why) } else { Ok(Place::Member { addresses, node }) }
 }
 
 impl<Rt: Runtime> Finder<Rt> {
@@ -61,7 +58,9 @@ impl<Rt: Runtime> Finder<Rt> {
         }
         match self.ask(first.addresses.clone()).await {
             Ok(holding) => Ok(Some(holding.place())),
-            Err(error) => refused_at(first.addresses.clone(), first.node, error).map(Some),
+            Err(error) if error.is_retryable() => Err(error),
+            // A refusal, as of the token, is left to the client: it meets the same on its own connection.
+            Err(_) => Ok(Some(Place::Member { addresses: first.addresses.clone(), node: first.node })),
         }
     }
 
@@ -109,32 +108,6 @@ impl<Rt: Runtime> Finder<Rt> {
         }
     }
 
-    /// Where a log is served now that was served at the `last` addresses: by the same node, or else by another member.
-    ///
-    /// # Errors
-    /// It is not found now.
-    pub(super) async fn where_now(
-        self: &Arc<Self>,
-        opened: ServedLog,
-        last: Vec<SocketAddr>,
-    ) -> Result<Place, Error> {
-        let mut holders = self.holders().await.unwrap_or_default();
-        let same = holders.iter().position(|holder| holder.node == opened.node);
-        let addresses = same.map_or(last, |same| holders.remove(same).addresses);
-        let has_log = |holding: &Holding| holding.node == opened.node || holding.log == Some(opened.log);
-        let why = match self.ask(addresses.clone()).await {
-            Ok(holding) if has_log(&holding) => return Ok(holding.place()),
-            Ok(_) => address_taken(),
-            Err(error) => error,
-        };
-        holders.retain(|holder| !lock(&self.state).others.contains(&holder.node));
-        let (answers, _) = self.ask_all(&holders, has_log).await;
-        match answers.into_iter().find(has_log) {
-            Some(found) => Ok(found.place()),
-            None => refused_at(addresses, opened.node, why),
-        }
-    }
-
     /// Asks members until an answer `is_enough`. Also returns why one of them did not answer.
     pub(super) async fn ask_all(
         self: &Arc<Self>,
@@ -174,7 +147,7 @@ impl<Rt: Runtime> Finder<Rt> {
         (answers, failure)
     }
 
-    /// Asks the node at these addresses.
+    /// Asks the node at these addresses, or without any that of this machine.
     ///
     /// # Errors
     /// It cannot be reached, or cannot tell now.
@@ -220,10 +193,13 @@ impl<Rt: Runtime> Finder<Rt> {
         // The client says what an error is about.
         let about = format!("{to}: {}: ", self.wanted.name);
         let (runtime, addresses) = (Arc::clone(&self.runtime), addresses.to_vec());
-        let connector: Connector<Rt::Stream> = Box::new(move || {
-            let (runtime, addresses) = (Arc::clone(&runtime), addresses.clone());
-            Box::pin(async move { runtime.dial_member(addresses).await })
-        });
+        let connector: Connector<Rt::Stream> = match addresses.is_empty() {
+            true => runtime.connector(None)?,
+            false => Box::new(move || {
+                let (runtime, addresses) = (Arc::clone(&runtime), addresses.clone());
+                Box::pin(async move { runtime.dial_member(addresses).await })
+            }),
+        };
         let (request, mut peer) = (PendingRequest::new(&self.runtime.node(), request, to), None);
         let replies = drive(Arc::clone(&self.runtime), request, connector, |request| {
             peer = peer.or_else(|| Some(request.connection()?.peer()?.node));
