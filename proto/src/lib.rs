@@ -26,10 +26,12 @@
 //! | [`subscription`] | a receiver's state that outlives its connections |
 //! | [`members`] | the nodes of a cluster, messages between them, and which has a channel |
 //! | [`groups`] | workers that share the records of a channel |
+//! | [`bucket`] | a data directory in object storage |
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), warn(clippy::cast_possible_truncation))]
 
 pub mod batch;
+pub mod bucket;
 pub mod conn;
 pub mod crc;
 pub mod cursor;

@@ -276,5 +276,10 @@ pub const ANSWER_LIFETIME: Duration = Duration::from_secs(60);
 /// Time for which a failed node, or one that left, is remembered.
 pub const MEMBER_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// Bytes of a segment that have one checksum in a bucket, and are read together.
+pub const MAX_EXTENT: u32 = 1 << 20;
+/// Bytes of segments in one object of a bucket.
+pub const MAX_DATA_OBJECT: u32 = 16 << 20;
+
 mod deprecated;
 pub use deprecated::*;

@@ -1,0 +1,81 @@
+//! Keeps the number of objects small: decides which bytes to upload again, and which objects to delete.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::entry::Extent;
+use super::manifest::Manifest;
+use super::names::{FileName, Object};
+
+/// Consecutive extents of a segment that should become one, in a new data object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Join {
+    /// The segment.
+    pub file: FileName,
+    /// At least one.
+    pub extents: Vec<Extent>,
+}
+
+impl Manifest {
+    /// The joins of at most `max_len` bytes that are worth their upload in `files`: of short extents, and of those that keep an entry
+    /// or a mostly unused data object from being deleted.
+    #[must_use]
+    pub fn joins(&self, files: &[FileName], max_len: u32) -> Vec<Join> {
+        let mut used: BTreeMap<Object, u64> = BTreeMap::new();
+        for extent in self.segments.values().flatten() {
+            *used.entry(extent.object).or_default() += u64::from(extent.len);
+        }
+        let must_move = |extent: &Extent| {
+            matches!(extent.object, Object::Entry(_))
+                || used.get(&extent.object).is_some_and(|used| used * 2 < extent.object_len.into())
+        };
+        let stays = |extent: &Extent| extent.len >= max_len / 4 && !must_move(extent);
+        let mut joins = Vec::new();
+        for &file in files {
+            for mut run in self.extents_from(file, 0).split(stays) {
+                while let Some(first) = run.first() {
+                    let count = run.partition_point(|last| last.end() - first.pos <= max_len.into()).max(1);
+                    // A byte is uploaded again only if its extent doubles, and so only a few times.
+                    if must_move(first) || run[count - 1].end() - first.end() >= first.len.into() {
+                        joins.push(Join { file, extents: run[..count].to_vec() });
+                        run = &run[count..];
+                    } else {
+                        run = &run[1..];
+                    }
+                }
+            }
+        }
+        joins
+    }
+}
+
+/// The objects that neither a stored checkpoint nor any later entry needs. That stays true whoever owns the bucket.
+#[derive(Debug, Default)]
+pub(super) struct Garbage {
+    checkpoint: u64,
+    /// The term and the number of the first data object that a later entry may name.
+    next_data: (u64, u64),
+    needed: BTreeSet<Object>,
+}
+
+impl Garbage {
+    pub(super) fn before(checkpoint: &Manifest) -> Garbage {
+        let mut needed: BTreeSet<Object> =
+            checkpoint.segments.values().flatten().map(|extent| extent.object).collect();
+        // An earlier owner may wake up at any time, and must find its next number taken.
+        needed.extend(checkpoint.claims.iter().copied().map(Object::Entry));
+        Garbage {
+            checkpoint: checkpoint.number,
+            next_data: (checkpoint.term(), checkpoint.next_data),
+            needed,
+        }
+    }
+
+    pub(super) fn has(&self, object: Object) -> bool {
+        let is_old = match object {
+            Object::Data { term, number } => (term, number) < self.next_data,
+            // The checkpoint's own entry stays: a chain of void claims cannot pass it.
+            Object::Entry(number) | Object::Checkpoint(number) => number < self.checkpoint,
+        };
+        is_old && !self.needed.contains(&object)
+    }
+}

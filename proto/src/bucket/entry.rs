@@ -1,0 +1,100 @@
+//! An entry of the journal: changes to files, which count together or not at all.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::names::{FileName, Object};
+use crate::crc::crc32c;
+
+/// Bytes of a segment, and where the bucket has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    /// Where they begin in the segment.
+    pub pos: u64,
+    /// Their number.
+    pub len: u32,
+    /// Their CRC-32C.
+    pub crc: u32,
+    /// A data object, or an entry.
+    pub object: Object,
+    /// Where they begin in the object's bytes of segments.
+    pub offset: u32,
+    /// How many bytes of segments the object has.
+    pub object_len: u32,
+}
+
+impl Extent {
+    /// Where the bytes end in the segment.
+    #[must_use]
+    pub fn end(&self) -> u64 {
+        self.pos + u64::from(self.len)
+    }
+
+    /// Where they are in the object.
+    #[must_use]
+    pub fn range(&self) -> Range<u64> {
+        let header = if matches!(self.object, Object::Entry(_)) { Entry::HEADER_LEN } else { 0 };
+        let start = header + u64::from(self.offset);
+        start..start + u64::from(self.len)
+    }
+
+    /// Whether these are the bytes.
+    #[must_use]
+    pub fn matches(&self, bytes: &[u8]) -> bool {
+        bytes.len() == self.len as usize && crc32c(bytes) == self.crc
+    }
+}
+
+/// A change to one file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A small file has these contents.
+    Replace(FileName, Bytes),
+    /// A segment begins or grows.
+    Append(FileName, Extent),
+    /// Consecutive extents of a segment become one, in another object. The bytes stay the same.
+    Move(FileName, Extent),
+    /// A file is gone, and with a meta file its whole log.
+    Remove(FileName),
+}
+
+/// What an entry says about its writer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum EntryKind {
+    /// It is the owner from now on.
+    Claim,
+    /// It is still the owner.
+    #[default]
+    Changes,
+    /// It has stopped.
+    Release,
+}
+
+/// An entry of the journal.
+#[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    /// Its place in the journal, from 1.
+    pub number: u64,
+    /// The identity of the journal.
+    pub journal: [u8; 16],
+    /// Random for each start of a node, so that no two nodes write the same bytes.
+    pub writer: [u8; 16],
+    /// The SHA-256 of the entry before it.
+    pub previous: [u8; 32],
+    /// What it says about its writer.
+    pub kind: EntryKind,
+    /// How long followers wait for the next entry. `None` if they must not take over, because the bucket may lack acknowledged records.
+    pub takeover: Option<Duration>,
+    /// Bytes of segments that are too few for a data object.
+    #[debug("{} bytes", data.len())]
+    pub data: Bytes,
+    /// In the order in which they apply.
+    pub changes: Vec<Change>,
+}
+
+impl Entry {
+    /// Bytes before [`data`](Self::data).
+    pub(super) const HEADER_LEN: u64 = 89;
+}
