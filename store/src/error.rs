@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use netchan_proto::batch::record::RecordTooLarge;
+use netchan_proto::bucket::BucketError;
 use netchan_proto::types::InvalidName;
 use netchan_proto::{ChannelName, LogId, Offset, Partitions};
 
@@ -90,6 +91,22 @@ pub enum StoreError {
         "the data directory was getting new ids, and that was interrupted; run `netchan repair --new-id` again"
     )]
     Renewing,
+    /// The data directory's bucket cannot be used. Nothing in it was overwritten.
+    #[error("cannot use the bucket {url}: {source}")]
+    Bucket {
+        /// The bucket and the prefix in it.
+        url: String,
+        /// Why not.
+        source: BucketError,
+    },
+    /// The data directory is in safe mode, or lacks files that its bucket has. Nothing was changed.
+    #[error(
+        "this data directory is not complete without its bucket {url}: serve it with that bucket, or restore the bucket into it"
+    )]
+    NeedsBucket {
+        /// The bucket and the prefix in it.
+        url: String,
+    },
 }
 
 /// Why a record was not appended. Nothing of the record, or of the batch, was queued.

@@ -15,6 +15,7 @@
 //! | [`renew_ids`] | gives a copy of a data directory an identity of its own |
 //! | [`channels_ahead`] | the channels whose times are ahead of the clock |
 //! | [`channel_settings`] | a channel's settings, also while a store has it open |
+//! | [`bucket`] | a second home for a data directory, in object storage |
 //! | [`disk`] | the file system, real or simulated |
 //!
 //! The format on disk is described in spec/08-disk.md.
@@ -37,6 +38,7 @@
 //! ```
 #![forbid(unsafe_code)]
 
+pub mod bucket;
 pub mod disk;
 mod offline;
 mod quarantine;
@@ -48,6 +50,7 @@ mod cursor_entry;
 mod cursors;
 mod deprecated;
 mod error;
+mod link;
 mod log;
 mod meta;
 mod options;

@@ -13,7 +13,7 @@ use netchan_proto::{
     ChannelName, Compression, Content, Durability, LogId, NodeId, Offset, Partitions, Timestamp,
 };
 
-use crate::disk::{Disk, Open, READ_ONLY};
+use crate::disk::{Disk, DiskFile, Open, READ_ONLY};
 use crate::error::is_short_of_space;
 use crate::{LogOptions, Retention, StoreError, WhenFull, reserve};
 
@@ -193,14 +193,25 @@ pub(crate) fn read_small(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         other => other.map_err(failed("opening", path))?,
     };
+    contents(&*file).map(Some).map_err(failed("reading", path))
+}
+
+/// The contents of a small file that is open.
+pub(crate) fn contents(file: &dyn DiskFile) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(SMALL_MAX);
     while bytes.len() < bytes.capacity() {
         let at = bytes.len() as u64;
-        if file.read_at(&mut bytes, at).map_err(failed("reading", path))? == 0 {
+        if file.read_at(&mut bytes, at)? == 0 {
             break;
         }
     }
-    Ok(Some(bytes))
+    Ok(bytes)
+}
+
+/// The contents of a small file before the CRC that ends it; `None` if that is wrong.
+pub(crate) fn without_crc(bytes: &[u8]) -> Option<&[u8]> {
+    let (body, crc) = bytes.split_last_chunk()?;
+    (!body.is_empty() && crc32c(body).to_le_bytes() == *crc).then_some(body)
 }
 
 /// Replaces the contents of `dir/name`, completely or not at all, and durably. On a full volume it uses the reserved disk space.

@@ -29,6 +29,14 @@ pub enum Open {
 /// Why nothing can be written to a disk that [can only be read](Disk::is_read_only).
 pub(crate) const READ_ONLY: &str = "its file system is read-only";
 
+/// `None` if an operation has failed because its file or directory does not exist.
+pub(crate) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 /// The size of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {

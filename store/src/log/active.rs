@@ -7,16 +7,14 @@ use netchan_proto::{Durability, Timestamp};
 
 use super::handle::LogCore;
 use super::segment::{self, NewHead};
-use super::segment_size::SegmentSize;
 use super::space::{MIN_STEP, goes_on};
 use super::state::{Refusal, SpaceLimit};
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
-use crate::WhenFull;
 use crate::disk::{DiskFile, Open};
 use crate::error::is_shortage;
-use crate::reserve;
 use crate::sync::locked;
+use crate::{WhenFull, reserve};
 
 /// The largest step of preallocation. Larger ones take long on fragmented volumes.
 const MAX_STEP: u64 = 8 << 20;
@@ -66,7 +64,7 @@ impl Writer {
         }
         file.sync().map_err(fatal("syncing"))?;
         self.uncertain = None;
-        self.durable = self.written;
+        self.note_synced(log);
         self.publish(log, &mut Vec::new());
         Ok(())
     }
@@ -235,6 +233,8 @@ impl Writer {
             WriteFailure { action: "creating the segment after", source, may_retry }
         })?;
         self.must_roll = false;
+        // Readers and retention take all records of a closed segment for durable.
+        log.env.upload(&segment, data_start).map_err(fatal("uploading the segment after"))?;
         let segment = Arc::new(segment);
         let full = std::mem::replace(&mut self.segment, Arc::clone(&segment));
         full.set_len(self.pos);
@@ -253,7 +253,7 @@ impl Writer {
         tracing::info!(channel = %log.name, path = full.path, next = self.segment.path, "began a new segment");
         log.enter_cache();
         log.keep_open(&full);
-        self.segment_size = SegmentSize::of(&self.options, &*log.env.disk);
+        self.segment_size = log.env.segment_size(&self.options);
         log.trim(&self.options, now);
         Ok(())
     }

@@ -46,7 +46,7 @@ impl LogCore {
         // Before another thread gets the writer and finds that it can continue. A stalled log has a timer instead.
         let mut state = locked(&self.state);
         state.is_scheduled = writer.stalled.is_none()
-            && (!state.queue.is_empty() || (state.sync_wanted > state.durable && state.failure().is_none()));
+            && (!state.queue.is_empty() || (state.sync_wanted > writer.durable && state.failure().is_none()));
         state.is_scheduled.then(|| state.effort())
     }
 
@@ -306,9 +306,14 @@ impl Writer {
         let (counters, clock) = (&log.env.counters, &*log.env.options.clock);
         file.and_then(|file| counters.time_sync(clock, || file.sync())).map_err(fatal("syncing"))?;
         self.unsynced_since = None;
-        self.durable = self.written;
+        self.note_synced(log);
         tracing::trace!(channel = %log.name, durable = self.durable.0, "synced");
-        self.synced_epoch = self.synced_epoch.max(locked(&log.state).epochs.last());
+        let epoch = locked(&log.state).epochs.last();
+        if epoch > self.synced_epoch && self.options.durability != Durability::Sync {
+            // Otherwise a node that takes over could use the number of a visible epoch again.
+            self.wait_for_bucket(log)?;
+        }
+        self.synced_epoch = self.synced_epoch.max(epoch);
         Ok(())
     }
 
@@ -329,7 +334,10 @@ impl Writer {
         let tail_limit = log.env.cache.tail_limit();
         let mut state = locked(&log.state);
         state.set_written(self.written, self.last_time, &mut wake);
-        state.set_durable(self.durable, &mut wake);
+        let awaits_upload = log.env.is_safe() && self.durable == self.written && self.durable > state.durable;
+        if !log.env.is_safe() {
+            state.set_durable(self.durable, &mut wake);
+        }
         state.visible_pos = self.pos;
         if !batches.is_empty() {
             state.tail.push(batches, tail_limit);
@@ -337,6 +345,9 @@ impl Writer {
         }
         drop(state);
         wake_all(wake);
+        if awaits_upload {
+            self.publish_after_upload(log);
+        }
     }
 
     /// After a shortage the log stalls and tries again. Any other failure poisons it.

@@ -19,6 +19,7 @@ use crate::StoreOptions;
 use crate::counters::Counters;
 use crate::disk::{Disk, DiskLock};
 use crate::error::in_units;
+use crate::link::Tracker;
 use crate::sync::{Mutex, locked};
 
 /// What all logs of a store share.
@@ -35,6 +36,8 @@ pub(crate) struct Env {
     pub(crate) lock: Mutex<Option<Box<dyn DiskLock>>>,
     /// The data directory can only be read: logs neither change nor refuse to open.
     pub(crate) is_read_only: bool,
+    /// Set if the data directory is uploaded to a bucket.
+    pub(crate) tracker: Option<Arc<Tracker>>,
 }
 
 /// The data of one log.

@@ -35,6 +35,9 @@ impl Log {
                 if state.durable >= target {
                     return Ok(state.durable);
                 }
+                if writer.durable >= target {
+                    break;
+                }
                 // A deletion has dropped the queue, and waits for the writer.
                 let is_final = |failure: &LogError| writer.is_stopped || matches!(failure, LogError::Deleted);
                 if let Some(failure) = state.failure().filter(is_final) {
@@ -46,6 +49,13 @@ impl Log {
                 return Err(LogError::Stalled { why });
             }
         }
+        // Without the writer, so that other syncs can share the upload.
+        let ticket = writer.ticket;
+        drop(writer);
+        let uploaded = log.env.wait_for_bucket(ticket);
+        uploaded
+            .map(|()| self.durable())
+            .map_err(|error| LogError::Poisoned { why: error.to_string().into() })
     }
 
     /// Ends the channel: later appends are refused. Makes queued records durable first, and the seal is durable when this returns.
@@ -215,7 +225,8 @@ impl Writer {
         self.unsynced_since = Some(now);
         let done = self.open_file(log).and_then(|file| {
             file.write_all_at(&[IoSlice::new(&bytes)], self.pos).map_err(fatal("writing"))?;
-            file.sync().map_err(fatal("syncing"))
+            file.sync().map_err(fatal("syncing"))?;
+            log.env.upload(&self.segment, self.pos + bytes.len() as u64).map_err(fatal("uploading"))
         });
         if let Err(failure) = done {
             return self.fail(log, &failure, now);

@@ -14,7 +14,7 @@
 //! | `handle` | [`Log`], and the data behind it |
 //! | `append`, `poll`, `read`, `seek`, `lag`, `info` | what senders and readers call |
 //! | `retention` | decides which segments to delete, and deletes them |
-//! | `commit`, `active`, `space`, `timers` | what the committing thread calls |
+//! | `commit`, `active`, `space`, `timers`, `uploads` | what the committing thread calls |
 //! | `settings`, `truncate`, `lifecycle`, `recover` | changes, closes and opens a log |
 //!
 //! Locks are taken in the order writer, state. No waker is called while the state's lock is held.
@@ -58,6 +58,7 @@ mod timers;
 pub(crate) mod torn_tail;
 mod truncate;
 mod uncertain;
+mod uploads;
 mod waiters;
 mod writer;
 

@@ -23,18 +23,18 @@ use super::pins::PinnedLog;
 use super::producers::Producers;
 use super::scan::{Checked, Location, Window, check, search};
 use super::segment::{self, HEAD_LEN, NewHead, Segment, SegmentHead};
-use super::segment_size::{SegmentSize, max_record};
+use super::segment_size::max_record;
 use super::state::{Opened, Refusal, State};
 use super::torn_tail::{PendingTail, TornTail};
 use super::uncertain::Uncertain;
 use super::writer::{Writer, retryable};
 use crate::disk::{DiskFile, Open, READ_ONLY};
 use crate::error::is_shortage;
+use crate::link::Ticket;
 use crate::meta::{Meta, failed, partition_count};
-use crate::quarantine;
 use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
-use crate::{LogOptions, StoreError};
+use crate::{LogOptions, StoreError, quarantine};
 
 /// Bytes read at a time while the newest segment is checked.
 const CHUNK: usize = 1 << 20;
@@ -143,6 +143,7 @@ impl Recovery<'_> {
         };
         let (segment, file, pos) = segment::create(&*self.env.disk, self.dir, &head, false)
             .map_err(|failure| failed("creating a segment in", self.dir)(failure.source))?;
+        self.env.upload(&segment, pos).map_err(failed("uploading", &segment.path))?;
         let mut end = LogEnd {
             at: Location { offset: base, pos },
             previous_crc,
@@ -210,6 +211,7 @@ impl Recovery<'_> {
         // What was read may be in memory only. Nobody may see it before it is on disk.
         file.sync().map_err(io("syncing"))?;
         self.env.disk.sync_dir(self.dir).map_err(failed("syncing", self.dir))?;
+        self.env.upload(segment, end.at.pos).map_err(io("uploading"))?;
         Ok(Some((file, end)))
     }
 
@@ -426,7 +428,7 @@ impl Recovery<'_> {
         let (torn_tail, shortage) = end.pending_tail.map(|pending| (pending.tail, pending.error)).unzip();
         let writer = Writer {
             options,
-            segment_size: SegmentSize::of(&options, &*self.env.disk),
+            segment_size: self.env.segment_size(&options),
             segment: newest,
             created,
             data_start,
@@ -436,6 +438,7 @@ impl Recovery<'_> {
             zeroed: 0,
             file: Some(file),
             durable,
+            ticket: Ticket::default(),
             written: end.at.offset,
             last_time: end.last_time,
             previous_crc: end.previous_crc,

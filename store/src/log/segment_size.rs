@@ -15,6 +15,8 @@ use crate::{LogOptions, Retention};
 const PARTS: u64 = 8;
 /// The number of segments that would fill the volume.
 const PARTS_OF_VOLUME: u64 = 32;
+/// The number of segments that the disk keeps if older ones are evicted to a bucket.
+const PARTS_OF_LOCAL_SIZE: u64 = 16;
 /// Only a channel's maximum size, and the largest possible file, ask for smaller segments than this: each new one costs several syncs.
 const MIN_PART: u64 = 512 << 10;
 /// Segments end at multiples of this if a file cannot be larger.
@@ -58,6 +60,12 @@ impl SegmentSize {
             records: options.retention.max_records.map(|records| records / PARTS),
             file,
         }
+    }
+
+    /// This size, or a smaller one if the disk is to keep only `local_size` bytes of all logs.
+    pub(super) fn evictable(self, local_size: Option<u64>) -> SegmentSize {
+        let part = local_size.map_or(u64::MAX, |bytes| (bytes / PARTS_OF_LOCAL_SIZE).max(MIN_PART));
+        SegmentSize { bytes: self.bytes.min(part), ..self }
     }
 
     /// The bytes at which a segment with `records` records and a head of `head` bytes is full. A head takes at most half of it.

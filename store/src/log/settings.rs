@@ -4,7 +4,6 @@ use netchan_proto::{Content, Digest, LogId, Offset, Settings};
 
 use super::closed::sealed_digest;
 use super::handle::{Log, LogCore};
-use super::segment_size::SegmentSize;
 use super::size_limits;
 use super::writer::Writer;
 use crate::meta::{self, Meta};
@@ -66,7 +65,7 @@ impl Log {
         let start = locked(&log.state).start;
         log.write_meta(options, start)?;
         writer.options = options;
-        writer.segment_size = SegmentSize::of(&options, &*log.env.disk);
+        writer.segment_size = log.env.segment_size(&options);
         {
             let mut state = locked(&log.state);
             (state.retention, state.compression) = (retention, compression);

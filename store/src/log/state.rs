@@ -390,6 +390,15 @@ impl State {
         }
     }
 
+    /// Notes that the bucket has the records before `end`, of which the last has `time`.
+    pub(super) fn set_uploaded(&mut self, end: Offset, time: Timestamp, wake: &mut Vec<Waker>) {
+        if end > self.durable {
+            self.set_durable(end, wake);
+            self.durable_time = time;
+            self.changed(wake);
+        }
+    }
+
     /// Refuses appends from now on, and wakes all waiters.
     pub(super) fn refuse(&mut self, refusal: Refusal, wake: &mut Vec<Waker>) {
         // The graver reason stays: closing does not replace a seal or a failure, and nothing replaces a deletion.

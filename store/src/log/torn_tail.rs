@@ -35,7 +35,7 @@ pub(super) struct PendingTail {
 
 impl TornTail {
     /// The bytes from `from` to the last that is not zero, in the segment that begins with `base`.
-    pub(super) fn find(file: &dyn DiskFile, base: Offset, from: u64) -> io::Result<Option<TornTail>> {
+    pub(crate) fn find(file: &dyn DiskFile, base: Offset, from: u64) -> io::Result<Option<TornTail>> {
         let mut to = None;
         let mut pos = from;
         loop {
@@ -67,7 +67,7 @@ impl TornTail {
     }
 
     /// Makes a durable copy, unless an earlier call did, and cuts `file`, which the caller syncs. A failed copy leaves no file.
-    pub(super) fn set_aside(&mut self, disk: &dyn Disk, dir: &str, file: &dyn DiskFile) -> io::Result<()> {
+    pub(crate) fn set_aside(&mut self, disk: &dyn Disk, dir: &str, file: &dyn DiskFile) -> io::Result<()> {
         if !self.is_copied {
             self.copy_aside(disk, dir, file)?;
             self.is_copied = true;

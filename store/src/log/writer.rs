@@ -18,6 +18,10 @@ use super::uncertain::Uncertain;
 use crate::LogOptions;
 use crate::disk::DiskFile;
 use crate::error::{is_short_of_space, is_shortage};
+use crate::link::Ticket;
+
+/// How often a log that leaves syncs to the system is synced for its bucket.
+const BUCKET_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -40,7 +44,9 @@ pub(super) struct Writer {
     /// The end of the zeros that were written to the reserved space.
     pub(super) zeroed: u64,
 
+    /// The end of the records on the disk. In safe mode they count as durable when the bucket has confirmed `ticket`.
     pub(super) durable: Offset,
+    pub(super) ticket: Ticket,
     pub(super) written: Offset,
     pub(super) last_time: Timestamp,
     pub(super) previous_crc: u32,
@@ -117,10 +123,14 @@ impl Writer {
         (count, len)
     }
 
-    /// When the sync of an interval is due.
-    pub(super) fn sync_due(&self) -> Option<Timestamp> {
-        let since = self.unsynced_since.filter(|_| self.options.durability == Durability::Interval)?;
-        Some(since.plus_nanos(nanos(self.options.interval)))
+    /// When the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
+    pub(super) fn sync_due(&self, has_bucket: bool) -> Option<Timestamp> {
+        let interval = match self.options.durability {
+            Durability::Interval => self.options.interval,
+            Durability::Os if has_bucket => BUCKET_SYNC_INTERVAL,
+            _ => return None,
+        };
+        Some(self.unsynced_since?.plus_nanos(nanos(interval)))
     }
 }
 

@@ -15,6 +15,7 @@ use super::copy_log::copy_log;
 use super::files::read_decoded;
 use super::verify::verify;
 use crate::disk::Disk;
+use crate::link::Link;
 use crate::meta::{self, Meta, failed, join};
 use crate::state_log::Change;
 use crate::store::close_note_key;
@@ -65,6 +66,8 @@ fn renew(
         check(disk)?;
         copy_logs(disk, store).inspect_err(|_| drop(directory::remove_copies(disk)))?;
     }
+    // The bucket belongs to the original.
+    Link::remove(disk)?;
     // Also when it is there: the run that wrote it may have failed to sync it.
     meta::replace(disk, "", "node", meta::RENEWING)?;
     let mut ids = BTreeMap::new();

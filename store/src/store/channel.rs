@@ -1,6 +1,6 @@
 //! The channels of a store: creates, opens and deletes their logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
@@ -157,6 +157,18 @@ impl Store {
             return Ok(None);
         }
         self.open_slot(&channel, &mut slot, None).map(Some)
+    }
+
+    /// Opens the channels that have these logs.
+    pub(crate) fn open_logs(&self, logs: &BTreeSet<LogId>) -> Result<(), StoreError> {
+        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        for channel in channels {
+            let mut slot = locked(&channel.slot);
+            if logs.contains(&slot.meta.id) {
+                self.open_slot(&channel, &mut slot, None)?;
+            }
+        }
+        Ok(())
     }
 
     /// The channel's log, if it is open already. Never blocks.

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 /// Where identities come from.
-pub(super) enum Identities {
+pub(crate) enum Identities {
     /// A seed, for simulations that must repeat.
     Seeded(fastrand::Rng),
     /// The operating system's randomness.
@@ -11,11 +11,11 @@ pub(super) enum Identities {
 }
 
 impl Identities {
-    pub(super) fn new(seed: Option<u64>) -> Identities {
+    pub(crate) fn new(seed: Option<u64>) -> Identities {
         seed.map_or(Identities::System, |seed| Identities::Seeded(fastrand::Rng::with_seed(seed)))
     }
 
-    pub(super) fn next(&mut self) -> [u8; 16] {
+    pub(crate) fn next(&mut self) -> [u8; 16] {
         match self {
             Identities::Seeded(rng) => rng.u128(..).to_le_bytes(),
             Identities::System => {

@@ -4,6 +4,7 @@
 //! LOCK                   locked while a store has the directory
 //! node                   the node's identity
 //! reserve                disk space that is given up when the volume is full
+//! replica/               the link to a bucket, if there is one
 //! state/                 the state log: meta file and segments
 //! channels/<log id>/     a channel: meta file, which alone has the channel's name, segments, and changes of the clock
 //! ```
@@ -25,6 +26,7 @@ use netchan_proto::{LogId, NodeId, Timestamp};
 
 use crate::counters::Counters;
 use crate::disk::{Disk, DiskLock};
+use crate::link::{Link, LinkedDisk, Tracker};
 use crate::log::cache::LogCache;
 use crate::log::committer::Committer;
 use crate::log::open_files::FewFiles;
@@ -39,7 +41,7 @@ pub(crate) mod ahead;
 mod channel;
 mod creation_order;
 pub(crate) mod directory;
-mod identity;
+pub(crate) mod identity;
 mod list;
 mod partitions;
 pub(crate) mod settings;
@@ -54,6 +56,12 @@ pub(crate) const DURABLE_KEY: &str = "store/durable/";
 
 pub(crate) fn close_note_key(id: LogId) -> Vec<u8> {
     format!("{DURABLE_KEY}{id}").into_bytes()
+}
+
+pub(crate) fn lock_directory(disk: &dyn Disk) -> Result<Box<dyn DiskLock>, StoreError> {
+    disk.try_lock("LOCK")
+        .map_err(failed("locking", "LOCK"))?
+        .ok_or_else(|| StoreError::Locked { path: "LOCK".to_owned() })
 }
 
 /// A data directory and the logs in it. Cheap to clone.
@@ -88,7 +96,8 @@ impl Store {
     /// On a read-only file system the channels can be read, and every change fails. On a full one, too, they can be read and deleted.
     ///
     /// # Errors
-    /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`], [`StoreError::Renewing`].
+    /// [`StoreError::Locked`] if another store has the directory; [`StoreError::Io`], [`StoreError::Damaged`], [`StoreError::Renewing`],
+    /// [`StoreError::NeedsBucket`].
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Store, StoreError> {
         Store::open_with(disk, options, false)
     }
@@ -99,10 +108,25 @@ impl Store {
         options: StoreOptions,
         renews: bool,
     ) -> Result<Store, StoreError> {
-        let lock = disk
-            .try_lock("LOCK")
-            .map_err(failed("locking", "LOCK"))?
-            .ok_or_else(|| StoreError::Locked { path: "LOCK".to_owned() })?;
+        let lock = lock_directory(&*disk)?;
+        Store::open_locked(disk, lock, None, options, renews)
+    }
+
+    /// Opens a directory that is locked already. With a `tracker`, its changes go to a bucket.
+    pub(crate) fn open_locked(
+        disk: Arc<dyn Disk>,
+        lock: Box<dyn DiskLock>,
+        tracker: Option<Arc<Tracker>>,
+        options: StoreOptions,
+        renews: bool,
+    ) -> Result<Store, StoreError> {
+        let disk = match Link::load(&*disk)? {
+            Some(link) if tracker.is_none() && link.needs_bucket() => {
+                return Err(StoreError::NeedsBucket { url: link.url });
+            }
+            None if tracker.is_none() => disk,
+            _ => Arc::new(LinkedDisk { disk, tracker: tracker.clone() }),
+        };
         let mut identities = Identities::new(options.seed);
         let is_read_only = disk.is_read_only();
         if !is_read_only {
@@ -137,6 +161,7 @@ impl Store {
             nearly_full: AtomicBool::new(false),
             lock: Mutex::new(Some(lock)),
             is_read_only,
+            tracker,
         });
         let state = StateLog::open(&env, STATE_DIR, &state_meta).inspect_err(|_| env.committer.stop())?;
         if !is_read_only {

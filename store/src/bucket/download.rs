@@ -1,0 +1,306 @@
+//! Makes a directory match the bucket, in rounds: compares its files with the manifest, and fetches what they lack.
+//!
+//! Only synced bytes are uploaded, and segments only grow. So where a directory lacks bytes of the bucket, it is behind or damaged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use netchan_proto::bucket::{BucketError, Extent, FileName, Journal, Manifest, Object, RequestId};
+use netchan_proto::{Instant, LogId};
+
+use super::files::{self, disk_error, failed};
+use crate::disk::{Disk, Open, if_found};
+use crate::link::tombstones;
+use crate::log::segment::HEAD_LEN;
+use crate::meta;
+
+/// Objects that are fetched at a time.
+const PARALLEL: usize = 8;
+/// A quick comparison reads this much at the end of a log, where recovery would take damage for a torn tail.
+const TAIL: u64 = 16 << 20;
+
+/// How a directory is compared with the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    /// It has nothing of its own, and becomes equal to the bucket.
+    Copy,
+    /// It keeps what it has beyond the bucket, and what it has removed stays removed.
+    Full,
+    /// As `Full`, but reads only the ends of logs, and believes the lengths of closed segments.
+    Quick,
+}
+
+/// What a round has to do.
+#[derive(Default)]
+pub(super) struct Plan {
+    remove: Vec<FileName>,
+    replace: Vec<(FileName, Bytes)>,
+    fetch: Vec<(FileName, Extent)>,
+    /// Segments with intact batches where they differ from the bucket, and where those end. While there are any, a round changes
+    /// nothing: it finds out whether they are other records.
+    suspects: BTreeMap<FileName, u64>,
+}
+
+impl Plan {
+    pub(super) fn writes_segments(&self) -> bool {
+        self.suspects.is_empty() && !self.fetch.is_empty()
+    }
+
+    /// A segment that lacks bytes of the bucket.
+    pub(super) fn first_lacking(&self) -> Option<FileName> {
+        self.fetch.first().map(|(file, _)| *file)
+    }
+}
+
+/// How a round has ended.
+pub(super) enum Round {
+    /// The directory matches the manifest.
+    Done,
+    /// Another one is needed, with the newest manifest.
+    Again,
+}
+
+pub(super) struct Download {
+    disk: Arc<dyn Disk>,
+    pub(super) comparison: Comparison,
+    /// Closed segments of channels need not be on the disk.
+    evicts: bool,
+    /// The files on the disk. With a segment, how many of its bytes are known to be those of the bucket.
+    local: BTreeMap<FileName, u64>,
+    /// What the bucket had in small files when they were last compared.
+    small: BTreeMap<FileName, Bytes>,
+    unsynced: BTreeSet<FileName>,
+    has_cleared_suspects: bool,
+
+    suspects: BTreeMap<FileName, u64>,
+    wanted: BTreeMap<Object, Vec<(FileName, Extent)>>,
+    /// With the byte of the object at which the reply begins.
+    asked: BTreeMap<RequestId, (u64, Vec<(FileName, Extent)>)>,
+    /// An object that was not found. The owner may have moved its bytes.
+    missing: Option<Object>,
+    pub(super) bytes_left: u64,
+    pub(super) bytes_fetched: u64,
+}
+
+impl Download {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        comparison: Comparison,
+        evicts: bool,
+    ) -> Result<Download, BucketError> {
+        let files = files::list(&*disk)?;
+        Ok(Download {
+            disk,
+            comparison,
+            evicts,
+            local: files.iter().map(|file| (*file, 0)).collect(),
+            small: BTreeMap::new(),
+            // An earlier download may have been killed.
+            unsynced: if comparison == Comparison::Quick { BTreeSet::new() } else { files },
+            has_cleared_suspects: false,
+            suspects: BTreeMap::new(),
+            wanted: BTreeMap::new(),
+            asked: BTreeMap::new(),
+            missing: None,
+            bytes_left: 0,
+            bytes_fetched: 0,
+        })
+    }
+
+    fn may_evict(&self, manifest: &Manifest, file: FileName) -> bool {
+        self.evicts && file.is_segment() && file.log != LogId::NONE && manifest.is_closed(file)
+    }
+
+    /// Compares the directory with the manifest, and changes nothing.
+    pub(super) fn plan(&mut self, manifest: &Manifest) -> Result<Plan, BucketError> {
+        let is_copy = self.comparison == Comparison::Copy;
+        let is_unwanted = |file: &FileName| {
+            let is_known = manifest.small.contains_key(file) || manifest.segments.contains_key(file);
+            if is_copy {
+                !is_known || self.may_evict(manifest, *file)
+            } else {
+                files::is_trimmed(manifest, *file)
+            }
+        };
+        let mut plan =
+            Plan { remove: self.local.keys().copied().filter(is_unwanted).collect(), ..Plan::default() };
+        for (&file, bytes) in
+            manifest.small.iter().filter(|(file, bytes)| self.small.get(file) != Some(bytes))
+        {
+            if files::read_small(&*self.disk, file)?.is_none_or(|own| is_copy && own != bytes) {
+                plan.replace.push((file, bytes.clone()));
+            }
+        }
+        for &file in manifest.segments.keys() {
+            let is_evicted = self.may_evict(manifest, file) && (is_copy || !self.local.contains_key(&file));
+            if !is_evicted && self.local.get(&file) != Some(&manifest.len_of(file)) {
+                self.compare(manifest, file, &mut plan)?;
+            }
+        }
+        // Last, since a store may be removing files meanwhile.
+        let removed = tombstones::list(&*self.disk).map_err(failed("listing", "replica"))?;
+        let stays = |file: &FileName| !removed.contains(file) && !removed.contains(&file.meta());
+        plan.replace.retain(|(file, _)| stays(file));
+        plan.fetch.retain(|(file, _)| stays(file));
+        match self
+            .missing
+            .take()
+            .filter(|missing| plan.fetch.iter().any(|(_, extent)| extent.object == *missing))
+        {
+            Some(object) => Err(object.damaged("it is missing")),
+            None => Ok(plan),
+        }
+    }
+
+    fn compare(&mut self, manifest: &Manifest, file: FileName, plan: &mut Plan) -> Result<(), BucketError> {
+        let (disk, len, is_closed) = (&*self.disk, manifest.len_of(file), manifest.is_closed(file));
+        let size = if_found(disk.size(&file.to_string())).map_err(failed("reading", file))?.unwrap_or(0);
+        let from = match self.comparison {
+            Comparison::Quick if size >= len => len.saturating_sub(if is_closed { 0 } else { TAIL }),
+            _ => self.local.get(&file).copied().unwrap_or(0),
+        };
+        let lacking =
+            files::lacking(disk, file, manifest.extents_from(file, from)).map_err(failed("reading", file))?;
+        let same = lacking.first().map_or(len, |extent| extent.pos);
+        let may_differ = same < len || is_closed && size > len;
+        if may_differ && self.comparison != Comparison::Copy && !self.has_cleared_suspects {
+            let intact = files::intact_len(disk, file);
+            if intact > len && same == len {
+                return Err(BucketError::Diverged { path: file.to_string() });
+            }
+            plan.suspects.extend((intact > same).then_some((file, intact)));
+        }
+        self.local.entry(file).and_modify(|known| *known = same);
+        plan.fetch.extend(lacking.into_iter().map(|extent| (file, extent)));
+        Ok(())
+    }
+
+    /// Begins a round.
+    pub(super) fn begin(&mut self, mut plan: Plan, manifest: &Manifest) -> Result<(), BucketError> {
+        if plan.suspects.is_empty() {
+            for file in plan.remove {
+                self.remove(file, manifest).map_err(failed("removing", file))?;
+            }
+            for (file, bytes) in plan.replace {
+                self.add(file).map_err(failed("creating", file))?;
+                meta::replace(&*self.disk, &file.dir(), &file.kind.to_string(), &bytes)
+                    .map_err(disk_error)?;
+                self.bytes_fetched += bytes.len() as u64;
+            }
+            self.small.clone_from(&manifest.small);
+        } else {
+            plan.fetch
+                .retain(|(file, extent)| plan.suspects.get(file).is_some_and(|intact| extent.pos < *intact));
+        }
+        self.suspects = plan.suspects;
+        self.bytes_left = plan.fetch.iter().map(|(_, extent)| u64::from(extent.len)).sum();
+        for (file, extent) in plan.fetch {
+            self.wanted.entry(extent.object).or_default().push((file, extent));
+        }
+        Ok(())
+    }
+
+    /// Asks for more objects, or says how the round has ended.
+    pub(super) fn poll(&mut self, journal: &mut Journal, now: Instant) -> Option<Round> {
+        while self.asked.len() < PARALLEL
+            && let Some((object, extents)) = self.wanted.pop_first()
+        {
+            let ranges = extents.iter().map(|(_, extent)| extent.range());
+            let range = ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or_default();
+            self.asked.insert(journal.fetch(object, range.clone(), now), (range.start, extents));
+        }
+        if !self.asked.is_empty() {
+            return None;
+        }
+        if self.missing.is_some() || !self.suspects.is_empty() {
+            self.has_cleared_suspects |= self.missing.is_none();
+            return Some(Round::Again);
+        }
+        self.local.iter_mut().for_each(|(file, same)| *same = journal.manifest().len_of(*file));
+        Some(Round::Done)
+    }
+
+    pub(super) fn handle_fetched(&mut self, id: RequestId, reply: Option<&[u8]>) -> Result<(), BucketError> {
+        let Some((start, extents)) = self.asked.remove(&id) else { return Ok(()) };
+        for (file, extent) in extents {
+            self.bytes_left -= u64::from(extent.len);
+            let Some(reply) = reply else {
+                self.missing = Some(extent.object);
+                continue;
+            };
+            let range = (extent.range().start - start) as usize..(extent.range().end - start) as usize;
+            let bytes = reply.get(range).filter(|bytes| extent.matches(bytes));
+            let bytes = bytes.ok_or_else(|| extent.object.damaged("its checksum is wrong"))?;
+            match self.suspects.get(&file) {
+                Some(intact) => {
+                    self.check(file, extent.pos, &bytes[..bytes.len().min((intact - extent.pos) as usize)])?
+                }
+                None => self.write(file, extent.pos, bytes).map_err(failed("writing", file))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the intact bytes at `pos` are not the bucket's.
+    fn check(&self, file: FileName, pos: u64, bytes: &[u8]) -> Result<(), BucketError> {
+        let own = files::read(&*self.disk, file, pos, bytes.len()).map_err(failed("reading", file))?;
+        // Padding is zero, and has no checksum. Other batches have other checksums in their headers.
+        let mut pairs = own.iter().zip(bytes).skip(HEAD_LEN.saturating_sub(pos as usize));
+        match pairs.any(|(own, other)| own != other && *other != 0) {
+            true => Err(BucketError::Diverged { path: file.to_string() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Notes that a file is about to be written, and says whether it is new.
+    fn add(&mut self, file: FileName) -> io::Result<bool> {
+        self.unsynced.insert(file);
+        let is_new = !self.local.contains_key(&file);
+        if is_new {
+            self.disk.create_dir("channels")?;
+            self.disk.create_dir(&file.dir())?;
+            self.local.insert(file, 0);
+        }
+        Ok(is_new)
+    }
+
+    fn write(&mut self, file: FileName, pos: u64, bytes: &[u8]) -> io::Result<()> {
+        let how = if self.add(file)? { Open::CreateNew } else { Open::Write };
+        self.bytes_fetched += bytes.len() as u64;
+        self.disk.open(&file.to_string(), how)?.write_all_at(&[IoSlice::new(bytes)], pos)
+    }
+
+    fn remove(&mut self, file: FileName, manifest: &Manifest) -> io::Result<()> {
+        self.local.remove(&file);
+        self.unsynced.remove(&file);
+        self.disk.remove_file(&file.to_string())?;
+        let dir = file.dir();
+        self.disk.sync_dir(&dir)?;
+        let is_last = self.local.range(file.meta().and_later()).next().is_none();
+        if is_last && file.log != LogId::NONE && !manifest.small.contains_key(&file.meta()) {
+            self.disk
+                .list(&dir)?
+                .iter()
+                .try_for_each(|name| self.disk.remove_file(&meta::join(&dir, name)))?;
+            self.disk.remove_dir(&dir)?;
+        }
+        Ok(())
+    }
+
+    /// Makes all rounds durable.
+    pub(super) fn sync(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
+        let mut dirs = BTreeSet::from([String::new(), "channels".to_owned()]);
+        for file in std::mem::take(&mut self.unsynced) {
+            let open = self.disk.open(&file.to_string(), Open::Write).map_err(failed("opening", file))?;
+            if self.comparison == Comparison::Copy && file.is_segment() {
+                open.set_len(manifest.len_of(file)).map_err(failed("cutting", file))?;
+            }
+            open.sync().map_err(failed("syncing", file))?;
+            dirs.insert(file.dir());
+        }
+        dirs.iter()
+            .try_for_each(|dir| if_found(self.disk.sync_dir(dir)).map(drop).map_err(failed("syncing", dir)))
+    }
+}

@@ -1,0 +1,272 @@
+//! A node's use of its bucket as a state machine. It has a disk, but its caller brings the time and sends the requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::Instant;
+use netchan_proto::bucket::{
+    BucketError, BucketRole, BucketStatus, Event, Journal, Manifest, Reply, Request, RequestId,
+};
+
+use super::follower::{Follower, Goal};
+use super::options::BucketOptions;
+use super::owner::{Owner, track_files};
+use crate::StoreError;
+use crate::disk::Disk;
+use crate::link::{Hook, Link, Tracker};
+use crate::store::lock_directory;
+
+/// The longest time between two steps.
+const TICK: Duration = Duration::from_millis(100);
+/// How long a node in backup mode waits at its start for a bucket that it has used before, and then serves without it.
+const GO_AHEAD_AFTER: Duration = Duration::from_secs(2);
+/// How long any other start waits for the first answer, and for each later one.
+const FIRST_PATIENCE: Duration = Duration::from_secs(10);
+const LATER_PATIENCE: Duration = Duration::from_secs(60);
+/// Trouble is logged when it has lasted this long.
+const WARN_AFTER: Duration = Duration::from_secs(1);
+/// The longest URL: it is kept in a small file.
+const MAX_URL: usize = 2048;
+
+enum Side {
+    Follower(Box<Follower>),
+    Owner(Box<Owner>),
+}
+
+/// The state machine behind a [`Replica`](super::Replica). It is public for simulations. Dropping it fails all who wait for it.
+#[derive(derive_more::Debug)]
+#[debug("Engine({})", options.bucket.url())]
+pub struct Engine {
+    disk: Arc<dyn Disk>,
+    pub(super) tracker: Arc<Tracker>,
+    pub(super) options: BucketOptions,
+    journal: Journal,
+    side: Side,
+    role: BucketRole,
+    started: Instant,
+    /// When the node last got on, or had nothing to wait for.
+    progress: Instant,
+    stopping_since: Option<Instant>,
+    /// When the current trouble began, and whether it was logged.
+    trouble: Option<(Instant, bool)>,
+}
+
+impl Engine {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        options: &BucketOptions,
+        goal: Goal,
+        (wake, pump): (Hook, Option<Hook>),
+        now: Instant,
+    ) -> Result<Engine, StoreError> {
+        let mut status = BucketStatus::default();
+        (status.url, status.mode) = (options.bucket.url().to_owned(), options.mode);
+        if status.url.len() > MAX_URL {
+            let source = BucketError::Refused(format!("its URL has more than {MAX_URL} bytes"));
+            return Err(StoreError::Bucket { url: status.url, source });
+        }
+        let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
+        let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, Link::load(&*disk)?);
+        Ok(Engine {
+            disk,
+            tracker,
+            options: options.clone(),
+            journal: Journal::new(if let Goal::Serve(writer) = goal { Some(writer) } else { None }, now),
+            side: Side::Follower(Box::new(follower)),
+            role: BucketRole::Starting,
+            started: now,
+            progress: now,
+            stopping_since: None,
+            trouble: None,
+        })
+    }
+
+    /// The next request to send, after a [`step`](Self::step).
+    pub fn poll_request(&mut self, now: Instant) -> Option<(RequestId, Request)> {
+        if self.role.is_final() { None } else { self.journal.poll_request(now) }
+    }
+
+    /// Takes the reply to a request. A [`step`](Self::step) must follow.
+    pub fn handle_reply(&mut self, id: RequestId, reply: Reply, now: Instant) {
+        if matches!(self.side, Side::Follower(_))
+            && !matches!(reply, Reply::Unavailable(_) | Reply::Refused(_))
+        {
+            self.progress = now;
+        }
+        self.journal.handle_reply(id, reply, now);
+    }
+
+    /// Does what is due. Returns when to call it again at the latest; `None` once the role is final.
+    pub fn step(&mut self, now: Instant) -> Option<Instant> {
+        if !self.role.is_final() {
+            let role = self.handle_events(now).and_then(|()| self.advance(now));
+            self.describe(now);
+            self.enter(role);
+        }
+        let own = match &self.side {
+            Side::Follower(follower) => follower.deadline(),
+            Side::Owner(owner) => owner.upload.deadline(&self.journal),
+        };
+        let deadlines = [own, self.journal.deadline(), Some(now.plus(TICK))];
+        deadlines.into_iter().flatten().filter(|due| *due > now && !self.role.is_final()).min()
+    }
+
+    fn handle_events(&mut self, now: Instant) -> Result<(), BucketError> {
+        while let Some(event) = self.journal.poll_event() {
+            let manifest = self.journal.manifest();
+            match (event, &mut self.side) {
+                (Event::Failed(error), _) => return Err(error),
+                (Event::CaughtUp, Side::Follower(follower)) => follower.handle_caught_up(manifest, now)?,
+                (Event::Fetched(id, reply), Side::Follower(follower)) => {
+                    follower.handle_fetched(id, reply.as_deref())?
+                }
+                (Event::Claimed, Side::Follower(follower)) => {
+                    follower.handle_claimed(manifest)?;
+                    if !follower.is_in_use {
+                        track_files(&*self.disk, &self.tracker, manifest)?;
+                    }
+                    let mut owner = Owner::new(&self.disk, &self.tracker, &self.options, manifest, now);
+                    owner.reads.bytes_fetched = follower.bytes_fetched();
+                    self.side = Side::Owner(Box::new(owner));
+                }
+                (Event::Fetched(id, reply), Side::Owner(owner)) => {
+                    owner.reads.handle_fetched(&self.tracker, id, reply)
+                }
+                (Event::Stored(number), Side::Owner(owner)) => {
+                    owner.upload.handle_stored(number);
+                    self.progress = now;
+                }
+                (Event::Appended, Side::Owner(owner)) => {
+                    self.progress = if owner.upload.handle_appended() { now } else { self.progress };
+                }
+                (event, _) => debug_assert!(false, "{event:?} on the wrong side of the claim"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the role from now on.
+    fn advance(&mut self, now: Instant) -> Result<BucketRole, BucketError> {
+        let (patience, is_closing, is_uploaded) = {
+            let tracked = self.tracker.lock();
+            (
+                tracked.patience,
+                tracked.wants_close && !tracked.has_store,
+                tracked.is_uploaded() || !tracked.is_recovered,
+            )
+        };
+        let may_end = is_closing && is_uploaded;
+        if let Some(patience) = patience {
+            if is_uploaded && !is_closing {
+                self.stopping_since = None;
+            } else if now.since(self.progress.max(*self.stopping_since.get_or_insert(now)))
+                >= patience.max(TICK)
+            {
+                return if may_end { Ok(BucketRole::Closed) } else { Err(self.reason(now)) };
+            }
+        }
+        let role = match &mut self.side {
+            Side::Owner(owner) => match owner.step(&mut self.journal, patience.is_some(), may_end, now)? {
+                true => BucketRole::Closed,
+                false if owner.is_cut_off(&self.journal, now) => BucketRole::CutOff,
+                false => BucketRole::Owner,
+            },
+            Side::Follower(follower) => match may_end || follower.step(&mut self.journal, now)? {
+                true => BucketRole::Closed,
+                false if follower.is_in_use => BucketRole::Owner,
+                false if follower.is_waiting => BucketRole::Follower,
+                false => self.go_on_starting(now)?,
+            },
+        };
+        Ok(role)
+    }
+
+    /// Decides whether a start waits for the bucket, goes ahead without it, or fails. Later trouble is only reported.
+    fn go_on_starting(&mut self, now: Instant) -> Result<BucketRole, BucketError> {
+        let (waited, is_first) = (now.since(self.progress), self.progress == self.started);
+        let trouble = self.journal.trouble(now);
+        if let Some(refused @ BucketError::Refused(_)) = trouble {
+            return Err(refused);
+        }
+        if let Side::Follower(follower) = &mut self.side
+            && is_first
+            && waited >= GO_AHEAD_AFTER
+            && follower.may_go_ahead()
+        {
+            follower.is_in_use = true;
+            return track_files(&*self.disk, &self.tracker, &Manifest::default()).map(|()| BucketRole::Owner);
+        }
+        if trouble.is_none() && !is_first {
+            self.progress = now;
+        }
+        trouble
+            .filter(|_| waited >= if is_first { FIRST_PATIENCE } else { LATER_PATIENCE })
+            .map_or(Ok(BucketRole::Starting), Err)
+    }
+
+    fn trouble(&self, now: Instant) -> Option<BucketError> {
+        match &self.side {
+            Side::Owner(owner) if owner.upload.trouble.is_some() => owner.upload.trouble.clone(),
+            _ => self.journal.trouble(now),
+        }
+    }
+
+    /// Why the node does not get on.
+    fn reason(&self, now: Instant) -> BucketError {
+        self.trouble(now).unwrap_or_else(|| BucketError::Unavailable("no answer".to_owned()))
+    }
+
+    /// Brings the status up to date, and logs when trouble begins and ends.
+    fn describe(&mut self, now: Instant) {
+        let (trouble, url) = (self.trouble(now), self.options.bucket.url());
+        self.trouble = match (&trouble, self.trouble) {
+            (Some(error), Some((since, false))) if now.since(since) >= WARN_AFTER => {
+                tracing::warn!(url, %error, "cannot use the bucket; trying again");
+                Some((since, true))
+            }
+            (Some(_), known) => known.or(Some((now, false))),
+            (None, Some((_, true))) => {
+                tracing::info!(url, "the bucket works again");
+                None
+            }
+            (None, _) => None,
+        };
+        let tracked = &mut *self.tracker.lock();
+        let status = &mut tracked.status;
+        self.journal.count(status);
+        status.error = trouble.map(|error| error.to_string());
+        match &self.side {
+            Side::Follower(follower) if follower.is_in_use => {
+                (status.lag_bytes, status.lag) = (0, now.since(self.started))
+            }
+            Side::Follower(follower) => follower.describe(self.journal.manifest(), status, now),
+            Side::Owner(owner) => owner.describe(status, now),
+        }
+    }
+
+    fn enter(&mut self, role: Result<BucketRole, BucketError>) {
+        let (role, error) = match role {
+            Ok(role) => (role, None),
+            Err(error @ BucketError::Replaced) => (BucketRole::Replaced, Some(error)),
+            Err(error) => (BucketRole::Failed, Some(error)),
+        };
+        if std::mem::replace(&mut self.role, role) == role {
+            return;
+        }
+        tracing::info!(url = self.options.bucket.url(), %role, ?error, "the node's role has changed");
+        self.tracker.announce(|tracked| {
+            tracked.status.role = role;
+            if role.is_final() {
+                (tracked.status.error, tracked.error) = (error.as_ref().map(ToString::to_string), error);
+            }
+        });
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        if !self.role.is_final() {
+            self.enter(Err(BucketError::Unavailable("the thread that uploads has ended".to_owned())));
+        }
+    }
+}

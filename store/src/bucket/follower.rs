@@ -1,0 +1,227 @@
+//! A node before its claim: finds out how its directory relates to the bucket, makes the two match, and decides when to claim.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::bucket::{BucketError, BucketStatus, Journal, Manifest, RequestId, Stage};
+use netchan_proto::{Instant, LogId};
+
+use super::download::{Comparison, Download, Round};
+use super::files::{self, disk_error, failed};
+use super::options::BucketOptions;
+use crate::disk::Disk;
+use crate::link::{Link, Standing, tombstones};
+
+/// How often a follower asks for the next entry in the takeover time.
+const POLLS: u32 = 20;
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the directory is made to match the bucket for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// To become the owner, with this random identity.
+    Serve([u8; 16]),
+    /// To be used without the bucket.
+    Restore,
+    /// To be rid of damage.
+    Mend,
+}
+
+pub(super) struct Follower {
+    disk: Arc<dyn Disk>,
+    options: BucketOptions,
+    goal: Goal,
+    link: Option<Link>,
+    download: Option<Download>,
+    /// When the current round of the download began.
+    round: Option<Instant>,
+    next_read: Option<Instant>,
+    /// It waits for another node to end.
+    pub(super) is_waiting: bool,
+    /// A store was opened while the bucket was away, so no file may be changed.
+    pub(super) is_in_use: bool,
+}
+
+impl Follower {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        options: BucketOptions,
+        goal: Goal,
+        link: Option<Link>,
+    ) -> Follower {
+        Follower {
+            disk,
+            options,
+            goal,
+            link,
+            download: None,
+            round: None,
+            next_read: None,
+            is_waiting: false,
+            is_in_use: false,
+        }
+    }
+
+    /// Whether the directory can be served without an answer from the bucket.
+    pub(super) fn may_go_ahead(&self) -> bool {
+        let is_whole = |link: &Link| !link.needs_bucket() && link.url == self.options.bucket.url();
+        matches!(self.goal, Goal::Serve(_))
+            && !self.options.is_safe()
+            && self.link.as_ref().is_some_and(is_whole)
+    }
+
+    /// Begins a round of the download.
+    pub(super) fn handle_caught_up(&mut self, manifest: &Manifest, now: Instant) -> Result<(), BucketError> {
+        let link = self.relate(manifest)?;
+        let comparison = match (link.standing, self.goal) {
+            (Standing::Copy, _) => Comparison::Copy,
+            (_, Goal::Serve(_)) if !link.is_mending => Comparison::Quick,
+            _ => Comparison::Full,
+        };
+        self.is_waiting |= comparison == Comparison::Copy && self.options.is_safe();
+        let evicts = if self.goal == Goal::Mend { link.evicts } else { self.options.local_size.is_some() };
+        let mut download = match self.download.take().filter(|download| download.comparison == comparison) {
+            Some(download) => download,
+            None => Download::new(Arc::clone(&self.disk), comparison, evicts)?,
+        };
+        let plan = download.plan(manifest)?;
+        if !self.is_in_use {
+            self.save(Link { is_mending: link.is_mending || plan.writes_segments(), ..link })?;
+            download.begin(plan, manifest)?;
+        } else if let Some(file) = plan.first_lacking() {
+            return Err(BucketError::Disk(format!(
+                "{file} lacks bytes that the bucket has; restart the node"
+            )));
+        }
+        (self.download, self.round) = (Some(download), Some(now));
+        Ok(())
+    }
+
+    /// The link between the directory and this journal. Makes the directory a copy if it is empty, or another node has gone on.
+    fn relate(&mut self, manifest: &Manifest) -> Result<Link, BucketError> {
+        let url = self.options.bucket.url();
+        let is_new = self.link.as_ref().is_none_or(|link| link.standing == Standing::Owner(0));
+        match self.goal {
+            Goal::Serve(identity) if manifest.number == 0 && is_new => {
+                return Ok(self.link.clone().unwrap_or_else(|| Link::new(url, identity, Standing::Owner(0))));
+            }
+            Goal::Serve(_) if manifest.number == 0 => return Err(BucketError::Behind),
+            Goal::Restore | Goal::Mend if manifest.changed == 0 => return Err(BucketError::Empty),
+            _ => {}
+        }
+        let may_copy = match self.link.as_ref().filter(|link| link.journal == manifest.journal) {
+            Some(link) if manifest.number < link.entry() => return Err(BucketError::Behind),
+            Some(link) if link.is_current(manifest) => return Ok(link.clone()),
+            Some(link) if link.standing == Standing::Copy => {
+                let is_backup = matches!(self.goal, Goal::Serve(_)) && !self.options.is_safe();
+                return if is_backup { Err(BucketError::NotRestored) } else { Ok(link.clone()) };
+            }
+            // Without safe mode, what it has beyond the bucket may have been acknowledged.
+            Some(link) => self.options.is_safe() && (link.is_safe || !self.has_channels()?),
+            None if !is_new || self.has_channels()? => return Err(BucketError::OtherDirectory),
+            None => self.options.is_safe() || self.goal == Goal::Restore,
+        };
+        if !may_copy {
+            return Err(BucketError::NotRestored);
+        }
+        files::set_aside(&*self.disk, manifest)?;
+        tombstones::withdraw(&*self.disk, |_| true).map_err(failed("clearing", "replica"))?;
+        Ok(Link {
+            evicts: self.options.local_size.is_some(),
+            ..Link::new(url, manifest.journal, Standing::Copy)
+        })
+    }
+
+    fn has_channels(&self) -> Result<bool, BucketError> {
+        Ok(files::list(&*self.disk)?.iter().any(|file| file.log != LogId::NONE))
+    }
+
+    fn save(&mut self, link: Link) -> Result<(), BucketError> {
+        if self.link.as_ref() != Some(&link) {
+            link.save(&*self.disk).map_err(disk_error)?;
+            self.link = Some(link);
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_fetched(&mut self, id: RequestId, reply: Option<&[u8]>) -> Result<(), BucketError> {
+        self.download.as_mut().map_or(Ok(()), |download| download.handle_fetched(id, reply))
+    }
+
+    /// Says whether a restore or a mend is complete.
+    pub(super) fn step(&mut self, journal: &mut Journal, now: Instant) -> Result<bool, BucketError> {
+        if self.next_read.take_if(|due| *due <= now).is_some() {
+            journal.read(now);
+        }
+        let (Some(download), Some(link), Some(_)) = (&mut self.download, self.link.clone(), self.round)
+        else {
+            return Ok(false);
+        };
+        debug_assert_eq!(journal.stage(), Stage::CaughtUp);
+        let Some(round) = download.poll(journal, now) else { return Ok(false) };
+        self.round = None;
+        let manifest = journal.manifest();
+        // A directory that has all of the bucket need not wait for itself, nor for an owner that keeps no time.
+        let is_entitled = link.standing == Standing::Owner(manifest.term())
+            || link.standing != Standing::Copy && manifest.takeover.is_none();
+        match (round, self.goal) {
+            (Round::Again, _) => journal.reload(now),
+            (Round::Done, Goal::Serve(_)) if is_entitled || journal.is_vacant() => {
+                download.sync(manifest)?;
+                let is_whole =
+                    manifest.takeover.is_some() || manifest.changed == 0 && !self.has_channels()?;
+                journal.claim(
+                    link.journal,
+                    (self.options.is_safe() && is_whole).then_some(self.options.takeover),
+                    now,
+                );
+            }
+            (Round::Done, Goal::Serve(_)) => {
+                self.is_waiting = true;
+                let interval =
+                    manifest.takeover.map_or(MAX_POLL_INTERVAL, |time| MAX_POLL_INTERVAL.min(time / POLLS));
+                self.next_read = Some(journal.since().plus(interval).max(now.plus(interval / 10)));
+            }
+            (Round::Done, Goal::Restore) => {
+                download.sync(manifest)?;
+                let standing = if link.standing == Standing::Copy {
+                    Standing::Restored(manifest.number)
+                } else {
+                    link.standing
+                };
+                return self
+                    .save(Link::new(self.options.bucket.url(), link.journal, standing))
+                    .map(|()| true);
+            }
+            (Round::Done, Goal::Mend) => {
+                download.sync(manifest)?;
+                return self.save(Link { is_mending: false, ..link }).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.next_read
+    }
+
+    /// Notes the claim in the directory, before any entry is made from it.
+    pub(super) fn handle_claimed(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
+        let link = Link::new(self.options.bucket.url(), manifest.journal, Standing::Owner(manifest.number));
+        self.save(Link { is_safe: self.options.is_safe(), evicts: self.options.local_size.is_some(), ..link })
+    }
+
+    pub(super) fn bytes_fetched(&self) -> u64 {
+        self.download.as_ref().map_or(0, |download| download.bytes_fetched)
+    }
+
+    pub(super) fn describe(&self, manifest: &Manifest, status: &mut BucketStatus, now: Instant) {
+        status.lag_bytes = self.download.as_ref().map_or(0, |download| download.bytes_left);
+        status.lag = now.since(self.round.unwrap_or(now));
+        status.fetched_bytes = self.bytes_fetched();
+        if self.is_waiting && manifest.takeover.is_none() {
+            let what = "this node will not take over: the owner is in backup mode, or has not finished its first upload";
+            status.error.get_or_insert_with(|| what.to_owned());
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The trait of a bucket, and the options for using one.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::bucket::{BucketMode, Reply, Request};
+use netchan_proto::limits::MAX_EXTENT;
+
+/// The limits of the takeover time. The upper one is also that of the time between entries.
+const MIN_TAKEOVER: Duration = Duration::from_millis(100);
+const MAX_TIME: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A prefix in an object store that can create an object on the condition that its name is free.
+pub trait Bucket: Send + Sync + fmt::Debug {
+    /// Names the bucket and the prefix in messages, and in the data directory. It has no secret, and at most 2,048 bytes.
+    fn url(&self) -> &str;
+
+    /// Begins one attempt of a request, without blocking. Calls `done` with the outcome, at the latest after a timeout.
+    fn send(&self, request: Request, done: Box<dyn FnOnce(Reply) + Send>);
+}
+
+impl<B: Bucket + ?Sized> Bucket for Arc<B> {
+    fn url(&self) -> &str {
+        (**self).url()
+    }
+
+    fn send(&self, request: Request, done: Box<dyn FnOnce(Reply) + Send>) {
+        (**self).send(request, done);
+    }
+}
+
+/// A bucket, and how a node uses it.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct BucketOptions {
+    pub(super) bucket: Arc<dyn Bucket>,
+    pub(super) mode: BucketMode,
+    pub(super) local_size: Option<u64>,
+    interval: Option<Duration>,
+    pub(super) takeover: Duration,
+    /// The largest extent. The sizes of objects follow from it.
+    pub(super) extent_len: u32,
+    /// The entries between two checkpoints.
+    pub(super) checkpoint_entries: u64,
+}
+
+impl BucketOptions {
+    /// Uses `bucket` in backup mode, with all records on the disk too.
+    pub fn new(bucket: impl Bucket + 'static) -> BucketOptions {
+        BucketOptions {
+            bucket: Arc::new(bucket),
+            mode: BucketMode::Backup,
+            local_size: None,
+            interval: None,
+            takeover: Duration::from_secs(5),
+            extent_len: MAX_EXTENT,
+            checkpoint_entries: 1000,
+        }
+    }
+
+    /// Whether acknowledgements wait for the bucket, so that another node can take over.
+    pub fn mode(mut self, mode: BucketMode) -> BucketOptions {
+        self.mode = mode;
+        self
+    }
+
+    /// Keeps about this many bytes of segments on the disk, and reads older ones from the bucket. The newest segment of each channel
+    /// stays, and so does all that the bucket lacks.
+    pub fn local_size(mut self, bytes: u64) -> BucketOptions {
+        self.local_size = Some(bytes);
+        self
+    }
+
+    /// The least mean time between two uploads of small changes, up to a day. It bounds the number of requests. Default: 1 s in
+    /// backup mode, 100 ms in safe mode.
+    pub fn interval(mut self, time: Duration) -> BucketOptions {
+        self.interval = Some(time.min(MAX_TIME));
+        self
+    }
+
+    /// How long this node may be silent in safe mode before a follower takes over, from 100 ms to a day. Default: 5 s.
+    pub fn takeover(mut self, time: Duration) -> BucketOptions {
+        self.takeover = time.clamp(MIN_TAKEOVER, MAX_TIME);
+        self
+    }
+
+    /// Makes objects small and checkpoints frequent, for simulations.
+    #[doc(hidden)]
+    pub fn scaled(self, extent_len: u32, checkpoint_entries: u64) -> BucketOptions {
+        BucketOptions { extent_len: extent_len.clamp(1, MAX_EXTENT), checkpoint_entries, ..self }
+    }
+
+    pub(super) fn is_safe(&self) -> bool {
+        self.mode == BucketMode::Safe
+    }
+
+    pub(super) fn entry_interval(&self) -> Duration {
+        self.interval.unwrap_or(Duration::from_millis(if self.is_safe() { 100 } else { 1000 }))
+    }
+}
+
+impl<B: Bucket + 'static> From<B> for BucketOptions {
+    fn from(bucket: B) -> BucketOptions {
+        BucketOptions::new(bucket)
+    }
+}

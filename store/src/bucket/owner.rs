@@ -1,0 +1,111 @@
+//! A node after its claim: uploads, serves evicted segments, keeps the bucket tidy, and hands over when it stops.
+
+use std::sync::Arc;
+
+use netchan_proto::Instant;
+use netchan_proto::bucket::{BucketError, BucketStatus, EntryKind, Journal, Manifest, Stage};
+
+use super::files::{self, failed};
+use super::options::BucketOptions;
+use super::reads::Reads;
+use super::upkeep::Upkeep;
+use super::upload::Upload;
+use crate::disk::Disk;
+use crate::link::{Tracker, Update, tombstones};
+
+/// Tells the tracker of all files, before a store is opened. The first cut is thus the whole directory, and its upload the difference.
+pub(super) fn track_files(
+    disk: &dyn Disk,
+    tracker: &Tracker,
+    manifest: &Manifest,
+) -> Result<(), BucketError> {
+    let local = files::list(disk)?;
+    for &file in manifest.segments.keys().filter(|file| !local.contains(file)) {
+        tracker.lock().evict(file, manifest.len_of(file));
+    }
+    // A removal may have been interrupted.
+    tombstones::withdraw(disk, |file| local.contains(file)).map_err(failed("clearing", "replica"))?;
+    for file in tombstones::list(disk).map_err(failed("listing", "replica"))? {
+        tracker.report(file, Update::Removed);
+    }
+    for &file in &local {
+        if !file.is_segment() {
+            if let Some(bytes) = files::read_small(disk, file)? {
+                tracker.report(file, Update::Replaced(bytes));
+            }
+            continue;
+        }
+        let size = disk.size(&file.to_string()).map_err(failed("reading", file))?;
+        let is_closed = local.range(file.and_later()).nth(1).is_some();
+        if is_closed || size > 0 && size == manifest.len_of(file) {
+            tracker.report(file, Update::Grown(size));
+        } else {
+            tracker.lock().unrecovered.push(file.log);
+        }
+    }
+    // How much of that the bucket lacks is known when the cut is taken.
+    tracker.lock().next_cut.bytes = 0;
+    Ok(())
+}
+
+pub(super) struct Owner {
+    tracker: Arc<Tracker>,
+    options: BucketOptions,
+    pub(super) upload: Upload,
+    pub(super) reads: Reads,
+    upkeep: Upkeep,
+}
+
+impl Owner {
+    pub(super) fn new(
+        disk: &Arc<dyn Disk>,
+        tracker: &Arc<Tracker>,
+        options: &BucketOptions,
+        manifest: &Manifest,
+        now: Instant,
+    ) -> Owner {
+        Owner {
+            tracker: Arc::clone(tracker),
+            options: options.clone(),
+            upload: Upload::new(Arc::clone(disk), Arc::clone(tracker), options.clone(), manifest),
+            reads: Reads::default(),
+            upkeep: Upkeep::new(Arc::clone(disk), Arc::clone(tracker), now),
+        }
+    }
+
+    /// With `hurries` the node is stopping, and with `may_end` the bucket has all changes of its store. Says whether it has ended.
+    pub(super) fn step(
+        &mut self,
+        journal: &mut Journal,
+        hurries: bool,
+        may_end: bool,
+        now: Instant,
+    ) -> Result<bool, BucketError> {
+        if journal.manifest().kind == EntryKind::Release {
+            return Ok(true);
+        }
+        self.reads.step(&self.tracker, journal, now);
+        self.upkeep.step(&self.options, &mut self.upload, journal, now);
+        let is_tidy = !self.upkeep.is_busy() && !journal.is_busy();
+        if may_end && (is_tidy || journal.trouble(now).is_some()) {
+            if !self.options.is_safe() {
+                return Ok(true);
+            }
+            if journal.stage() == Stage::Idle {
+                journal.release(now);
+            }
+        }
+        self.upload.step(journal, hurries, now).map(|()| false)
+    }
+
+    /// Whether a follower may have taken over.
+    pub(super) fn is_cut_off(&self, journal: &Journal, now: Instant) -> bool {
+        self.options.is_safe() && now.since(journal.since()) >= self.options.takeover
+    }
+
+    pub(super) fn describe(&self, status: &mut BucketStatus, now: Instant) {
+        let (bytes, since) = self.upload.lag();
+        (status.lag_bytes, status.lag) = (bytes, now.since(since.unwrap_or(now)));
+        status.fetched_bytes = self.reads.bytes_fetched;
+    }
+}

@@ -1,0 +1,116 @@
+//! The file `replica/link`: the bucket of a data directory, and how the two relate.
+
+use netchan_proto::bucket::Manifest;
+use netchan_proto::crc::crc32c;
+
+use super::DIR;
+use crate::StoreError;
+use crate::disk::{Disk, if_found};
+use crate::meta::{self, failed};
+
+const PATH: &str = "replica/link";
+const MAGIC: &[u8; 8] = b"NCLINK01";
+
+/// Where a directory's files come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// All are from the bucket, and they may be incomplete.
+    Copy,
+    /// They were those of the bucket after this entry, and a store may have added to them.
+    Restored(u64),
+    /// The entries under this claim were made from them. 0 before the first claim of a new journal.
+    Owner(u64),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Link {
+    pub(crate) url: String,
+    pub(crate) journal: [u8; 16],
+    pub(crate) standing: Standing,
+    /// Another node may have taken over.
+    pub(crate) is_safe: bool,
+    /// Closed segments may be missing.
+    pub(crate) evicts: bool,
+    /// Files are being fetched, and may have holes.
+    pub(crate) is_mending: bool,
+}
+
+impl Link {
+    pub(crate) fn new(url: &str, journal: [u8; 16], standing: Standing) -> Link {
+        Link { url: url.to_owned(), journal, standing, is_safe: false, evicts: false, is_mending: false }
+    }
+
+    /// Whether a store can only be opened through the bucket.
+    pub(crate) fn needs_bucket(&self) -> bool {
+        self.standing == Standing::Copy || self.is_safe || self.evicts || self.is_mending
+    }
+
+    /// An entry that the journal must have; 0 if none is known.
+    pub(crate) fn entry(&self) -> u64 {
+        match self.standing {
+            Standing::Copy => 0,
+            Standing::Restored(entry) | Standing::Owner(entry) => entry,
+        }
+    }
+
+    /// Whether the directory has had all that the bucket has: no other node has changed a file since.
+    pub(crate) fn is_current(&self, manifest: &Manifest) -> bool {
+        match self.standing {
+            Standing::Copy => false,
+            Standing::Restored(entry) => manifest.changed <= entry,
+            Standing::Owner(claim) => manifest.term_of(manifest.changed) <= claim,
+        }
+    }
+
+    pub(crate) fn load(disk: &dyn Disk) -> Result<Option<Link>, StoreError> {
+        let what = "its checksum is wrong; restore the bucket into an empty directory";
+        let decode =
+            |bytes: Vec<u8>| Link::decode(&bytes).ok_or(StoreError::Damaged { path: PATH.to_owned(), what });
+        meta::read_small(disk, PATH)?.map(decode).transpose()
+    }
+
+    pub(crate) fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        disk.create_dir(DIR).and_then(|()| disk.sync_dir("")).map_err(failed("creating", DIR))?;
+        meta::replace(disk, DIR, "link", &self.encode())
+    }
+
+    /// Makes the directory one without a bucket.
+    pub(crate) fn remove(disk: &dyn Disk) -> Result<(), StoreError> {
+        let removed = disk.size(PATH).and_then(|_| disk.remove_file(PATH)).and_then(|()| disk.sync_dir(DIR));
+        if_found(removed).map(drop).map_err(failed("removing", PATH))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let standing = match self.standing {
+            Standing::Copy => 1,
+            Standing::Restored(_) => 2,
+            Standing::Owner(_) => 3,
+        };
+        let flags = [standing, self.is_safe.into(), self.evicts.into(), self.is_mending.into()];
+        let mut bytes =
+            [MAGIC, &self.journal[..], &self.entry().to_le_bytes(), &flags, self.url.as_bytes()].concat();
+        bytes.extend(crc32c(&bytes).to_le_bytes());
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Link> {
+        let (&journal, rest) = meta::without_crc(bytes)?.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (&entry, rest) = rest.split_first_chunk()?;
+        let (&[standing, is_safe, evicts, is_mending], url) = rest.split_first_chunk()?;
+        let standing = match standing {
+            1 => Standing::Copy,
+            2 => Standing::Restored(u64::from_le_bytes(entry)),
+            3 => Standing::Owner(u64::from_le_bytes(entry)),
+            _ => return None,
+        };
+        let url = str::from_utf8(url).ok()?.to_owned();
+        Some(Link {
+            url,
+            journal,
+            standing,
+            is_safe: is_safe != 0,
+            evicts: evicts != 0,
+            is_mending: is_mending != 0,
+        })
+    }
+}

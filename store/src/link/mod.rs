@@ -1,0 +1,22 @@
+//! What an open store knows of its bucket. It sends no request: that is done by [`bucket`](crate::bucket).
+//!
+//! | file | contents |
+//! |---|---|
+//! | `file` | `replica/link`: the bucket of a data directory, and how the two relate |
+//! | `tombstones` | marks of removed files, by which a removal is told from a loss |
+//! | `blocks` | bytes of evicted segments in memory |
+//! | `tracker` | the durable changes that the bucket lacks, and who waits for them |
+//! | `disk` | a disk that reports to the tracker, and reads evicted segments |
+
+pub(crate) mod blocks;
+mod disk;
+mod file;
+pub(crate) mod tombstones;
+mod tracker;
+
+pub(crate) use disk::LinkedDisk;
+pub(crate) use file::{Link, Standing};
+pub(crate) use tracker::{Cut, Hook, Ticket, Tracker, Update};
+
+/// The folder of the link and the tombstones.
+const DIR: &str = "replica";
