@@ -48,6 +48,7 @@
 //! | `blocking` | the module `blocking`, the same on plain threads: each call blocks until it is done |
 //! | `postcard` (default), `json`, `messagepack`, `cbor` | codecs of typed values, and serde for [`Position`] |
 //! | `encryption` (default), `zstd`, `sink` | encrypted values; Zstandard; senders as sinks |
+//! | `bucket`, `bucket-google`, `bucket-azure` | the module `bucket`: a copy of the data directory in S3 or a folder; at Google; at Azure |
 //!
 //! One program can use several runtimes.
 #![forbid(unsafe_code)]
@@ -62,6 +63,8 @@ compile_error!(
 pub use netchan_smol as smol;
 #[cfg(feature = "blocking")]
 pub use netchan_std as blocking;
+#[cfg(feature = "bucket")]
+pub use netchan_store_bucket as bucket;
 #[cfg(feature = "tokio")]
 pub use netchan_tokio::*;
 

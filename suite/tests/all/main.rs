@@ -9,6 +9,7 @@ mod large_records;
 mod many_logs;
 mod member_messages;
 mod members;
+mod object_bucket;
 mod scenarios;
 mod sinks;
 mod workers;

@@ -1,0 +1,15 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod bucket;
+mod error;
+mod failure;
+mod folder;
+mod http;
+mod objects;
+mod open;
+mod settings;
+
+pub use bucket::ObjectBucket;
+pub use error::OpenError;
+pub use open::{open, open_with};
