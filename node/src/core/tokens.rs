@@ -3,6 +3,7 @@
 //! Owns the rules for them, and the current ones, which can be replaced while the node runs.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -39,6 +40,10 @@ pub struct Tokens {
 /// See [`Tokens::renew_with`].
 #[derive(Clone, derive_more::Debug)]
 pub(crate) struct Renewal(#[debug(skip)] Arc<dyn Fn() -> Vec<Vec<u8>> + Send + Sync>);
+
+// `Tokens` is unwind safe, and has no state that a panic of the function could leave half changed.
+impl UnwindSafe for Renewal {}
+impl RefUnwindSafe for Renewal {}
 
 impl Tokens {
     /// No tokens: peers need none.
