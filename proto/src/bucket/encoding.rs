@@ -117,10 +117,10 @@ fn put_change(out: &mut Vec<u8>, change: &Change) {
                 Object::Data { term, number } => (term, number),
                 Object::Entry(number) | Object::Checkpoint(number) => (0, number),
             };
-            for field in [extent.pos, term, number] {
+            for field in [extent.pos, term, number, extent.hash] {
                 out.put_u64_le(field);
             }
-            for field in [extent.offset, extent.len, extent.object_len, extent.crc] {
+            for field in [extent.offset, extent.len, extent.object_len] {
                 out.put_u32_le(field);
             }
         }
@@ -220,10 +220,11 @@ impl<'a> Reader<'a> {
 
     fn extent(&mut self) -> Option<Extent> {
         let (pos, term, number) = (self.number()?, self.number()?, self.number()?);
-        let (offset, len, object_len, crc) = (self.u32()?, self.u32()?, self.u32()?, self.u32()?);
+        let hash = u64::from_le_bytes(self.array()?);
+        let (offset, len, object_len) = (self.u32()?, self.u32()?, self.u32()?);
         let object = if term == 0 { Object::Entry(number) } else { Object::Data { term, number } };
         let fits = (1..=MAX_EXTENT).contains(&len)
             && (offset.checked_add(len)?..=MAX_DATA_OBJECT).contains(&object_len);
-        fits.then_some(Extent { pos, len, crc, object, offset, object_len })
+        fits.then_some(Extent { pos, len, hash, object, offset, object_len })
     }
 }

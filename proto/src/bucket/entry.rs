@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use twox_hash::XxHash64;
 
 use super::names::{FileName, Object};
-use crate::crc::crc32c;
 
 /// Bytes of a segment, and where the bucket has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub struct Extent {
     pub pos: u64,
     /// Their number.
     pub len: u32,
-    /// Their CRC-32C.
-    pub crc: u32,
+    /// Their [hash](Self::hash_of).
+    pub hash: u64,
     /// A data object, or an entry.
     pub object: Object,
     /// Where they begin in the object's bytes of segments.
@@ -26,6 +26,12 @@ pub struct Extent {
 }
 
 impl Extent {
+    /// The XXH64 of `bytes`. A CRC-32C would be the same for all heads of segments, since they end in their own.
+    #[must_use]
+    pub fn hash_of(bytes: &[u8]) -> u64 {
+        XxHash64::oneshot(0, bytes)
+    }
+
     /// Where the bytes end in the segment.
     #[must_use]
     pub fn end(&self) -> u64 {
@@ -43,7 +49,7 @@ impl Extent {
     /// Whether these are the bytes.
     #[must_use]
     pub fn matches(&self, bytes: &[u8]) -> bool {
-        bytes.len() == self.len as usize && crc32c(bytes) == self.crc
+        bytes.len() == self.len as usize && Extent::hash_of(bytes) == self.hash
     }
 }
 

@@ -13,7 +13,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use netchan_proto::Instant;
 use netchan_proto::bucket::{BucketError, Change, Extent, FileName, Join, Journal, Manifest, Object, Stage};
-use netchan_proto::crc::crc32c;
 
 use super::files::{self, failed};
 use super::options::BucketOptions;
@@ -270,7 +269,7 @@ impl Upload {
     fn buffer(&mut self, pos: u64, bytes: &[u8]) -> Extent {
         let (offset, len) = (self.buffer.len() as u32, bytes.len() as u32);
         self.buffer.extend_from_slice(bytes);
-        Extent { pos, len, crc: crc32c(bytes), object: Object::Entry(0), offset, object_len: 0 }
+        Extent { pos, len, hash: Extent::hash_of(bytes), object: Object::Entry(0), offset, object_len: 0 }
     }
 
     fn take_buffer(&mut self, object: Object) -> Bytes {
