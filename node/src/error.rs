@@ -2,16 +2,16 @@
 //!
 //! Owns the mapping from errors of the store and of peers to an [`ErrorKind`].
 
-use std::fmt;
-use std::io;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
+use std::{fmt, io};
 
 use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::cursor::InvalidCursorName;
 use netchan_proto::types::InvalidName;
 use netchan_proto::wire::GapReason;
 use netchan_proto::{Epoch, ErrorCode, FilterError, Offset, Partitions};
+use netchan_store::bucket::BucketError;
 use netchan_store::{AppendError, CursorError, LogError, StoreError};
 
 /// The kind of an error, for code to match on.
@@ -125,6 +125,10 @@ pub enum ErrorKind {
     JobLost,
     /// Workers have tried the job as often as they may, and it has failed.
     JobFailed,
+    /// The node's bucket cannot be reached or used. The [source](std::error::Error::source) is a [`BucketError`].
+    Bucket,
+    /// The data directory can only be used through the node that has its bucket, and that is not running.
+    NeedsBucket,
 }
 
 impl ErrorKind {
@@ -362,6 +366,8 @@ impl From<StoreError> for Error {
             StoreError::NoChannel { .. } => ErrorKind::NoChannel,
             StoreError::Partitioned { count, .. } => ErrorKind::Partitioned { count: count.get() },
             StoreError::Exists { .. } => ErrorKind::Exists,
+            StoreError::Bucket { .. } => ErrorKind::Bucket,
+            StoreError::NeedsBucket { .. } => ErrorKind::NeedsBucket,
             StoreError::Name(_) => ErrorKind::Target,
             StoreError::Limits { .. } => ErrorKind::Config,
             StoreError::Io { source, .. } => match source.kind() {
@@ -373,6 +379,11 @@ impl From<StoreError> for Error {
         };
         let text = error.to_string();
         match error {
+            StoreError::Bucket { source, .. } => {
+                let mut error = Error::new(kind, text);
+                error.0.retryable = matches!(source, BucketError::Unavailable(_));
+                error.caused_by(Arc::new(source))
+            }
             StoreError::Io { source, .. } => Error::new(kind, text).caused_by(source),
             _ => Error::new(kind, text),
         }
@@ -406,6 +417,8 @@ impl From<LogError> for Error {
                 ErrorKind::Gap { from: *from, to: *to, why: GapReason::Retention }
             }
             LogError::Damaged { .. } => ErrorKind::Damaged,
+            // An object of the bucket: reading it again would not help.
+            LogError::Io { source, .. } if source.kind() == io::ErrorKind::InvalidData => ErrorKind::Damaged,
             LogError::BeyondEnd { .. } => ErrorKind::BeyondEnd,
             LogError::OtherLog { .. } => ErrorKind::OtherLog,
             LogError::Sealed { .. } => ErrorKind::Sealed,

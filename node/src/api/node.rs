@@ -1,5 +1,7 @@
 //! The node: its channels, and requests about those of other nodes.
 
+mod bucket;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,8 +41,8 @@ impl<Rt: Runtime> Clone for Node<Rt> {
 }
 
 impl<Rt: Runtime> Node<Rt> {
-    /// The node's identity. It belongs to the data directory; a node without one gets a new identity each
-    /// time.
+    /// The node's identity. It belongs to the data directory; a node without one, and the follower of a bucket, gets a
+    /// new identity each time.
     pub fn id(&self) -> NodeId {
         self.0.node().id()
     }
@@ -51,8 +53,9 @@ impl<Rt: Runtime> Node<Rt> {
     }
 
     /// Whether this program holds the data directory now. See [`NodeBuilder::shared`](crate::NodeBuilder::shared).
+    /// With a [bucket](crate::NodeBuilder::bucket), `false` while it refuses clients.
     pub fn is_holder(&self) -> bool {
-        self.0.node().store().is_some()
+        self.0.node().served_store().is_some()
     }
 
     /// Takes the data directory if no program holds it, and returns whether this one does. If another program
@@ -179,7 +182,13 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn own_status(&self) -> Rt::Output<Result<NodeStatus, Error>> {
         let node = self.0.node();
-        Rt::run(async move { Rt::spawn_blocking(move || node.status()).await })
+        Rt::run(async move {
+            match node.out_of_service() {
+                // All threads may be waiting for the bucket.
+                Some(_) => Ok(node.status()),
+                None => Rt::spawn_blocking(move || node.status()).await,
+            }
+        })
     }
 
     /// Lists receivers and publishers in the order in which they connected. `""` means those of this machine,
@@ -519,8 +528,12 @@ impl<Rt: Runtime> Node<Rt> {
     /// to; the report counts what was left. Several tasks may call it; each returns when the directory is
     /// closed.
     ///
+    /// With a [bucket](crate::NodeBuilder::bucket) it uploads the rest, however long that takes, and a follower takes over at once.
+    /// It gives up when the bucket has not answered for `deadline`, or 5 s if that is longer.
+    ///
     /// # Errors
-    /// Fails if the runtime is shutting down.
+    /// [`ErrorKind::Bucket`] if not everything is in the bucket; the directory has it, and is closed. Fails if the runtime is
+    /// shutting down.
     ///
     /// # Cancel safety
     /// The shutdown begins at the first poll and continues if the future is dropped. The next call waits for

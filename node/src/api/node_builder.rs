@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use netchan_proto::Permissions;
 use netchan_proto::members::Timing;
+use netchan_store::bucket::BucketOptions;
 use netchan_store::{LogOptions, StoreOptions};
 
 use crate::api::Node;
@@ -272,6 +273,19 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Keeps a copy of the [data directory](Self::data_dir) in a bucket: channels, cursors, groups and producers. Takes what
+    /// `netchan::bucket::open` returns, for a backup, or [`BucketOptions`] with it.
+    ///
+    /// In [safe mode](netchan_store::bucket::BucketMode::Safe) one node of a bucket is its owner. The others follow it, and refuse
+    /// clients until one of them takes over: see [`Node::wait_until_owner`]. An owner that was replaced becomes a follower; the senders
+    /// into its own channels then fail, and its clients connect again.
+    ///
+    /// While another program holds the directory, a [shared](Self::shared) node neither uses the bucket nor listens.
+    pub fn bucket(mut self, bucket: impl Into<BucketOptions>) -> NodeBuilder<Rt> {
+        self.settings.bucket = Some(bucket.into());
+        self
+    }
+
     /// Settings of new channels, as far as those who create them do not choose their own: programs of this
     /// machine and other nodes, by sending or with [`Node::create`].
     pub fn created(mut self, options: LogOptions) -> NodeBuilder<Rt> {
@@ -279,12 +293,13 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
-    /// Opens the data directory and starts to listen.
+    /// Opens the data directory and starts to listen. With a [bucket](Self::bucket), returns once the node is its owner or follower.
     ///
     /// # Errors
     /// [`ErrorKind::Locked`] if another program holds the data directory, or another node of this one, with its
     /// senders and receivers. A node that was dropped is waited for, up to 10 s. [`ErrorKind::Config`] for an
-    /// address that needs a token; errors of the disk and the network.
+    /// address that needs a token; [`ErrorKind::Bucket`] if the bucket cannot be used, and [`ErrorKind::NeedsBucket`] if the
+    /// directory cannot be used without one; errors of the disk and the network.
     ///
     /// # Cancel safety
     /// Cancel safe: everything that was opened is closed again.

@@ -17,6 +17,7 @@ pub use netchan_proto::{
     Holder, InvalidPattern, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern,
     Permissions, Position, Positions, ProducerId, Record, RecordRef, Settings, Side, Start, Timestamp,
 };
+pub use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, BucketStatus};
 pub use netchan_store::{
     Clock, Commit, CursorError, LogError, LogOptions, Retention, StoreError, StoreOptions, SystemClock,
     WhenFull,

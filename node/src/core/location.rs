@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use netchan_store::bucket::{BucketOptions, Replica};
 use netchan_store::disk::RealDisk;
 use netchan_store::{Store, StoreError, StoreOptions};
 
@@ -37,9 +38,7 @@ pub enum Location {
 /// # Errors
 /// Errors of opening a store, except that it is locked.
 pub fn find(data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
-    let disk = RealDisk::new(data_dir)
-        .map_err(|error| Error::new(ErrorKind::Io, format!("{}: {error}", data_dir.display())))?;
-    match Store::open(Arc::new(disk), options) {
+    match Store::open(disk(data_dir)?, options) {
         Ok(store) => Ok(Location::Owned(store)),
         Err(StoreError::Locked { .. }) => {
             tracing::debug!(dir = %data_dir.display(), "another process has the data directory open: using its socket");
@@ -47,6 +46,20 @@ pub fn find(data_dir: &Path, options: StoreOptions) -> Result<Location, Error> {
         }
         Err(error) => Err(Error::from(error).about(data_dir.display())),
     }
+}
+
+/// Starts the replica of a data directory. `None`: another process has the directory open. Blocks.
+pub(crate) fn start_replica(data_dir: &Path, bucket: &BucketOptions) -> Result<Option<Arc<Replica>>, Error> {
+    match Replica::start(disk(data_dir)?, bucket) {
+        Ok(replica) => Ok(Some(Arc::new(replica))),
+        Err(StoreError::Locked { .. }) => Ok(None),
+        Err(error) => Err(Error::from(error).about(data_dir.display())),
+    }
+}
+
+fn disk(data_dir: &Path) -> Result<Arc<RealDisk>, Error> {
+    let failed = |error| Error::new(ErrorKind::Io, format!("{}: {error}", data_dir.display()));
+    RealDisk::new(data_dir).map(Arc::new).map_err(failed)
 }
 
 /// The path of a data directory's socket: in the directory, or where a process [listens](listen_at) because the directory's file system

@@ -3,9 +3,11 @@
 //! Owns what can be done with the channels of this machine without a connection. All of that may block on the disk.
 //! Peers are served by [`Served`](crate::Served).
 
+mod bucket;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use netchan_proto::limits::{MAX_READERS, PEER_TIMEOUT, PING_INTERVAL};
@@ -16,6 +18,7 @@ use netchan_proto::{
     ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, ProducerId, Roles,
     Timestamp, Token,
 };
+use netchan_store::bucket::{BucketMode, BucketRole, Replica};
 use netchan_store::{Log, LogOptions, Standby, Store, StoreError};
 
 use crate::core::budget::Budget;
@@ -58,6 +61,7 @@ struct Inner {
     /// How soon its clients notice that another node is silent.
     peer_timeout: Duration,
     standby: Standby,
+    replica: OnceLock<(BucketMode, Arc<Replica>)>,
 }
 
 /// The receivers of each log that is read, or sent to.
@@ -132,6 +136,7 @@ impl NodeCore {
             tokens,
             peer_timeout,
             standby,
+            replica: OnceLock::new(),
             config,
         })))
     }
@@ -180,6 +185,11 @@ impl NodeCore {
             cluster.with(|members, _| members.set_tokens(tokens.main.as_ref(), tokens.with_all_rights()));
         }
         self.0.tokens.replace(tokens);
+        self.wake_connections();
+    }
+
+    /// Has all served connections check whether they may go on.
+    pub(crate) fn wake_connections(&self) {
         let drivers: Vec<_> = lock(&self.0.shutdown).drivers.iter().filter_map(Weak::upgrade).collect();
         drivers.iter().for_each(|driver| driver.wake());
     }
@@ -198,9 +208,12 @@ impl NodeCore {
     /// # Errors
     /// [`ErrorKind::Unsupported`] if this node has joined none; [`ErrorKind::Busy`] if it looks for too many channels.
     pub fn members(&self, asked: &ListMembers) -> Result<MembersReply, Error> {
-        let has = |name| self.store().is_some_and(|store| store.has_channel(name));
+        let has = |name| self.served_store().is_some_and(|store| store.has_channel(name));
         match self.cluster() {
             Some(cluster) => cluster.list(asked, asked.channel.as_ref().is_some_and(has), self.clock()),
+            None if self.bucket_status().is_some_and(|status| status.role == BucketRole::Starting) => {
+                Err(Error::new(ErrorKind::Busy, "this node is starting, and has joined no cluster yet"))
+            }
             None => Err(Error::new(ErrorKind::Unsupported, "this node has joined no cluster")),
         }
     }
@@ -239,7 +252,7 @@ impl NodeCore {
     /// The roles that it offers on a connection that it serves.
     #[must_use]
     pub fn roles(&self) -> Roles {
-        let has_channels = self.store().is_some() || self.0.passes_on.load(Ordering::Relaxed);
+        let has_channels = self.has_directory() || self.0.passes_on.load(Ordering::Relaxed);
         if has_channels { Roles::SENDS } else { Roles::default() }
     }
 
@@ -297,7 +310,8 @@ impl NodeCore {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         let mut counters = self.stats().values();
-        if let Some(store) = self.store() {
+        counters.extend(self.bucket_status().into_iter().flat_map(bucket::counters));
+        if let Some(store) = self.served_store() {
             counters.extend(store.counters());
         }
         counters.push((Counter::MEMORY_HELD, self.budget().held() as u64));
@@ -336,6 +350,15 @@ impl NodeCore {
         self.0.stop_registries();
     }
 
+    /// Closes the store, and uploads the rest to the bucket. Blocks.
+    ///
+    /// # Errors
+    /// The bucket lacks something that the store has.
+    pub(crate) fn close(&self) -> Result<(), Error> {
+        self.store().inspect(|store| store.close());
+        Ok(self.replica().map_or(Ok(()), |replica| replica.close())?)
+    }
+
     /// Whether it was [shut down](NodeCore::shut_down).
     #[must_use]
     pub fn is_stopping(&self) -> bool {
@@ -347,7 +370,7 @@ impl NodeCore {
         self.is_stopping().then(|| lock(&self.0.shutdown).drain)
     }
 
-    /// Wakes `driver` when the node stops, or its tokens change.
+    /// Wakes `driver` when the node stops, or its tokens or its role change.
     pub(crate) fn wake_on_change(&self, driver: &Arc<DriverWaker>) {
         let mut shutdown = lock(&self.0.shutdown);
         if shutdown.drivers.len() >= shutdown.sweep_at {

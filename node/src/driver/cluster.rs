@@ -329,8 +329,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// # Errors
     /// The program that holds the data directory cannot be asked.
     pub(super) async fn has_channel(self: &Arc<Self>, name: &ChannelName) -> Result<bool, Error> {
-        if let Some(store) = self.node().store() {
-            return Ok(store.has_channel(name));
+        let node = self.node();
+        if node.has_directory() {
+            return Ok(node.served_store().is_some_and(|store| store.has_channel(name)));
         }
         match Arc::clone(self).request(Request::Stat(name.clone()), None).await {
             Ok(_) => Ok(true),

@@ -2,8 +2,9 @@
 //!
 //! Each attempt to reach the data directory decides anew whether this program holds it, see [`location`]; listening starts
 //! once it does, or on request, and connections are then [passed on](relay). Also decides in which order a node shuts down. [`listening`] has
-//! the listeners.
+//! the listeners, [`bucket`] the roles of a node with a bucket.
 
+mod bucket;
 mod listening;
 
 use std::future::{Future, poll_fn};
@@ -17,7 +18,8 @@ use std::time::Duration;
 
 use netchan_proto::limits::{HANDSHAKE_TIMEOUT, MAX_REJECTIONS};
 use netchan_proto::{Instant, Side};
-use netchan_store::{Standby, StandbyLock, StoreOptions};
+use netchan_store::bucket::BucketOptions;
+use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
 
 use crate::client::jobs::Closing;
 use crate::client::publisher::{PublisherCore, SendQueue};
@@ -60,6 +62,7 @@ pub(crate) struct Settings {
     pub(crate) must_listen: bool,
     pub(crate) insecure: bool,
     pub(crate) store: StoreOptions,
+    pub(crate) bucket: Option<BucketOptions>,
     /// For TCP connections, in both directions.
     pub(crate) keepalive: Keepalive,
     pub(crate) joining: Joining,
@@ -96,7 +99,8 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// Set once this program has held the data directory.
     holding: OnceLock<Arc<()>>,
     /// Locked while a thread looks for the holder of the data directory.
-    finding: Mutex<()>,
+    finding: Arc<Mutex<()>>,
+    bucket: bucket::Progress,
     local_addr: OnceLock<SocketAddr>,
     spare_port: Arc<SparePort>,
     port_asked_at: Mutex<Option<Instant>>,
@@ -137,6 +141,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             let what = "a node without a data directory cannot listen, unless it joins a cluster";
             return Err(Error::new(ErrorKind::Config, what));
         }
+        if settings.bucket.is_some() && (settings.data_dir.is_none() || settings.guest) {
+            let what = "a node with a bucket needs a data directory, and cannot be a guest";
+            return Err(Error::new(ErrorKind::Config, what));
+        }
         let tokens = Arc::new(CurrentTokens::new(settings.tokens.clone()));
         let (tls, dir) = (settings.tls.clone(), settings.data_dir.clone());
         let spare_port = Arc::default();
@@ -155,7 +163,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
             settings,
             holding: OnceLock::new(),
-            finding: Mutex::default(),
+            finding: Arc::default(),
+            bucket: bucket::Progress::default(),
             local_addr: OnceLock::new(),
             spare_port,
             port_asked_at: Mutex::default(),
@@ -176,6 +185,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             && !runtime.settings.guest
         {
             runtime.open_directory(dir).await?;
+            runtime.wait_for_role().await?;
         }
         if runtime.settings.data_dir.is_none() && runtime.settings.listen.is_some() {
             let runtime = Arc::clone(&runtime);
@@ -250,14 +260,18 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.settings.data_dir.as_deref().ok_or_else(|| Error::new(ErrorKind::Config, text))
     }
 
-    /// Whether this program holds the data directory.
+    /// Whether this program holds the data directory, and serves its channels.
     pub(crate) async fn holds(self: &Arc<Self>) -> Result<bool, Error> {
-        Ok(self.find(self.data_dir()?).await?.is_none())
+        match self.find(self.data_dir()?).await {
+            // The node with the bucket ran when this one started, and may come back.
+            Err(error) if error.kind() == ErrorKind::NeedsBucket => Ok(false),
+            found => Ok(found?.is_none() && self.node().served_store().is_some()),
+        }
     }
 
     /// The socket of the program that holds the data directory, or `None` if this one does.
     pub(super) async fn find(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
-        if !lock(&self.stop).is_stopping && self.node().store().is_some() {
+        if !lock(&self.stop).is_stopping && self.node().has_directory() {
             return Ok(None);
         }
         let (runtime, dir) = (Arc::clone(self), dir.to_owned());
@@ -268,13 +282,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     fn take_directory(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
         let _turn = lock(&self.finding);
         if lock(&self.stop).is_stopping {
-            return Err(Error::new(ErrorKind::Closed, "the node was shut down"));
+            return Err(was_shut_down());
         }
-        if self.node().store().is_some() {
+        if self.node().has_directory() {
             return Ok(None);
         }
         if self.settings.guest {
             return Ok(Some(location::socket_path(dir)));
+        }
+        if let Some(bucket) = &self.settings.bucket {
+            return Ok((!self.take_for_bucket(dir, bucket)?).then(|| location::socket_path(dir)));
         }
         let standby = Standby::of(Some(dir));
         let find = || location::find(dir, self.settings.store.clone());
@@ -291,35 +308,38 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Location::Owned(store) => store,
             Location::Socket(socket) => return Ok(Some(socket)),
         };
-        let own = NodeConfig { store: Some(store.clone()), ..self.settings.node.clone() };
-        match (
-            NodeCore::with(
-                own,
-                Arc::clone(&self.tokens),
-                Arc::clone(&self.spare_port),
-                self.settings.keepalive.total(),
-                standby,
-            ),
-            self.listeners(dir),
-        ) {
-            (Ok(node), Ok(listeners)) => {
-                let mut current = self.node.write().unwrap_or_else(PoisonError::into_inner);
-                // It stays the member that it is until it joins with its new identity.
-                current.cluster().into_iter().for_each(|cluster| node.set_cluster(cluster));
-                let before = std::mem::replace(&mut *current, node.clone());
-                drop(current);
-                drop(before);
-                let _ = self.holding.set(held::hold(dir));
-                lock(&self.standing_by).take();
-                listeners.into_iter().for_each(|listener| self.accept(listener));
-                self.join_cluster(&node)?;
-                Ok(None)
-            }
-            (Err(error), _) | (_, Err(error)) => {
-                store.close();
-                Err(error)
-            }
-        }
+        let prepared = self.new_node(Some(store.clone())).and_then(|node| Ok((node, self.listeners(dir)?)));
+        let (node, listeners) = prepared.inspect_err(|_| store.close())?;
+        self.replace_node(&node);
+        self.begin_holding(dir, listeners);
+        self.join_cluster(&node)?;
+        Ok(None)
+    }
+
+    fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
+        NodeCore::with(
+            NodeConfig { store, ..self.settings.node.clone() },
+            Arc::clone(&self.tokens),
+            Arc::clone(&self.spare_port),
+            self.settings.keepalive.total(),
+            Standby::of(self.settings.data_dir.as_deref()),
+        )
+    }
+
+    /// New connections get `node`.
+    fn replace_node(&self, node: &NodeCore) {
+        let mut current = self.node.write().unwrap_or_else(PoisonError::into_inner);
+        // It stays the member that it is until it joins with its new identity.
+        current.cluster().into_iter().for_each(|cluster| node.set_cluster(cluster));
+        let before = std::mem::replace(&mut *current, node.clone());
+        drop(current);
+        drop(before);
+    }
+
+    fn begin_holding(self: &Arc<Self>, dir: &Path, listeners: Vec<listening::TrustedListener<Rt>>) {
+        let _ = self.holding.set(held::hold(dir));
+        lock(&self.standing_by).take();
+        listeners.into_iter().for_each(|listener| self.accept(listener));
     }
 
     /// Serves an accepted connection if the limits permit; otherwise sends the reason and closes it.
@@ -334,7 +354,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Err(_) => return,
         };
         match node.budget().admit(address.map(|at| at.ip().to_canonical()), trusted) {
-            Ok(permit) if node.store().is_none() && self.settings.data_dir.is_some() => {
+            Ok(permit) if !node.has_directory() && self.settings.data_dir.is_some() => {
                 self.pass_on(stream, address, permit)
             }
             Ok(permit) => {
@@ -525,9 +545,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             cluster.leave();
         }
         self.node().shut_down(deadline);
+        self.bucket.stop(deadline);
         // Waits for a thread that is just taking over the data directory, whose node must be shut down too.
         let runtime = Arc::clone(&self);
         Rt::spawn_blocking(move || drop(lock(&runtime.finding))).await?;
+        self.bucket.stop(deadline);
         self.node().shut_down(deadline);
         if let Some(cluster) = self.node().cluster() {
             cluster.leave();
@@ -535,11 +557,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.forget_seeds();
         let connections = self.tasks.end(self.now().plus(deadline), self.runtime.timer()).await;
         let records = publishers.iter().map(|publisher| publisher.unacknowledged()).sum();
-        if let Some(store) = self.node().store().cloned() {
-            Rt::spawn_blocking(move || store.close()).await?;
+        let node = self.node();
+        if node.has_directory() {
+            Rt::spawn_blocking(move || node.close()).await??;
         }
         Ok(ShutdownReport { connections, records })
     }
+}
+
+fn was_shut_down() -> Error {
+    Error::new(ErrorKind::Closed, "the node was shut down")
 }
 
 /// Serves a connection until it ends. Returns why it did.

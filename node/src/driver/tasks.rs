@@ -35,12 +35,12 @@ impl<R> Default for Tasks<R> {
     }
 }
 
-/// Wakes everything that waits for the tasks to end, since a task stores only one waker.
+/// Wakes several waiters at once, such as those for the end of a task, which stores only one waker.
 #[derive(Debug, Default)]
-struct Waiters(Mutex<Vec<Waker>>);
+pub(super) struct Waiters(Mutex<Vec<Waker>>);
 
 impl Waiters {
-    fn add(&self, waker: &Waker) {
+    pub(super) fn add(&self, waker: &Waker) {
         let mut wakers = lock(&self.0);
         if !wakers.iter().any(|known| known.will_wake(waker)) {
             wakers.push(waker.clone());
@@ -110,12 +110,13 @@ impl<R: TaskHandle> Tasks<R> {
 
 #[cfg(all(test, loom))]
 mod models {
+    use loom::future::block_on;
+    use loom::thread;
+
     use super::*;
     use crate::driver::BoxFuture;
     use crate::reply::{ReplyFuture, oneshot};
     use crate::sync::model;
-    use loom::future::block_on;
-    use loom::thread;
 
     /// A task that ends when it gets a reply, like those of `netchan-std`.
     struct ReplyTask(ReplyFuture<()>);

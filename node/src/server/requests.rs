@@ -27,8 +27,25 @@ pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
     if matches!(request, Request::FreePort(_)) && !shared.connection.is_trusted() {
         return shared.refuse(stream, keeps_port());
     }
+    if needs_no_store(&request) && shared.node.out_of_service().is_some() {
+        // All threads may be waiting for the bucket.
+        return match handle(&shared.node, &shared.peer, shared.rights(), request) {
+            Ok(reply) => shared.connection.reply(stream, reply),
+            Err(error) => shared.refuse(stream, error),
+        };
+    }
     let (node, peer, rights) = (shared.node.clone(), Arc::clone(&shared.peer), shared.rights().clone());
     shared.jobs.push(stream, move || JobResult::Reply(Box::new(handle(&node, &peer, &rights, request))));
+}
+
+/// Whether a member of a cluster answers the request although it has no channels.
+pub(super) fn is_for_member(request: &Request) -> bool {
+    matches!(request, Request::Members(_) | Request::Datagrams(_) | Request::MessagePart(_))
+}
+
+/// Whether a node that is [out of service](NodeCore::out_of_service) answers the request.
+pub(super) fn needs_no_store(request: &Request) -> bool {
+    is_for_member(request) || matches!(request, Request::Status | Request::Bucket)
 }
 
 fn keeps_port() -> ErrorFrame {
@@ -83,6 +100,10 @@ fn handle(node: &NodeCore, peer: &str, rights: &Rights, request: Request) -> Res
                 NodeStatus { counters: Counters::default(), ..status }
             })
         }
+        Request::Bucket => match node.bucket_status().filter(|_| rights.sees_all(Permissions::STATUS)) {
+            Some(status) => Reply::Bucket(Box::new(status)),
+            None => return Err(ErrorFrame::new(ErrorCode::UNSUPPORTED, "this node has no bucket to show")),
+        },
         Request::Readers(Readers { after, channel }) => {
             let (readers, more) = visible::page(
                 MAX_READERS,

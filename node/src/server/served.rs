@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Opening, Traffic};
 use netchan_proto::limits::{CLOSE_TIMEOUT, MAX_SLOTS, MAX_STREAMS, SERVED_TIMEOUT, WATCH_SCANS};
-use netchan_proto::wire::{End, ErrorFrame, Open, Request, StreamId};
+use netchan_proto::wire::{End, ErrorFrame, Open, StreamId};
 use netchan_proto::{ErrorCode, Instant, Roles, Side};
 
 use super::call_stream::CallStream;
@@ -49,6 +49,8 @@ pub struct Served {
     is_trusted: bool,
     /// The version of the node's tokens that the connection was checked against.
     tokens_version: u64,
+    /// The peer has asked for something that only the owner of a bucket serves.
+    uses_store: bool,
 }
 
 /// Why the connection has ended, and until when its last frames may be written.
@@ -102,6 +104,7 @@ impl Served {
             ended: None,
             is_trusted: trusted,
             tokens_version,
+            uses_store: false,
         }
     }
 
@@ -203,6 +206,23 @@ impl Served {
         }
     }
 
+    /// Ends the connection if it uses a store that the node may no longer serve. Returns whether it did. An ERROR on a stream would
+    /// claim that a request was not carried out, which only the next owner knows.
+    fn check_role(&mut self) -> bool {
+        let Some(why) = self.shared.node.out_of_service().filter(|_| self.uses_store && self.ended.is_none())
+        else {
+            return false;
+        };
+        let error = self.shared.connection.close_with(ErrorCode::GOING_AWAY, why);
+        self.end(error.into());
+        true
+    }
+
+    fn discard_output(&mut self) {
+        let unwritten = self.shared.connection.outbound();
+        unwritten.advance(unwritten.remaining());
+    }
+
     fn take_completions(&mut self) {
         while let Some(Completion { stream, result }) = self.shared.jobs.take_completion() {
             if self.ended.is_none() {
@@ -266,6 +286,7 @@ impl Served {
         if let Some((stream, error)) = self.refusal_of(&event) {
             return self.shared.refuse(stream, error);
         }
+        self.uses_store = self.uses_store || needs_store(&event);
         let shared = &mut self.shared;
         let (readers, publishers) = (&mut self.readers, &mut self.publishers);
         let (stream, step) = match event {
@@ -327,16 +348,15 @@ impl Served {
                 | Event::CallRequest(..)
         );
         let watches = matches!(event, Event::WatchRequest(..));
-        let is_for_member = matches!(
-            event,
-            Event::Request(_, Request::Members(_) | Request::Datagrams(_) | Request::MessagePart(_))
-        );
+        let is_for_member = matches!(event, Event::Request(_, request) if requests::is_for_member(request));
         // A receiver by pattern needs one stream that watches and one that reads.
         let has_stream = !self.readers.is_empty() || self.publishers.len() + self.job_streams.len() > 0;
         let is_further = (opens && has_stream) || (watches && !self.watchers.is_empty());
         let peer = self.shared.connection.peer();
         let error = if let Some(error) = self.shared.rights().refusal(access.right, channel) {
             error
+        } else if let Some(why) = self.shared.node.out_of_service().filter(|_| needs_store(event)) {
+            ErrorFrame::new(ErrorCode::GOING_AWAY, why)
         } else if self.drain_until.is_some() {
             ErrorFrame::new(ErrorCode::GOING_AWAY, "the node is stopping")
         } else if !self.shared.node.roles().has(Roles::SENDS) && !is_for_member {
@@ -496,6 +516,13 @@ impl Served {
     }
 }
 
+fn needs_store(event: &Event) -> bool {
+    match event {
+        Event::Request(_, request) => !requests::needs_no_store(request),
+        event => event.opening().is_some(),
+    }
+}
+
 fn publisher(publishers: &mut [PublishStream], id: StreamId) -> Option<&mut PublishStream> {
     publishers.iter_mut().find(|publisher| publisher.id() == id)
 }
@@ -508,6 +535,7 @@ impl Machine for Served {
     fn work(&mut self, now: Instant, waker: &Waker) {
         self.shared.now = now;
         self.shared.driver.set(waker);
+        self.check_role();
         self.take_completions();
         if self.ended.is_none() {
             self.check_token();
@@ -523,6 +551,10 @@ impl Machine for Served {
             self.pass_on_large(large_batch);
             self.readers.serve(&mut self.shared);
             self.serve_watchers();
+            if self.check_role() {
+                // The role has changed within this call, so the frames may report failures of the store.
+                self.discard_output();
+            }
             self.drain();
         }
         self.update_budget();
@@ -555,10 +587,7 @@ impl Machine for Served {
     fn handle_timeout(&mut self, now: Instant) {
         self.shared.now = now;
         match &self.ended {
-            Some(ended) if ended.last_words_until <= now => {
-                let unwritten = self.shared.connection.outbound();
-                unwritten.advance(unwritten.remaining());
-            }
+            Some(ended) if ended.last_words_until <= now => self.discard_output(),
             Some(_) => {}
             None => {
                 if let Err(error) = self.shared.connection.handle_timeout(now) {

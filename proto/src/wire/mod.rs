@@ -16,7 +16,7 @@
 //! | `cursor` | cursors |
 //! | `members`, `message_part` | the members of a cluster, their datagrams and long messages |
 //! | `admin` | creating and describing channels, and changing their settings |
-//! | `status`, `counter` | STATUS, READERS, and the counters of a node |
+//! | `status`, `counter`, `bucket` | STATUS, READERS, BUCKET, and the counters of a node |
 //! | `watch` | announcements of channels that match a pattern |
 //! | `work` | streams of jobs, for workers and callers |
 //! | `params` | optional parameters, with which later versions extend frames |
@@ -24,6 +24,7 @@
 //! | `parse`, `decode` | parsers and writers for fields; errors of decoding |
 
 mod admin;
+mod bucket;
 mod control;
 mod counter;
 mod cursor;

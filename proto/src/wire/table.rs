@@ -23,6 +23,7 @@ use super::stream::{End, Gap, Open, Opened, Progress, Range, Seek, Seeked, Trunc
 use super::watch::{Watch, Watched};
 use super::work::{Call, GroupsReply, Work};
 use crate::batch::digest::Digest;
+use crate::bucket::BucketStatus;
 use crate::error_code::ErrorCode;
 use crate::permissions::Permissions;
 use crate::types::{ChannelName, Offset};
@@ -350,6 +351,8 @@ frames! {
         0x40 MEMBERS_REPLY Members(MembersReply);
         /// A page of groups of workers.
         0x45 GROUPS_REPLY Groups(GroupsReply);
+        /// A node's role in its bucket.
+        0x49 BUCKET_REPLY Bucket(Box<BucketStatus>);
     }
     requests {
         /// Creates a channel.
@@ -392,5 +395,7 @@ frames! {
         0x46 FREE_PORT FreePort(u16) => DONE, NONE, READ;
         /// Carries a part of a long message between members.
         0x47 MESSAGE_PART MessagePart(MessagePart) => DONE, NONE, READ;
+        /// Returns a node's role in its bucket, its lag and its error.
+        0x48 BUCKET Bucket => BUCKET_REPLY, NONE, STATUS;
     }
 }

@@ -34,19 +34,21 @@ const PORT_PAUSE: Duration = Duration::from_millis(20);
 const PORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A listener, and whether its connections prove the peer's identity.
-type TrustedListener<Rt> = (<Rt as Runtime>::Listener, bool);
+pub(super) type TrustedListener<Rt> = (<Rt as Runtime>::Listener, bool);
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
     /// See [`Node::hold`](crate::Node::hold).
     pub(crate) async fn hold(self: &Arc<Self>) -> Result<bool, Error> {
-        if self.holds().await? {
-            return Ok(true);
+        if self.holds().await? || self.node().has_directory() {
+            return self.wait_for_role().await.map(|()| true);
         }
         if self.settings.standby && self.becomes_standby().await? && !self.tokens.get().0.is_empty() {
             self.ask_holder(ANY_PORT).await;
             self.pause(PORT_PAUSE).await;
         }
-        if !self.settings.guest && !self.listens_beside_the_holder().await? && self.ask_for_port().await {
+        // The holder would acknowledge records without the bucket.
+        let may_relay = !self.settings.guest && self.settings.bucket.is_none();
+        if may_relay && !self.listens_beside_the_holder().await? && self.ask_for_port().await {
             self.pause(PORT_PAUSE).await;
             self.listens_beside_the_holder().await?;
         }
@@ -59,7 +61,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Rt::spawn_blocking(move || {
             let (_turn, node) = (lock(&runtime.finding), runtime.node());
             let mut standing_by = lock(&runtime.standing_by);
-            if standing_by.is_some() || node.store().is_some() {
+            if standing_by.is_some() || node.has_directory() {
                 return false;
             }
             let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
@@ -108,7 +110,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) else {
             return Ok(true);
         };
-        if self.node().store().is_some() || lock(&self.stop).is_stopping {
+        if self.node().has_directory() || lock(&self.stop).is_stopping {
             return Ok(true);
         }
         match self.bind(address)? {

@@ -40,6 +40,23 @@ pub(crate) async fn live<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     };
     let holding = counts.cut("Node::hold", DropAfter::random(&mut rng), A::future(node.hold())).await;
     assert!(holding.ready().is_none_or(|holds| holds.unwrap()));
+    let bucket =
+        counts.cut("Node::bucket_status", DropAfter::random(&mut rng), A::future(node.bucket_status("")));
+    assert!(bucket.await.ready().is_none_or(|status| status.unwrap().is_none()));
+    // It cannot become the owner while the other node has the directory.
+    let bucket = netchan_store_bucket::open(&format!("file://{}/bucket", dir.path().display())).unwrap();
+    let waiting = A::future(Node::<A>::builder().data_dir(dir.path()).shared(true).bucket(bucket).start())
+        .await
+        .unwrap();
+    let owner = A::future(waiting.wait_until_owner());
+    assert!(
+        counts
+            .cut("Node::wait_until_owner", DropAfter::random_bounded(&mut rng), owner)
+            .await
+            .ready()
+            .is_none()
+    );
+    drop(waiting);
     let (server, client) = (node.sender("kept"), node.sender(fixture.pair.target(&name)));
     let (server, client) = (A::future(server.open()).await.unwrap(), A::future(client.open()).await.unwrap());
     let count = rng.u64(1..50);
