@@ -138,6 +138,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Token(args) => commands::token::run(&args, status),
             Command::Verify(args) => commands::verify::run(args, status).await,
             Command::Repair(args) => commands::repair::run(&args, status),
+            Command::Restore(args) => commands::restore::run(&args, status),
             Command::Top(args) => commands::top::run(args).await,
             Command::Demo(args) => commands::demo::run(args).await,
             #[cfg(feature = "bench")]

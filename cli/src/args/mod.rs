@@ -4,6 +4,7 @@
 
 #[cfg(feature = "bench")]
 mod bench;
+mod bucket;
 mod channel_settings;
 mod channels;
 mod copy;
@@ -36,6 +37,7 @@ use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 
 #[cfg(feature = "bench")]
 pub(crate) use self::bench::{Bench, Case, Mode, Runtime, Soak};
+pub(crate) use self::bucket::{Bucket, Restore};
 pub(crate) use self::channel_settings::{Before, Create, Set, Truncate};
 pub(crate) use self::channels::{Info, Ls, Rm, Seal};
 pub(crate) use self::copy::Copy;
@@ -154,6 +156,7 @@ pub(crate) enum Command {
     Token(Token),
     Verify(Verify),
     Repair(Repair),
+    Restore(Restore),
     Top(Top),
     Demo(Demo),
     #[cfg(feature = "bench")]

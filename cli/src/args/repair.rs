@@ -9,12 +9,14 @@ Examples:
   netchan repair --dry-run              # shows what it would do, for all channels
   netchan repair app
   netchan repair ./data --json          # another data directory
+  netchan repair --without-bucket       # the bucket is gone for good
   netchan repair --new-id               # on a machine that was cloned with its data directory
   netchan repair && netchan verify";
 
 /// Repair damaged channels of this machine
 ///
-/// Stop the node that uses the data directory first. Records that are not damaged stay, and receivers report the lost ones as a gap. No
+/// Stop the node that uses the data directory first. If the directory has a bucket, what is damaged in any channel is fetched from there.
+/// Records that are not damaged stay, and receivers report the lost ones as a gap. No
 /// data is destroyed: a damaged file is first copied to one that ends in `.bad`. A repair that was interrupted can be run again. The exit
 /// code is 1 if something could not be repaired; the report says what to do.
 #[derive(Clone, Debug, Args)]
@@ -33,6 +35,9 @@ pub(crate) struct Repair {
     /// Records, cursors and groups stay. It needs free space for a copy of all channels. See docs/operating.md.
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) new_id: bool,
+    /// Do not ask the directory's bucket, and declare damaged records lost
+    #[arg(long, conflicts_with = "new_id")]
+    pub(crate) without_bucket: bool,
     /// Print a JSON object for each channel
     #[arg(long)]
     pub(crate) json: bool,

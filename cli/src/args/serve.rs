@@ -2,6 +2,7 @@
 
 use clap::{Arg, Args};
 
+use super::Bucket;
 use super::options::{Cluster, Home, Keeping, Listen, UNLESS_NODE, joins};
 
 /// Heading of the options for channels that others create.
@@ -23,6 +24,8 @@ Examples:
   netchan serve --data-dir data --listen 0.0.0.0:4747 --token s3cret
   netchan serve --listen [::]:4747 --insecure      # whoever reaches the port can read and write
   netchan serve --keep-size 20G --durability os --when-full block   # for new channels
+  netchan serve --bucket file://$PWD/backup --bucket-interval 10s --local-size 20G
+  netchan serve --bucket file://$PWD/shared --bucket-mode safe --takeover-after 10s
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve -v --log info,netchan_store=debug --color never
   netchan recv app --last 10 --via 'ssh build7 netchan serve --stdio'";
@@ -32,8 +35,8 @@ Examples:
 /// Other machines can connect only with --listen and an address that they can reach, such as 0.0.0.0:4747. Programs on
 /// this machine need no such node. SIGHUP reads the grants, tokens and certificates again.
 ///
-/// To back a node up, stop all programs that use its data directory, and copy that; `netchan verify --data-dir` checks the copy. `netchan copy`
-/// copies the records of a channel while it runs.
+/// To back a node up while it runs, use --bucket; `netchan restore` brings it back. A stop uploads the rest, and has exit code 1 if that
+/// fails. Or stop all programs that use the data directory, and copy that.
 ///
 /// Limits of size hold for each channel. To protect the disk as a whole, use --keep-free or --when-full trim-oldest.
 ///
@@ -55,6 +58,8 @@ pub(crate) struct Serve {
     pub(crate) stdio: bool,
     #[command(flatten, next_help_heading = DEFAULTS)]
     pub(crate) keeping: Keeping,
+    #[command(flatten)]
+    pub(crate) bucket: Bucket,
     #[command(flatten)]
     pub(crate) cluster: Cluster,
     #[command(flatten)]

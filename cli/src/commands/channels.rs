@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use netchan::{
-    Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, MemberInfo, Names, Node, Partitions,
-    Pattern, Target, Timestamp, host_without_port, parse_names,
+    BucketStatus, Content, DEFAULT_PORT, Description, Error, LogInfo, LogOptions, MemberInfo, Names, Node,
+    Partitions, Pattern, Target, Timestamp, host_without_port, parse_names,
 };
 use netchan_formats::time;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use crate::args;
-use crate::commands::{groups, retention};
+use crate::commands::{bucket, groups, retention};
 use crate::connect::partitions::{apply, has_partitions, infos, partitions};
 use crate::connect::selection::{Selection, select};
 use crate::connect::{existing, members};
@@ -136,11 +137,13 @@ fn node_hint(is_remote: bool, name: &str) -> String {
 }
 
 pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
+    let bucket = NodeBucket::new();
     if Pattern::is_meant(&args.target) {
         members::mention_local_only(&args.cluster, &args.target, status);
         let (node, selection) = select(&args.home, &args.target).await?;
-        let show =
-            async |target: &Target| print(&described(&node, target, false, args.json).await?).map(drop);
+        let show = async |target: &Target| {
+            print(&described(&node, target, &bucket, false, args.json).await?).map(drop)
+        };
         return selection.for_each(status, show).await;
     }
     let mut target: Target = args.target.parse()?;
@@ -157,22 +160,40 @@ pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
     if target.remote.is_none() {
         existing::require(&args.home, &args.target)?;
     }
-    print(&described(&node, &target, is_elsewhere, args.json).await?)
+    print(&described(&node, &target, &bucket, is_elsewhere, args.json).await?)
+}
+
+/// The bucket of a channel's node, which is asked once for all channels.
+type NodeBucket = OnceCell<Option<BucketStatus>>;
+
+/// `None` also if the token lacks the right to ask.
+async fn bucket_of<'a>(node: &Node, target: &Target, known: &'a NodeBucket) -> Option<&'a BucketStatus> {
+    let place = target.remote.as_ref().map(ToString::to_string).unwrap_or_default();
+    known.get_or_init(async || node.bucket_status(place).await.ok().flatten()).await.as_ref()
 }
 
 /// All about a channel: a JSON object, or a line for each fact.
-async fn described(node: &Node, target: &Target, is_elsewhere: bool, is_json: bool) -> Result<Vec<String>> {
+async fn described(
+    node: &Node,
+    target: &Target,
+    bucket: &NodeBucket,
+    is_elsewhere: bool,
+    is_json: bool,
+) -> Result<Vec<String>> {
     let info = match node.info(target.to_string()).await {
         Err(error) if has_partitions(&error, target) => {
-            return described_partitions(node, target, &error, is_json).await;
+            let bucket = bucket_of(node, target, bucket).await;
+            return described_partitions(node, target, &error, bucket, is_json).await;
         }
         info => info?,
     };
     let stored = node.settings(target.to_string()).await?;
     let groups = groups::groups(node, &target.to_string()).await?;
+    let bucket = bucket_of(node, target, bucket).await;
     if is_json {
         let mut value = json_with_settings(&info, &stored);
         value["groups"] = groups.iter().map(groups::json).collect();
+        bucket.inspect(|bucket| value["bucket"] = bucket::json(bucket));
         if is_elsewhere {
             value["target"] = json!(target.to_string());
         }
@@ -194,6 +215,7 @@ async fn described(node: &Node, target: &Target, is_elsewhere: bool, is_json: bo
         let line = groups::line(group, age);
         ("group", format!("{}: {line}", group.key.cursor))
     }));
+    rows.extend(bucket.map(|bucket| ("bucket", bucket::line(bucket))));
     Ok(fields(rows))
 }
 
@@ -214,6 +236,7 @@ async fn described_partitions(
     node: &Node,
     target: &Target,
     error: &Error,
+    bucket: Option<&BucketStatus>,
     is_json: bool,
 ) -> Result<Vec<String>> {
     let infos = partitions(node, target).await?;
@@ -222,7 +245,8 @@ async fn described_partitions(
     if is_json {
         let each: Vec<_> =
             infos.iter().zip(&stored).map(|(info, stored)| json_with_settings(info, stored)).collect();
-        let all = json!({ "name": target.name.as_str(), "partitions": count, "each": each });
+        let mut all = json!({ "name": target.name.as_str(), "partitions": count, "each": each });
+        bucket.inspect(|bucket| all["bucket"] = bucket::json(bucket));
         return Ok(vec![all.to_string()]);
     }
     let (records, size) = total(&infos);
@@ -235,6 +259,7 @@ async fn described_partitions(
     };
     lines.extend(channel_table(&named(infos)));
     lines.extend(keeps);
+    lines.extend(bucket.map(|bucket| format!("bucket: {}", bucket::line(bucket))));
     Ok(lines)
 }
 

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "bench")]
 pub(crate) mod bench;
+mod bucket;
 pub(crate) mod call;
 pub(crate) mod channel_settings;
 pub(crate) mod channels;
@@ -17,6 +18,7 @@ pub(crate) mod manual;
 pub(crate) mod members;
 pub(crate) mod recv;
 pub(crate) mod repair;
+pub(crate) mod restore;
 mod retention;
 pub(crate) mod send;
 pub(crate) mod serve;

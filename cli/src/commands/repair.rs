@@ -7,10 +7,12 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail};
 use netchan::Target;
 use netchan_proto::ChannelName;
+use netchan_store::bucket::{linked_url, mend};
 use netchan_store::{RepairReport, RepairStep, StoreError, renew_ids, repair};
 use serde_json::{Value, json};
 
 use super::data_dir::{self, BytesProgress, log_name, lost};
+use super::restore;
 use crate::args;
 use crate::exit::Exit;
 use crate::input::follow::SentLog;
@@ -28,6 +30,16 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
         return new_id(&dir, args.json, status);
     }
     let disk = data_dir::open(&dir)?;
+    if !args.without_bucket
+        && let Some(url) = linked_url(&disk).map_err(not_mended)?
+    {
+        match args.dry_run {
+            true => {
+                status.warn(format_args!("--dry-run does not ask {url}, which may have what is lost here"))
+            }
+            false => mend_from(&url, &dir, status)?,
+        }
+    }
     let names: Vec<ChannelName> = name.into_iter().collect();
     let mut progress = BytesProgress::default();
     let (mut steps, mut is_complete, mut printed) = (0, true, Ok(()));
@@ -66,6 +78,25 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
     Ok(Exit::Error)
 }
 
+/// Fetches from the bucket what is damaged or missing.
+fn mend_from(url: &str, dir: &Path, status: Status) -> Result<()> {
+    let (disk, bucket) = (data_dir::open(dir)?, netchan::bucket::open(url).map_err(not_mended)?);
+    let mended = mend(Arc::new(disk), Arc::new(bucket), &mut restore::progress(status));
+    match mended.map(|mended| mended.fetched_bytes) {
+        Ok(0) => status.say(format_args!("nothing is missing that {url} has")),
+        Ok(fetched) => status.tell(format_args!("mended from {url}: fetched {}", bytes(fetched))),
+        Err(StoreError::Locked { .. }) => return Err(in_use(dir)),
+        Err(error) => return Err(not_mended(error)),
+    }
+    Ok(())
+}
+
+fn not_mended(error: impl std::fmt::Display) -> anyhow::Error {
+    anyhow!(
+        "{error}. No record was declared lost: try again, or add --without-bucket if the bucket is gone for good"
+    )
+}
+
 /// Gives the data directory new ids, and prints that of the node.
 fn new_id(dir: &Path, as_json: bool, status: Status) -> Result<Exit> {
     let renewed = renew_ids(Arc::new(data_dir::open(dir)?), |ids| SentLog::translate(dir, ids));
@@ -85,7 +116,7 @@ fn new_id(dir: &Path, as_json: bool, status: Status) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn in_use(dir: &Path) -> anyhow::Error {
+pub(super) fn in_use(dir: &Path) -> anyhow::Error {
     anyhow!("a node has {} open; stop it first: nothing was changed", dir.display())
 }
 

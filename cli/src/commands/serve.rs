@@ -1,5 +1,7 @@
 //! `netchan serve`: a node for this machine's channels, which runs until it is stopped.
 
+mod roles;
+
 use std::convert::Infallible;
 use std::net::ToSocketAddrs;
 use std::path::Path;
@@ -7,19 +9,20 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{ErrorKind, LogOptions, Node, Retention, Side};
+use netchan::{BucketOptions, ErrorKind, LogOptions, Node, Retention, Side};
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::commands::bucket::linked;
 use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
 use crate::settings::node;
 use crate::settings::reload::{reload, reload_certificates};
 use crate::stop::{Hangup, Stop};
-use crate::terminal::status::Status;
+use crate::terminal::status::{Status, fail};
 use crate::{args, metrics};
 
 /// How often to try a data directory that another program has open.
@@ -32,16 +35,26 @@ const MAX_TRIES: u32 = 50;
 const MAX_CHECKED: usize = 256;
 /// How long the node may take to close its connections at the end.
 const SHUTDOWN: Duration = Duration::from_secs(2);
+/// After this time a start or stop says that it waits for the bucket.
+const SLOW: Duration = Duration::from_secs(3);
 
 pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     if args.stdio {
         return serve_stdio(&args).await;
     }
+    let Ok(bucket) = args.bucket.open().map_err(fail) else { return Ok(Exit::Usage) };
     let mut stop = Stop::listen()?;
     let mut hangup = Hangup::listen(true)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
-    let node = start(&args).await?;
+    let waits = bucket.as_ref().map(|_| "catching up with the bucket; `netchan top` shows the progress");
+    let node = tokio::select! {
+        node = mention_if_slow(start(&args, bucket.as_ref()), waits, status) => node?,
+        _ = stop.wait(), if bucket.is_some() => bail!("stopped before the node had caught up with its bucket"),
+    };
+    if let Some(url) = linked(&dir).filter(|_| bucket.is_none()) {
+        status.warn(format_args!("without --bucket, this command uploads nothing to {url}"));
+    }
     if args.listen.advertise.is_some() && args.listen.address().is_none() && !args.cluster.is_given() {
         status.warn("--advertise has no effect without --listen, --join or --lan");
     }
@@ -67,27 +80,45 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             }
         }
     }
-    match node.local_addr() {
-        Some(addr) => status.tell(format_args!("serving {} on {addr}", dir.display())),
-        None => status.tell(format_args!("serving {} to this machine", dir.display())),
-    }
-    loop {
+    let mut roles = pin!(roles::report(&node, &dir, status));
+    let served = loop {
         tokio::select! {
+            biased;
+            error = &mut roles => break Err(error),
             () = hangup.wait() => reload_files(&args, &node, status),
-            _ = stop.wait() => break,
+            _ = stop.wait() => break Ok(()),
         }
-    }
+    };
     notice.inspect(JoinHandle::abort);
     status.say("stopping");
-    node.shutdown(SHUTDOWN).await?;
-    Ok(Exit::Done)
+    let waits = bucket.map(|_| "uploading the rest to the bucket");
+    let stopped = mention_if_slow(node.shutdown(SHUTDOWN), waits, status).await;
+    served?;
+    match stopped {
+        Err(error) if error.kind() == ErrorKind::Bucket => {
+            bail!("the bucket may lack the newest records of {}: {error}", dir.display())
+        }
+        stopped => Ok(stopped.map(|_| Exit::Done)?),
+    }
+}
+
+/// Waits for `work`, and says what it does if that takes long.
+async fn mention_if_slow<T>(work: impl Future<Output = T>, what: Option<&str>, status: Status) -> T {
+    let mut work = pin!(work);
+    if let Ok(done) = timeout(SLOW, &mut work).await {
+        return done;
+    }
+    what.inspect(|what| status.tell(what));
+    work.await
 }
 
 /// Starts the node. Waits a moment for a sender that has the port but not the data directory: it may be stopping.
-async fn start(args: &args::Serve) -> Result<Node> {
+async fn start(args: &args::Serve, bucket: Option<&BucketOptions>) -> Result<Node> {
     let until = Instant::now() + HOLDER_TIME;
     loop {
-        let started = node::start_with(&args.home, &args.listen, &args.cluster, Some(created(args))).await;
+        let started =
+            node::start_with(&args.home, &args.listen, &args.cluster, Some(created(args)), bucket.cloned())
+                .await;
         let is_busy =
             || args.listen.address().and_then(port_owner).is_some_and(|owner| owner.name == "netchan send");
         match started {
@@ -105,6 +136,9 @@ fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
         Some(addr) => status.tell(format_args!(
             "{holder} has the data directory open: serving {dir} on {addr} through it for now. No action is needed"
         )),
+        None if args.bucket.is_given() => {
+            status.warn(format_args!("{waits}. Until then it neither listens nor uses the bucket"));
+        }
         None if args.cluster.is_given() => status.warn(format_args!(
             "{waits}. Until then it joins no cluster: to join now, give it a free address with --listen"
         )),

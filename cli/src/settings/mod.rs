@@ -20,7 +20,6 @@ use std::fmt;
 use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, ValueHint};
-
 use serde_json::json;
 
 use crate::args::help::{command, variable};
@@ -368,13 +367,13 @@ pub(crate) fn show(args: &args::Config, settled: &Settled) -> Result<Exit> {
     }
     let mut lines = vec![format!("file  {}", file.unwrap_or_else(|| "none".to_owned())), String::new()];
     lines.extend(values.into_iter().map(|(key, variable, value)| match value {
-        Some((text, origin)) => format!("{key:13} {variable:21} {text}  (from {origin})"),
-        None => format!("{key:13} {variable:21} -"),
+        Some((text, origin)) => format!("{key:15} {variable:23} {text}  (from {origin})"),
+        None => format!("{key:15} {variable:23} -"),
     }));
     if !places.is_empty() {
         lines.push(String::new());
     }
-    lines.extend(places.iter().map(|(name, place)| format!("@{name:12} {}", Plain(place.to_string()))));
+    lines.extend(places.iter().map(|(name, place)| format!("@{name:14} {}", Plain(place.to_string()))));
     print(&lines)
 }
 
@@ -428,9 +427,10 @@ fn checked(arg: &Arg, value: OsString) -> Result<OsString, String> {
 mod tests {
     use std::path::PathBuf;
 
+    use netchan::Settings;
+
     use super::*;
     use crate::args::{Command, Durability};
-    use netchan::Settings;
 
     fn settled(words: &str, variables: &[(&str, &str)], file: &str) -> Settled {
         let dir = tempfile::tempdir().unwrap();

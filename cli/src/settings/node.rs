@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
-use netchan::{Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, Target};
+use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, Target};
 
 use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
@@ -83,7 +83,7 @@ pub(crate) async fn via() -> Result<Node> {
 /// # Errors
 /// The directory cannot be opened, or the address of `--listen` is not free. The default address may be in use.
 pub(crate) async fn start(home: &Home, listen: &Listen, cluster: &Cluster) -> Result<Node> {
-    start_with(home, listen, cluster, None).await
+    start_with(home, listen, cluster, None, None).await
 }
 
 /// Like [`start`]. With settings for new channels it is the node of `serve`, which succeeds the program that holds the directory.
@@ -92,10 +92,12 @@ pub(crate) async fn start_with(
     listen: &Listen,
     cluster: &Cluster,
     created: Option<LogOptions>,
+    bucket: Option<BucketOptions>,
 ) -> Result<Node> {
     let builder =
         home.here_with(true, &listen.grant)?.insecure(listen.insecure).require_tls(listen.require_tls);
     let builder = builder.standby(created.is_some()).created(created.unwrap_or_default());
+    let builder = bucket.into_iter().fold(builder, NodeBuilder::bucket);
     let builder = match listen.listen.as_deref() {
         Some("none") => builder,
         Some(address) if listen.is_shared => builder.listen_if_free(address),

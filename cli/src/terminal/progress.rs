@@ -44,6 +44,11 @@ impl Progress {
         Progress { bar: Some(bar), visible_at: Instant::now() + DELAY, is_visible: false }
     }
 
+    /// The work has turned out to have `total` units.
+    pub(crate) fn set_total(&self, total: u64) {
+        self.bar.iter().for_each(|bar| bar.set_length(total));
+    }
+
     /// `done` units are done in all.
     pub(crate) fn set(&mut self, done: u64) {
         let Some(bar) = &self.bar else { return };

@@ -9,7 +9,9 @@
 //! | [`times`] | the times of records, against the clock |
 //! | [`ports`] | addresses to listen on |
 //! | [`nodes`] | this machine's node and others |
+//! | [`bucket`] | their roles in buckets |
 
+mod bucket;
 mod disk;
 mod machine;
 mod nodes;
@@ -117,7 +119,7 @@ pub(crate) async fn run(args: args::Doctor, settled: &Settled) -> Result<Exit> {
     }
     let remote = nodes::remote(&args, settled, &mut all);
     for node in remote {
-        all.push(node.check().await);
+        node.check(&mut all).await;
     }
     let lines: Vec<_> = match args.json {
         true => all.iter().map(Finding::json).collect(),

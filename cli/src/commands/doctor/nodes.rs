@@ -4,12 +4,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use netchan::{ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
+use netchan::{BucketStatus, ErrorKind, MemberInfo, MemberState, Node, NodeStatus};
 use netchan_formats::time;
 use netchan_store::ClusterFile;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use super::Finding;
+use super::{Finding, bucket};
 use crate::args::{self, Home};
 use crate::connect::holder::{Holder, Program};
 use crate::connect::via::CommandSocket;
@@ -33,7 +34,10 @@ pub(crate) async fn check_local(
     holder: Holder,
     all: &mut Vec<Finding>,
 ) -> Option<LocalNode> {
-    let Holder::Some(program) = holder else { return None };
+    let Holder::Some(program) = holder else {
+        all.extend(bucket::check_unused(dir));
+        return None;
+    };
     let name = program.as_ref().map_or_else(|| "a program".to_owned(), ToString::to_string);
     let asked = async {
         // The node needs no token from programs that can open its directory.
@@ -48,6 +52,8 @@ pub(crate) async fn check_local(
             let what = format!("{name} serves {} and answers in {:.1?}", dir.display(), answer.took);
             all.push(Finding::ok("node", what));
             all.extend(check_members(&members));
+            let used = answer.bucket.map(|status| bucket::check("this node", &status));
+            all.extend(used.or_else(|| bucket::check_unused(dir)));
             Some(LocalNode { program })
         }
         other => {
@@ -170,7 +176,7 @@ impl RemoteNode {
         }
     }
 
-    pub(crate) async fn check(self) -> Finding {
+    pub(crate) async fn check(self, all: &mut Vec<Finding>) {
         let asked = async {
             match &self.connection {
                 Connection::Address(address, home) => ask(home.away()?.start().await?, address).await,
@@ -185,7 +191,15 @@ impl RemoteNode {
             Connection::Address(..) => self.name.clone(),
             Connection::Command(command) => format!("{} (via {command})", self.name),
         };
-        match timeout(TIMEOUT, asked).await {
+        let answer = timeout(TIMEOUT, asked).await;
+        let bucket = answer.iter().flatten().find_map(|answer| answer.bucket.as_ref());
+        let bucket = bucket.map(|status| bucket::check(&name, status));
+        all.push(self.judge(&name, answer));
+        all.extend(bucket);
+    }
+
+    fn judge(&self, name: &str, answer: Result<Result<Answer>, Elapsed>) -> Finding {
+        match answer {
             Err(_) => {
                 let help = "check the address, and firewalls on the way";
                 Finding::problem("place", format!("{name}: no answer within {TIMEOUT:?}"), help)
@@ -216,13 +230,14 @@ impl RemoteNode {
                     .fold(&*why, |why, prefix| why.strip_prefix(prefix).unwrap_or(why));
                 Finding::problem("place", format!("{name}: {why}"), help)
             }
-            Ok(Ok(answer)) => answer.finding(&name),
+            Ok(Ok(answer)) => answer.finding(name),
         }
     }
 }
 
 struct Answer {
     status: NodeStatus,
+    bucket: Option<BucketStatus>,
     /// How far the node's clock is ahead of this machine's, in nanoseconds.
     ahead: i128,
     /// Duration of the request.
@@ -236,7 +251,11 @@ async fn ask(node: Node, address: &str) -> Result<Answer> {
     let status = node.status(address).await.context("it answered only once")?;
     let took = began.elapsed();
     let middle = i128::from(before.0) + i128::try_from(took.as_nanos() / 2)?;
-    Ok(Answer { ahead: i128::from(status.now.0) - middle, took, status })
+    let bucket = match status.counters.bucket_owner() {
+        Some(_) => node.bucket_status(address).await?,
+        None => None,
+    };
+    Ok(Answer { ahead: i128::from(status.now.0) - middle, took, status, bucket })
 }
 
 impl Answer {

@@ -84,6 +84,7 @@ pub(crate) fn sample(second: u64, channels: Vec<LogInfo>, peers: Vec<ReaderInfo>
     Sample {
         taken: Duration::from_secs(second),
         node,
+        bucket: None,
         channels,
         peers,
         groups: Vec::new(),

@@ -13,7 +13,7 @@ use super::model::{Channel, Lag, Model, NodeRow, PeerRow};
 use super::poll::{Failed, Poller};
 use super::text;
 use crate::args;
-use crate::commands::groups;
+use crate::commands::{bucket, groups};
 use crate::exit::Exit;
 use crate::terminal::blocking::Blocking;
 use crate::terminal::units::bytes;
@@ -89,9 +89,13 @@ fn as_text(model: &Model, node: &NodeRow, prefix: &str) -> String {
         bytes(count(Counter::BYTES_ON_DISK)),
         model.channel_count(),
     );
+    out.extend(node.bucket.as_ref().map(|status| format!("bucket: {}\n", bucket::line(status))));
     let (channels, peers) = (model.shown_channels(), model.shown_peers());
     if channels.is_empty() {
         out += &match prefix {
+            _ if node.bucket.is_some() && node.count(Counter::CHANNELS).is_none() => {
+                "\nthe node serves no channels now\n".to_owned()
+            }
             "" => "\nthe node has no channels yet\n".to_owned(),
             prefix => format!("\nno channel has a name that begins with {}\n", text::escaped(prefix)),
         };
@@ -257,6 +261,7 @@ fn as_json(model: &Model, node: &NodeRow) -> Value {
         "version": status.version,
         "started": time::rfc3339(status.started),
         "now": time::rfc3339(status.now),
+        "bucket": node.bucket.as_ref().map(bucket::json),
         "counters": counters,
         "per_second": rates,
         "channels": model.shown_channels().iter().map(channel).collect::<Vec<_>>(),

@@ -100,22 +100,36 @@ impl Poller {
             format!("{}/{}", self.address, self.prefix)
         };
         let asked = async {
-            tokio::try_join!(
-                self.node.status(&self.address),
-                self.node.channels(&channels),
-                self.node.readers(&self.address),
-                self.groups(),
-                self.node.cursors(&self.address)
-            )
+            let lists = async {
+                tokio::try_join!(
+                    self.node.channels(&channels),
+                    self.node.readers(&self.address),
+                    self.groups(),
+                    self.node.cursors(&self.address)
+                )
+            };
+            let (node, lists) = tokio::join!(self.node.status(&self.address), lists);
+            let node = node?;
+            let bucket = match node.counters.bucket_owner() {
+                Some(_) => self.node.bucket_status(&self.address).await?,
+                None => None,
+            };
+            match lists {
+                // A follower has a status, but no channels.
+                Err(error) if error.is_retryable() && node.counters.bucket_owner() == Some(0) => {
+                    Ok((node, bucket, Default::default()))
+                }
+                lists => lists.map(|lists| (node, bucket, lists)),
+            }
         };
         let late = |_| Error::new(ErrorKind::Busy, format!("{}: no answer within {limit:?}", self.place));
         let answers = timeout(limit, asked).await.map_err(late)?;
-        let (node, channels, mut readers, mut groups, mut cursors) =
+        let (node, bucket, (channels, mut readers, mut groups, mut cursors)) =
             answers.map_err(|error| self.failed(error))?;
         readers.readers.retain(|reader| reader.channel.as_str().starts_with(&self.prefix));
         groups.retain(|group| group.key.channel.as_str().starts_with(&self.prefix));
         cursors.retain(|cursor| groups.iter().all(|group| group.key != cursor.key));
-        Ok(Sample { taken: self.now(), node, channels, peers: readers.readers, groups, cursors })
+        Ok(Sample { taken: self.now(), node, bucket, channels, peers: readers.readers, groups, cursors })
     }
 
     async fn groups(&self) -> Result<Vec<GroupInfo>, Error> {

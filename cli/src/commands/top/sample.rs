@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use netchan::{CursorInfo, GroupInfo, LogInfo, NodeStatus, ReaderInfo};
+use netchan::{BucketStatus, CursorInfo, GroupInfo, LogInfo, NodeStatus, ReaderInfo};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
     /// When the sample was taken, in monotonic time of this machine.
     pub(crate) taken: Duration,
     pub(crate) node: NodeStatus,
+    pub(crate) bucket: Option<BucketStatus>,
     /// Sorted by name.
     pub(crate) channels: Vec<LogInfo>,
     /// In the order in which they connected.

@@ -116,6 +116,15 @@ impl ExampleHost {
                 );
             }
         }
+        if example.contains("netchan restore file://$PWD/backup") && !self.dir.path("backup").exists() {
+            let mut node = self.dir.spawn_with(
+                "serve --listen none --bucket",
+                &format!("file://{}", self.dir.path("backup").display()),
+            );
+            node.wait_for_line("serving");
+            node.signal("TERM");
+            node.wait().success();
+        }
         if example.contains("netchan call") {
             // In the directory of the node that the example names.
             let mut worker = self.dir.netchan("work sizes -- wc -c");

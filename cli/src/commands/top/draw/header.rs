@@ -9,6 +9,7 @@ use unicode_width::UnicodeWidthStr;
 
 use super::theme::Theme;
 use super::{bytes, short_id};
+use crate::commands::bucket;
 use crate::commands::top::model::{Model, NodeRow, Tab};
 use crate::commands::top::text;
 use crate::terminal::units::counted;
@@ -77,6 +78,11 @@ pub(crate) fn draw(model: &Model, buf: &mut Buffer, area: Rect, theme: Theme) ->
             y += 1;
         }
         _ => {}
+    }
+    if let Some(status) = model.node.as_ref().and_then(|node| node.bucket.as_ref()).filter(|_| is_tall) {
+        let style = if status.error.is_some() { theme.wrong() } else { theme.plain() };
+        write(buf, line(y), vec![part(0, style, format!(" bucket: {}", bucket::line(status)))], "");
+        y += 1;
     }
     tabs(model, buf, line(y), theme);
     Rect { y: area.y + y + 1, height: area.height - y - 2, ..area }

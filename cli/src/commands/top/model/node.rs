@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use netchan::{Counter, CounterKind, Counters, NodeStatus};
+use netchan::{BucketStatus, Counter, CounterKind, Counters, NodeStatus};
 
 use super::history::{History, rate};
 use crate::commands::top::sample::Sample;
@@ -10,6 +10,7 @@ use crate::commands::top::sample::Sample;
 #[derive(Clone, Debug)]
 pub(crate) struct NodeRow {
     pub(crate) status: NodeStatus,
+    pub(crate) bucket: Option<BucketStatus>,
     /// Growth of the counters since the previous sample, and the time between the two.
     recent: Option<(Counters, Duration)>,
     pub(crate) records_in: History,
@@ -19,17 +20,18 @@ pub(crate) struct NodeRow {
 impl NodeRow {
     /// `before` is the previous state and the time since then, unless the node was restarted.
     pub(crate) fn new(sample: &Sample, before: Option<(NodeRow, Duration)>) -> NodeRow {
-        let status = sample.node.clone();
+        let (status, bucket) = (sample.node.clone(), sample.bucket.clone());
         let mut row = match before {
             None => NodeRow {
                 status,
+                bucket,
                 recent: None,
                 records_in: History::default(),
                 records_out: History::default(),
             },
             Some((before, took)) => {
                 let recent = Some((status.counters.since(&before.status.counters), took));
-                NodeRow { status, recent, ..before }
+                NodeRow { status, bucket, recent, ..before }
             }
         };
         row.records_in.push(row.rate(Counter::RECORDS_APPENDED));

@@ -1,0 +1,116 @@
+//! The options of `netchan serve` for a bucket, and the command line of `netchan restore`.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use clap::{Args, ValueEnum};
+use netchan::{BucketMode, BucketOptions};
+
+use super::options::Home;
+use super::units::{duration, duration_or_zero, size};
+
+/// The bucket with a copy of the data directory.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Bucket")]
+pub(crate) struct Bucket {
+    /// Keep a copy of the data directory at s3://BUCKET/PREFIX or file:///PATH
+    ///
+    /// Keys, region and endpoint come from the AWS_ variables. See docs/bucket.md.
+    #[arg(long, value_name = "URL", env = "NETCHAN_BUCKET", conflicts_with = "stdio")]
+    bucket: Option<String>,
+    /// Whether acknowledgements wait for the bucket [default: backup]
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_enum,
+        env = "NETCHAN_BUCKET_MODE",
+        conflicts_with = "stdio",
+        hide_short_help = true
+    )]
+    bucket_mode: Option<Mode>,
+    /// Keep about this much on the disk, and read older records from the bucket [default: all]
+    #[arg(long, value_name = "SIZE", value_parser = size, env = "NETCHAN_LOCAL_SIZE", conflicts_with = "stdio", hide_short_help = true)]
+    local_size: Option<u64>,
+    /// Mean time between uploads, which limits their cost [default: 1s, in safe mode 100ms]
+    #[arg(long, value_name = "TIME", value_parser = interval, env = "NETCHAN_BUCKET_INTERVAL", conflicts_with = "stdio", hide_short_help = true)]
+    bucket_interval: Option<Duration>,
+    /// In safe mode, how long this node may be silent before a follower takes over: 1s to 1h [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = takeover, env = "NETCHAN_TAKEOVER_AFTER", conflicts_with = "stdio", hide_short_help = true)]
+    takeover_after: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    /// Upload in the background; `netchan restore` brings back what was uploaded
+    Backup,
+    /// Durable means that the bucket has it; a second node follows, and takes over
+    Safe,
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn interval(text: &str) -> Result<Duration, String> {
+    Some(duration_or_zero(text)?).filter(|time| *time <= HOUR).ok_or_else(|| "must be at most 1h".into())
+}
+
+fn takeover(text: &str) -> Result<Duration, String> {
+    let is_valid = |time: &Duration| (Duration::from_secs(1)..=HOUR).contains(time);
+    Some(duration(text)?).filter(is_valid).ok_or_else(|| "must be from 1s to 1h".into())
+}
+
+impl Bucket {
+    pub(crate) fn is_given(&self) -> bool {
+        self.bucket.is_some()
+    }
+
+    /// The options for the node, if there is a bucket. Sends no request.
+    ///
+    /// # Errors
+    /// The URL is invalid, or missing beside another option. clap cannot check that: the URL may be in the configuration file.
+    pub(crate) fn open(&self) -> Result<Option<BucketOptions>> {
+        let Some(url) = &self.bucket else {
+            let options = [
+                self.bucket_mode.map(|_| "--bucket-mode"),
+                self.local_size.map(|_| "--local-size"),
+                self.bucket_interval.map(|_| "--bucket-interval"),
+                self.takeover_after.map(|_| "--takeover-after"),
+            ];
+            let Some(option) = options.into_iter().flatten().next() else { return Ok(None) };
+            bail!("{option} needs --bucket URL");
+        };
+        let is_safe = self.bucket_mode == Some(Mode::Safe);
+        if self.takeover_after.is_some() && !is_safe {
+            bail!("--takeover-after needs --bucket-mode safe: no node takes over from a backup");
+        }
+        let mode = if is_safe { BucketMode::Safe } else { BucketMode::Backup };
+        let options = BucketOptions::new(netchan::bucket::open(url)?).mode(mode);
+        let options = self.local_size.into_iter().fold(options, BucketOptions::local_size);
+        let options = self.bucket_interval.into_iter().fold(options, BucketOptions::interval);
+        Ok(Some(self.takeover_after.into_iter().fold(options, BucketOptions::takeover)))
+    }
+}
+
+const RESTORE_HELP: &str = "\
+Examples:
+  netchan restore file://$PWD/backup --data-dir restored
+  netchan restore file://$PWD/backup --data-dir checked --json && netchan verify ./checked";
+
+/// Fetch a data directory from its bucket
+///
+/// Channels, cursors, groups and producers come back as `netchan serve --bucket` has uploaded them. The bucket is only read, and a restore
+/// that was interrupted can be run again.
+///
+/// The data directory must be empty, or the one that the bucket belongs to: that gets back what --local-size has evicted, and can then
+/// be used without the bucket. See docs/bucket.md.
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = RESTORE_HELP)]
+pub(crate) struct Restore {
+    /// The bucket: s3://BUCKET/PREFIX or file:///PATH
+    #[arg(value_name = "URL")]
+    pub(crate) url: String,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) home: Home,
+}
