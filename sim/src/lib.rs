@@ -22,10 +22,12 @@
 //! | `watch` | checks the node's own status |
 //! | `trace` | the history of a run: a hash, counters, log lines |
 //! | `members` | another simulation: the members of a cluster |
+//! | `bucket` | another simulation: stores that share a bucket |
 #![forbid(unsafe_code)]
 
 pub mod appender;
 pub mod audit;
+pub mod bucket;
 pub mod caller;
 pub mod clock;
 pub mod env;

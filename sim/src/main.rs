@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use netchan_sim::{Counters, Outcome, members, run, run_workers};
+use netchan_sim::{Counters, Outcome, bucket, members, run, run_workers};
 
 const USAGE: &str = "\
 netchan-sim --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
@@ -11,8 +11,12 @@ netchan-sim --seed N [--trace]                    run one seed; --trace prints w
 netchan-sim --workers --seeds N | --seed N ...    the same for workers that share a channel's records
 netchan-sim --members --seeds N | --seed N ...    the same for members of a cluster
 netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
+netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
+
+/// Runs a seed of a simulation with several nodes, with or without a trace.
+type Cluster = fn(u64, bool) -> members::Report;
 
 /// The command line options.
 #[derive(Debug, Default)]
@@ -22,8 +26,8 @@ struct Options {
     seed: Option<u64>,
     trace: bool,
     keep_going: bool,
-    members: bool,
-    collector: bool,
+    /// Another simulation than that of one node and its peers.
+    cluster: Option<Cluster>,
     workers: bool,
     scale: Option<u64>,
 }
@@ -47,8 +51,9 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--seed" => options.seed = Some(number()?),
             "--trace" => options.trace = true,
             "--keep-going" => options.keep_going = true,
-            "--members" => options.members = true,
-            "--collector" => options.collector = true,
+            "--members" => options.cluster = Some(members::run),
+            "--collector" => options.cluster = Some(members::run_collector),
+            "--bucket" => options.cluster = Some(bucket::run),
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),
@@ -73,8 +78,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if options.members || options.collector {
-        return run_members(&options);
+    if let Some(run) = options.cluster {
+        return run_clusters(run, &options);
     }
     match options.seed {
         Some(seed) => replay(seed, &options),
@@ -142,7 +147,7 @@ fn run_many(options: &Options) -> ExitCode {
     }
 }
 
-fn run_members(options: &Options) -> ExitCode {
+fn run_clusters(run: Cluster, options: &Options) -> ExitCode {
     let (from, count) = match options.seed {
         Some(seed) => (seed, 1),
         None => (options.from, options.seeds.unwrap_or(0)),
@@ -151,7 +156,6 @@ fn run_members(options: &Options) -> ExitCode {
     let mut all = members::Report::default();
     let mut failed = 0;
     for seed in from..from.saturating_add(count) {
-        let run = if options.collector { members::run_collector } else { members::run };
         let report = run(seed, options.trace);
         report.trace.iter().for_each(|line| println!("{line}"));
         for (what, count) in report.counts {

@@ -1,4 +1,5 @@
 //! The tests of the simulator, in one binary.
 
+mod bucket;
 mod members;
 mod seeds;
