@@ -3,6 +3,7 @@
 //! `fuzz/run` runs them with libFuzzer; `fuzz/tests/replay.rs` replays the committed corpora in every test
 //! run.
 
+mod bucket;
 mod connection;
 mod csv;
 mod filter;
@@ -13,6 +14,7 @@ mod pattern;
 mod recovery;
 mod subscription;
 
+pub use bucket::bucket;
 pub use connection::{connection, handshake};
 pub use csv::csv;
 pub use filter::filter;
@@ -43,6 +45,7 @@ pub const TARGETS: &[Target] = &[
     ("job_messages", job_messages),
     ("group", group),
     ("csv", csv),
+    ("bucket", bucket),
 ];
 
 /// An input that is read as a list of numbers and byte strings. After its end, all of them are zero or empty.

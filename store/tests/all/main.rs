@@ -6,6 +6,7 @@
 mod ages;
 mod append_queue;
 mod bit_flips;
+mod bucket;
 mod channel_names;
 mod clock_changes;
 mod committer_threads;

@@ -1,0 +1,128 @@
+//! Backup mode: outages, damage on the disk, eviction, clean-up.
+
+use std::io::ErrorKind;
+
+use netchan_proto::Offset;
+use netchan_store::LogError;
+use netchan_store::bucket::mend;
+use netchan_store::disk::Disk;
+
+use super::*;
+use crate::rig::{segment, try_open};
+
+fn flip(disk: &SimDisk, path: &str, at: usize) {
+    let mut bytes = disk.contents(path).unwrap();
+    bytes[at] ^= 1;
+    disk.overwrite(path, bytes);
+}
+
+#[test]
+fn a_node_starts_and_sends_while_its_bucket_is_away() {
+    let (disk, bucket, _) = backed_up(10);
+    bucket.set_away(true);
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    send(&owner.store, 10..30);
+    let status = owner.replica.status();
+    assert!(status.lag_bytes >= 20 * 500 && status.error.is_some(), "{status:?}");
+    bucket.set_away(false);
+    owner.uploaded();
+    assert_eq!(stored(&bucket.restored()), records(0..30));
+}
+
+#[test]
+fn a_stop_that_cannot_upload_the_rest_is_an_error_and_the_next_start_does_it() {
+    let (disk, bucket, _) = backed_up(1);
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    bucket.set_away(true);
+    send(&owner.store, 1..3);
+    owner.replica.give_up_after(Duration::ZERO);
+    owner.store.close();
+    assert!(matches!(refusal(owner.replica.close()), BucketError::Unavailable(_)));
+    Owner::start(&disk, &bucket.for_another_node().options()).unwrap().close();
+    assert_eq!(stored(&bucket.restored()), records(0..3));
+}
+
+#[test]
+fn a_channel_that_is_never_synced_on_request_is_uploaded() {
+    let bucket = Memory::default();
+    let owner = Owner::start(&SimDisk::new(1), &bucket.options()).unwrap();
+    let log = owner.store.create_or_open(&name("a"), &small(Durability::Os)).unwrap();
+    until(|| {
+        append(&log, "x");
+        std::thread::sleep(Duration::from_millis(200));
+        log.durable() >= Offset(3)
+    });
+    assert_eq!(log.info().segments, 1);
+    owner.uploaded();
+    assert!(stored(&bucket.restored()).len() >= 3);
+}
+
+// NC-BKT-042
+#[test]
+fn a_start_fetches_missing_and_short_files_and_a_damaged_end() {
+    let (disk, bucket, log) = backed_up(24);
+    disk.remove_file(&segment(&log, 0)).unwrap();
+    disk.overwrite(&segment(&log, 7), disk.contents(&segment(&log, 7)).unwrap()[..5000].to_vec());
+    flip(&disk, &segment(&log, 21), 5600);
+    flip(&disk, &format!("channels/{}/meta", log.id()), 50);
+    Owner::start(&disk, &bucket.options()).unwrap().close();
+    assert_eq!((stored(&disk), stored(&bucket.restored())), (records(0..24), records(0..24)));
+}
+
+// NC-BKT-042
+#[test]
+fn damage_in_an_old_segment_does_not_spread_and_is_mended() {
+    let (disk, bucket, log) = backed_up(24);
+    flip(&disk, &segment(&log, 7), 5000);
+    for _ in 0..3 {
+        Owner::start(&disk, &bucket.options()).unwrap().close();
+    }
+    assert!(mend(Arc::new(disk.clone()), Arc::new(bucket), &mut |_| ()).unwrap().fetched_bytes > 0);
+    disk.lose_all();
+    assert_eq!(stored(&disk), records(0..24));
+}
+
+// NC-BKT-041 NC-BKT-030
+#[test]
+fn what_was_deleted_without_the_bucket_leaves_it() {
+    let (disk, bucket, _) = backed_up(200);
+    bucket.objects().insert("data/notes.txt".to_owned(), "not ours".into());
+    let store = open(&disk);
+    store.delete(&name("a")).unwrap();
+    send(&store, 500..501);
+    store.close();
+    for _ in 0..2 {
+        Owner::start(&disk, &bucket.options()).unwrap().close();
+    }
+    assert_eq!(stored(&bucket.restored()), records(500..501));
+    assert_eq!(disk.list("replica").unwrap(), ["link"]);
+    let objects = bucket.objects();
+    assert!(objects.values().map(Bytes::len).sum::<usize>() < 40_000, "{:?}", objects.keys());
+    assert!(objects.contains_key("data/notes.txt"));
+}
+
+// NC-BKT-040
+#[test]
+fn evicted_segments_are_read_from_the_bucket_and_an_outage_is_no_gap() {
+    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let owner = Owner::start(&disk, &bucket.options().local_size(30_000)).unwrap();
+    send(&owner.store, 0..300);
+    until(|| owner.replica.status().local_bytes <= 30_000);
+    owner.close();
+    assert!(matches!(try_open(&disk), Err(StoreError::NeedsBucket { .. })));
+
+    let owner = Owner::start(&disk, &bucket.options().local_size(30_000)).unwrap();
+    let log = send(&owner.store, 0..0);
+    assert!(disk.list(&format!("channels/{}", log.id())).unwrap().len() <= 5);
+    bucket.set_away(true);
+    assert!(
+        matches!(log.read(Offset(0), 1), Err(LogError::Io { source, .. }) if source.kind() == ErrorKind::TimedOut)
+    );
+    bucket.set_away(false);
+    until(|| log.read(Offset(0), 1).is_ok());
+    assert_eq!(texts(&log), records(0..300));
+    log.truncate_before(Offset(100)).unwrap();
+    owner.close();
+    bucket.restore(&disk).unwrap();
+    assert_eq!(stored(&disk), records(100..300));
+}

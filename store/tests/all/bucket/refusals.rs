@@ -1,0 +1,100 @@
+//! Buckets and directories that must not be used together.
+
+use netchan_store::bucket::BucketMode;
+
+use super::*;
+use crate::rig::{segment, try_open};
+
+// NC-BKT-010
+#[test]
+fn a_server_that_overwrites_gets_no_entry() {
+    let bucket = Memory { overwrites: true, ..Memory::default() };
+    assert_eq!(refusal(Owner::start(&SimDisk::new(1), &bucket.options())), BucketError::IgnoresConditions);
+    assert_eq!(bucket.objects().keys().collect::<Vec<_>>(), ["probe"]);
+}
+
+// NC-BKT-040
+#[test]
+fn a_bucket_and_a_directory_of_different_origins_stay_as_they_are() {
+    let ((linked, ..), (_, bucket, _), plain) = (backed_up(2), backed_up(5), SimDisk::new(3));
+    send(&open(&plain), 0..2);
+    let before = bucket.objects().clone();
+    for disk in [&linked, &plain] {
+        for mode in [BucketMode::Backup, BucketMode::Safe] {
+            assert_eq!(
+                refusal(Owner::start(disk, &bucket.options().mode(mode))),
+                BucketError::OtherDirectory
+            );
+        }
+        assert_eq!(refusal(bucket.restore(disk)), BucketError::OtherDirectory);
+        assert_eq!(stored(disk), records(0..2));
+    }
+    assert_eq!(refusal(Owner::start(&SimDisk::new(4), &bucket.options())), BucketError::NotRestored);
+    assert_eq!(*bucket.objects(), before);
+    assert_eq!(refusal(Owner::start(&linked, &Memory::default().options())), BucketError::Behind);
+    assert_eq!(refusal(Memory::default().restore(&SimDisk::new(4))), BucketError::Empty);
+}
+
+// NC-BKT-044
+#[test]
+fn a_backup_stops_when_a_restored_directory_goes_on_with_it() {
+    let (disk, bucket, _) = backed_up(2);
+    let first = Owner::start(&disk, &bucket.options()).unwrap();
+    let second = Owner::start(&bucket.restored(), &bucket.options()).unwrap();
+    send(&second.store, 2..3);
+    second.close();
+    send(&first.store, 2..9);
+    first.store.close();
+    assert_eq!(refusal(first.replica.close()), BucketError::Replaced);
+    for mode in [BucketMode::Backup, BucketMode::Safe] {
+        assert_eq!(refusal(Owner::start(&disk, &bucket.options().mode(mode))), BucketError::NotRestored);
+    }
+    assert_eq!((stored(&disk), stored(&bucket.restored())), (records(0..9), records(0..3)));
+}
+
+// NC-BKT-043
+#[test]
+fn an_old_copy_of_the_disk_that_has_gone_on_is_not_overwritten() {
+    let (disk, bucket, _) = backed_up(2);
+    let owner = Owner::start(&disk, &bucket.options()).unwrap();
+    let copy = disk.fork(2);
+    let log = send(&owner.store, 2..5);
+    owner.close();
+    send(&open(&copy), 7..8);
+    assert_eq!(
+        refusal(Owner::start(&copy, &bucket.options())),
+        BucketError::Diverged { path: segment(&log, 0) }
+    );
+    assert_eq!(stored(&copy), [records(0..2), records(7..8)].concat());
+    assert_eq!(stored(&bucket.restored()), records(0..5));
+}
+
+// NC-BKT-002
+#[test]
+fn a_restore_is_whole_or_names_the_object_that_is_damaged() {
+    let sample = super::format::sample();
+    let objects = sample.objects().clone();
+    let newest = objects.keys().rfind(|name| name.starts_with("journal")).unwrap();
+    let mut named = std::collections::BTreeSet::new();
+    for (object, is_removed) in
+        objects.keys().flat_map(|object| [(object, false), (object, object != newest)])
+    {
+        sample.objects().insert(object.clone(), objects[object].iter().map(|byte| !byte).collect());
+        sample.objects().retain(|name, _| !is_removed || name != object);
+        let disk = SimDisk::new(1);
+        let restored = sample.restore(&disk);
+        *sample.objects() = objects.clone();
+        if restored.is_err() {
+            let error = refusal(restored);
+            assert!(
+                matches!(&error, BucketError::Damaged { object: name, .. } if name == object),
+                "{object}: {error}"
+            );
+            assert!(disk.used() == 0 || matches!(try_open(&disk), Err(StoreError::NeedsBucket { .. })));
+            named.insert(&object[..4]);
+            sample.restore(&disk).unwrap();
+        }
+        assert_eq!(stored(&disk), records(8..12), "{object}");
+    }
+    assert_eq!(named.len(), 3, "{named:?}");
+}

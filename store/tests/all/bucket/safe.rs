@@ -1,0 +1,75 @@
+//! Safe mode: what waits for the bucket, and who takes over.
+
+use netchan_proto::Offset;
+use netchan_store::bucket::{BucketMode, BucketRole};
+use netchan_store::disk::Disk;
+
+use super::*;
+use crate::rig::{durable, try_open};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn safe(bucket: &Memory, takeover: Duration) -> BucketOptions {
+    bucket.options().mode(BucketMode::Safe).takeover(takeover)
+}
+
+// NC-BKT-024
+#[test]
+fn records_of_many_logs_wait_for_the_bucket_and_share_its_entries() {
+    let bucket = Memory::default();
+    let owner = Owner::start(&SimDisk::new(1), &safe(&bucket, HOUR)).unwrap();
+    let create = |at| owner.store.create_or_open(&name(&format!("c{at}")), &small(Durability::Sync)).unwrap();
+    let logs: Vec<Log> = (0..100).map(create).collect();
+    bucket.set_away(true);
+    let before = owner.replica.status().journal_puts;
+    for log in &logs {
+        append(log, "x");
+    }
+    until(|| logs.iter().all(|log| log.written() == Offset(1)));
+    assert!(logs.iter().all(|log| (log.durable(), log.visible()) == (Offset(0), Offset(0))));
+    bucket.set_away(false);
+    logs.iter().for_each(|log| durable(log, Offset(1)));
+    assert!(owner.replica.status().journal_puts <= before + 3);
+}
+
+// NC-BKT-025 NC-BKT-044 NC-BKT-040
+#[test]
+fn an_owner_that_was_cut_off_acknowledges_nothing_and_sets_its_records_aside() {
+    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let first = Owner::start(&disk, &safe(&bucket, Duration::from_millis(200))).unwrap();
+    send(&first.store, 0..2);
+    bucket.set_away(true);
+    until(|| first.replica.role() == BucketRole::CutOff);
+    let log = send(&first.store, 0..0);
+    append(&log, "never acknowledged");
+    let second = Owner::start(&SimDisk::new(2), &safe(&bucket.for_another_node(), HOUR)).unwrap();
+    send(&second.store, 2..4);
+    bucket.set_away(false);
+    assert!(log.sync().is_err() && log.durable() == Offset(2));
+    first.store.close();
+    assert_eq!(refusal(first.replica.close()), BucketError::Replaced);
+    assert!(matches!(try_open(&disk), Err(StoreError::NeedsBucket { .. })));
+
+    second.close(); // so the next one need not wait for an hour
+    assert_eq!(texts(&send(&Owner::start(&disk, &safe(&bucket, HOUR)).unwrap().store, 4..5)), records(0..5));
+    let dir = format!("channels/{}", log.id());
+    let aside = disk.list(&dir).unwrap().into_iter().find(|name| name.ends_with(".bad")).unwrap();
+    assert!(
+        String::from_utf8_lossy(&disk.contents(&format!("{dir}/{aside}")).unwrap())
+            .contains("never acknowledged")
+    );
+}
+
+// NC-BKT-025
+#[test]
+fn nobody_takes_a_backup_over_until_its_owner_has_changed_to_safe_mode() {
+    let (disk, bucket, _) = backed_up(2);
+    send(&open(&disk), 2..20);
+    let follower = Replica::start(Arc::new(SimDisk::new(2)), &safe(&bucket, Duration::ZERO)).unwrap();
+    until(|| follower.status().error.is_some());
+    let requests = follower.status().requests;
+    until(|| follower.status().requests > requests + 1);
+    assert_eq!(follower.role(), BucketRole::Follower);
+    Owner::start(&disk, &safe(&bucket, HOUR)).unwrap().close();
+    assert_eq!(texts(&send(&follower.open_store(StoreOptions::default()).unwrap(), 0..0)), records(0..20));
+}
