@@ -174,11 +174,16 @@ impl LogCore {
             _ => {}
         }
         let first = state.first();
+        // A segment that is truncated in part still has records to read.
+        let is_trimmed = state.segments.first().is_some_and(|oldest| segment.base < oldest.base);
         drop(state);
-        if segment.base < first {
+        if is_trimmed {
             return LogError::Trimmed { from: segment.base, to: first };
         }
-        tracing::error!(channel = %self.name, path = segment.path, %error, "reading failed");
+        // Readers try again while the bucket is away, which is logged once.
+        if error.kind() != io::ErrorKind::TimedOut {
+            tracing::error!(channel = %self.name, path = segment.path, %error, "reading failed");
+        }
         LogError::Io { path: segment.path.clone(), source: Arc::new(error) }
     }
 
