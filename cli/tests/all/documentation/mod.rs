@@ -62,6 +62,11 @@ fn the_examples_of_the_tutorial_print_what_it_shows() {
 }
 
 #[test]
+fn the_backup_of_the_page_on_buckets_is_restored() {
+    run_examples("docs/bucket.md", 7);
+}
+
+#[test]
 fn the_examples_of_the_command_reference_print_what_it_shows() {
     run_examples("docs/commands.md", 10);
     run_examples("docs/sending.md", 10);
