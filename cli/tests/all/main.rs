@@ -7,6 +7,7 @@ mod advice;
 mod all_holders;
 mod batches;
 mod bench;
+mod bucket_commands;
 mod channel_names;
 mod channel_settings;
 mod clock_ahead;

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 mod all_holders;
+mod bucket_nodes;
 mod cancel_safety;
 mod killed_receiver;
 mod killed_workers;

@@ -79,23 +79,24 @@ fn as_text(model: &Model, node: &NodeRow, prefix: &str) -> String {
         text::short(rate(Counter::SYNCS)),
         syncs.map_or("-".into(), |time| text::moment(nanos(time))),
     );
-    out += &format!(
-        "connections {}  readers {}  publishers {}  disk {} free of {}, {} in {} channels\n",
-        count(Counter::CONNECTIONS_OPEN),
-        count(Counter::READERS),
-        count(Counter::PUBLISHERS),
-        bytes(count(Counter::VOLUME_FREE)),
-        bytes(count(Counter::VOLUME_TOTAL)),
-        bytes(count(Counter::BYTES_ON_DISK)),
-        model.channel_count(),
-    );
+    let is_out_of_service = node.bucket.is_some() && node.count(Counter::CHANNELS).is_none();
+    if !is_out_of_service {
+        out += &format!(
+            "connections {}  readers {}  publishers {}  disk {} free of {}, {} in {} channels\n",
+            count(Counter::CONNECTIONS_OPEN),
+            count(Counter::READERS),
+            count(Counter::PUBLISHERS),
+            bytes(count(Counter::VOLUME_FREE)),
+            bytes(count(Counter::VOLUME_TOTAL)),
+            bytes(count(Counter::BYTES_ON_DISK)),
+            model.channel_count(),
+        );
+    }
     out.extend(node.bucket.as_ref().map(|status| format!("bucket: {}\n", bucket::line(status))));
     let (channels, peers) = (model.shown_channels(), model.shown_peers());
     if channels.is_empty() {
         out += &match prefix {
-            _ if node.bucket.is_some() && node.count(Counter::CHANNELS).is_none() => {
-                "\nthe node serves no channels now\n".to_owned()
-            }
+            _ if is_out_of_service => "\nthe node serves no channels now\n".to_owned(),
             "" => "\nthe node has no channels yet\n".to_owned(),
             prefix => format!("\nno channel has a name that begins with {}\n", text::escaped(prefix)),
         };
