@@ -88,6 +88,11 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             format!("{text}; stop that program, or use another --data-dir")
         }
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
+        (ErrorKind::Damaged, _) if text.contains(": the object ") => {
+            format!(
+                "{text}; only the node's bucket has these records: put an intact copy of that object there"
+            )
+        }
         (ErrorKind::Damaged, _) => format!(
             "{text}; netchan verify lists all damage, and netchan repair sets damaged files aside (see --dry-run)"
         ),

@@ -207,6 +207,14 @@ mod tests {
     use super::*;
     use crate::core::config::NodeConfig;
 
+    // NC-STA-012
+    #[test]
+    fn a_node_without_a_bucket_does_not_support_the_request_for_it() {
+        let node = NodeCore::new(NodeConfig::default()).unwrap();
+        let refused = handle(&node, "", &Permissions::ALL.into(), Request::Bucket).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::UNSUPPORTED);
+    }
+
     // NC-MEM-085, NC-MEM-113
     #[test]
     fn datagrams_for_another_program_and_messages_of_strangers_are_refused() {

@@ -160,11 +160,13 @@ fn a_follower_refuses_clients_until_it_takes_over<Rt: TestRuntime>() {
 fn clients_outlast_an_owner_that_is_cut_off_and_replaced<Rt: TestRuntime>() {
     let root = tempdir().unwrap();
     let way = Way::to(&root);
-    let (a, client) = (start(at::<Rt>(&root, "a").bucket(way.safe(2))), start(Node::<Rt>::builder()));
+    let (a, client) =
+        (start(at::<Rt>(&root, "a").bucket(way.safe(2)).join([""; 0])), start(Node::<Rt>::builder()));
     let sender = Rt::wait(|| client.sender(app(&a)).open()).unwrap();
     let mut receiver = Rt::wait(|| client.receiver(app(&a)).from(Start::Earliest).open()).unwrap();
     send::<Rt>(&sender, "0");
     assert_eq!(next::<Rt>(&mut receiver).unwrap(), "0");
+    assert_eq!(Rt::wait(|| client.list_members(app(&a))).unwrap().len(), 1);
     for (payload, is_replaced) in [("1", false), ("2", true)] {
         way.set_cut(true);
         let sent = Rt::send(&sender, NewRecord::new(payload)).unwrap();
@@ -172,6 +174,7 @@ fn clients_outlast_an_owner_that_is_cut_off_and_replaced<Rt: TestRuntime>() {
         wait_until(|| role(&a) == BucketRole::CutOff && counters().publishers() == Some(0));
         let error = Rt::wait(|| client.info(app(&a))).unwrap_err();
         assert!(error.is_retryable() && error.to_string().contains("cut off"), "{error}");
+        assert!(Rt::wait(|| client.list_members(app(&a))).unwrap().is_empty());
         if is_replaced {
             let b = start(at::<Rt>(&root, "b").bucket(Way::to(&root).safe(2)));
             Rt::wait(|| b.wait_until_owner()).unwrap();

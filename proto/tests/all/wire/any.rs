@@ -647,6 +647,7 @@ pub(crate) fn has_params(kind: FrameType) -> bool {
         FrameType::PUBLISH_OPENED,
         FrameType::WORK,
         FrameType::CALL,
+        FrameType::BUCKET_REPLY,
     ]
     .contains(&kind)
 }
