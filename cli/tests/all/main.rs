@@ -8,6 +8,7 @@ mod all_holders;
 mod batches;
 mod bench;
 mod bucket_commands;
+mod bucket_s3;
 mod channel_names;
 mod channel_settings;
 mod clock_ahead;
