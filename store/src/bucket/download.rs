@@ -32,6 +32,15 @@ pub(super) enum Comparison {
     Quick,
 }
 
+/// Which closed segments of channels the disk has after a download.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Closed {
+    All,
+    /// Those that it had before.
+    Present,
+    None,
+}
+
 /// What a round has to do.
 #[derive(Default)]
 pub(super) struct Plan {
@@ -65,8 +74,7 @@ pub(super) enum Round {
 pub(super) struct Download {
     disk: Arc<dyn Disk>,
     pub(super) comparison: Comparison,
-    /// Closed segments of channels need not be on the disk.
-    evicts: bool,
+    closed: Closed,
     /// The files on the disk. With a segment, how many of its bytes are known to be those of the bucket.
     local: BTreeMap<FileName, u64>,
     /// What the bucket had in small files when they were last compared.
@@ -88,13 +96,13 @@ impl Download {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         comparison: Comparison,
-        evicts: bool,
+        closed: Closed,
     ) -> Result<Download, BucketError> {
         let files = files::list(&*disk)?;
         Ok(Download {
             disk,
             comparison,
-            evicts,
+            closed,
             local: files.iter().map(|file| (*file, 0)).collect(),
             small: BTreeMap::new(),
             // An earlier download may have been killed.
@@ -109,8 +117,13 @@ impl Download {
         })
     }
 
-    fn may_evict(&self, manifest: &Manifest, file: FileName) -> bool {
-        self.evicts && file.is_segment() && file.log != LogId::NONE && manifest.is_closed(file)
+    fn is_evicted(&self, manifest: &Manifest, file: FileName) -> bool {
+        let is_left_out = match self.closed {
+            Closed::All => false,
+            Closed::Present => !self.local.contains_key(&file),
+            Closed::None => manifest.segments.contains_key(&file),
+        };
+        is_left_out && file.log != LogId::NONE && manifest.is_closed(file)
     }
 
     /// Compares the directory with the manifest, and changes nothing.
@@ -118,11 +131,7 @@ impl Download {
         let is_copy = self.comparison == Comparison::Copy;
         let is_unwanted = |file: &FileName| {
             let is_known = manifest.small.contains_key(file) || manifest.segments.contains_key(file);
-            if is_copy {
-                !is_known || self.may_evict(manifest, *file)
-            } else {
-                files::is_trimmed(manifest, *file)
-            }
+            is_copy && !is_known || files::is_trimmed(manifest, *file) || self.is_evicted(manifest, *file)
         };
         let mut plan =
             Plan { remove: self.local.keys().copied().filter(is_unwanted).collect(), ..Plan::default() };
@@ -134,8 +143,7 @@ impl Download {
             }
         }
         for &file in manifest.segments.keys() {
-            let is_evicted = self.may_evict(manifest, file) && (is_copy || !self.local.contains_key(&file));
-            if !is_evicted && self.local.get(&file) != Some(&manifest.len_of(file)) {
+            if !self.is_evicted(manifest, file) && self.local.get(&file) != Some(&manifest.len_of(file)) {
                 self.compare(manifest, file, &mut plan)?;
             }
         }

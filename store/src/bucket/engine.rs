@@ -128,6 +128,9 @@ impl Engine {
                     let mut owner = Owner::new(&self.disk, &self.tracker, &self.options, manifest, now);
                     owner.reads.bytes_fetched = follower.bytes_fetched();
                     self.side = Side::Owner(Box::new(owner));
+                    if manifest.changed == 0 && manifest.claims.len() > 1 {
+                        self.journal.clean_up(now); // what interrupted first uploads have left
+                    }
                 }
                 (Event::Fetched(id, reply), Side::Owner(owner)) => {
                     owner.reads.handle_fetched(&self.tracker, id, reply)
@@ -189,7 +192,6 @@ impl Engine {
             return Err(refused);
         }
         if let Side::Follower(follower) = &mut self.side
-            && is_first
             && waited >= GO_AHEAD_AFTER
             && follower.may_go_ahead()
         {

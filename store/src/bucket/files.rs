@@ -7,7 +7,7 @@ use bytes::Bytes;
 use netchan_proto::LogId;
 use netchan_proto::bucket::{BucketError, Extent, FileKind, FileName, Manifest};
 
-use crate::disk::{Disk, Open, if_found};
+use crate::disk::{Disk, DiskFile, Open, if_found};
 use crate::log::file::read_exactly;
 use crate::log::scan::{Checked, Location, Window, check};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
@@ -43,7 +43,11 @@ pub(super) fn read_small(disk: &dyn Disk, file: FileName) -> Result<Option<Bytes
 
 /// Exactly `len` bytes of a segment.
 pub(super) fn read(disk: &dyn Disk, file: FileName, pos: u64, len: usize) -> io::Result<Vec<u8>> {
-    let bytes = read_exactly(&*disk.open(&file.to_string(), Open::Read)?, pos, len)?;
+    read_open(&*disk.open(&file.to_string(), Open::Read)?, pos, len)
+}
+
+pub(super) fn read_open(file: &dyn DiskFile, pos: u64, len: usize) -> io::Result<Vec<u8>> {
+    let bytes = read_exactly(file, pos, len)?;
     if bytes.len() == len { Ok(bytes) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use netchan_proto::bucket::{BucketError, BucketStatus, Journal, Manifest, RequestId, Stage};
 use netchan_proto::{Instant, LogId};
 
-use super::download::{Comparison, Download, Round};
+use super::download::{Closed, Comparison, Download, Round};
 use super::files::{self, disk_error, failed};
 use super::options::BucketOptions;
 use crate::disk::Disk;
@@ -67,6 +67,7 @@ impl Follower {
         let is_whole = |link: &Link| !link.needs_bucket() && link.url == self.options.bucket.url();
         matches!(self.goal, Goal::Serve(_))
             && !self.options.is_safe()
+            && self.download.is_none()
             && self.link.as_ref().is_some_and(is_whole)
     }
 
@@ -79,10 +80,16 @@ impl Follower {
             _ => Comparison::Full,
         };
         self.is_waiting |= comparison == Comparison::Copy && self.options.is_safe();
-        let evicts = if self.goal == Goal::Mend { link.evicts } else { self.options.local_size.is_some() };
+        let closed = match (comparison, self.goal) {
+            _ if !self.evicts() => Closed::All,
+            (Comparison::Quick, _) | (_, Goal::Mend) => Closed::Present,
+            // An interrupted download may have filled the disk with them.
+            _ if comparison == Comparison::Copy || link.is_mending && link.evicts => Closed::None,
+            _ => Closed::Present,
+        };
         let mut download = match self.download.take().filter(|download| download.comparison == comparison) {
             Some(download) => download,
-            None => Download::new(Arc::clone(&self.disk), comparison, evicts)?,
+            None => Download::new(Arc::clone(&self.disk), comparison, closed)?,
         };
         let plan = download.plan(manifest)?;
         if !self.is_in_use {
@@ -126,10 +133,13 @@ impl Follower {
         }
         files::set_aside(&*self.disk, manifest)?;
         tombstones::withdraw(&*self.disk, |_| true).map_err(failed("clearing", "replica"))?;
-        Ok(Link {
-            evicts: self.options.local_size.is_some(),
-            ..Link::new(url, manifest.journal, Standing::Copy)
-        })
+        Ok(Link { evicts: self.evicts(), ..Link::new(url, manifest.journal, Standing::Copy) })
+    }
+
+    /// Whether closed segments may be missing on the disk. Only a restore brings evicted ones back: they may not fit.
+    fn evicts(&self) -> bool {
+        self.options.local_size.is_some()
+            || self.goal != Goal::Restore && self.link.as_ref().is_some_and(|link| link.evicts)
     }
 
     fn has_channels(&self) -> Result<bool, BucketError> {
@@ -190,7 +200,10 @@ impl Follower {
                     link.standing
                 };
                 return self
-                    .save(Link::new(self.options.bucket.url(), link.journal, standing))
+                    .save(Link {
+                        evicts: self.evicts(),
+                        ..Link::new(self.options.bucket.url(), link.journal, standing)
+                    })
                     .map(|()| true);
             }
             (Round::Done, Goal::Mend) => {
@@ -208,7 +221,7 @@ impl Follower {
     /// Notes the claim in the directory, before any entry is made from it.
     pub(super) fn handle_claimed(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
         let link = Link::new(self.options.bucket.url(), manifest.journal, Standing::Owner(manifest.number));
-        self.save(Link { is_safe: self.options.is_safe(), evicts: self.options.local_size.is_some(), ..link })
+        self.save(Link { is_safe: self.options.is_safe(), evicts: self.evicts(), ..link })
     }
 
     pub(super) fn bytes_fetched(&self) -> u64 {

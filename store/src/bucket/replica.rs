@@ -186,7 +186,20 @@ pub fn restore(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, bucket, Goal::Restore, progress)
+    download(disk, &BucketOptions::new(bucket), Goal::Restore, progress)
+}
+
+/// As [`restore`], but leaves the closed segments of channels in the bucket, as if they were [evicted](BucketOptions::local_size).
+/// The directory can then only be used with the bucket.
+///
+/// # Errors
+/// As there.
+pub fn restore_newest(
+    disk: Arc<dyn Disk>,
+    bucket: Arc<dyn Bucket>,
+    progress: &mut dyn FnMut(&BucketStatus),
+) -> Result<BucketStatus, StoreError> {
+    download(disk, &BucketOptions::new(bucket).local_size(0), Goal::Restore, progress)
 }
 
 /// Compares every byte of a data directory with its bucket, and fetches what is damaged or missing. Blocks, and calls `progress`
@@ -199,7 +212,7 @@ pub fn mend(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, bucket, Goal::Mend, progress)
+    download(disk, &BucketOptions::new(bucket), Goal::Mend, progress)
 }
 
 /// The URL of the bucket that a data directory was last used with. May run beside a store.
@@ -212,11 +225,11 @@ pub fn linked_url(disk: &dyn Disk) -> Result<Option<String>, StoreError> {
 
 fn download(
     disk: Arc<dyn Disk>,
-    bucket: Arc<dyn Bucket>,
+    options: &BucketOptions,
     goal: Goal,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    let driver = Driver::new(Arc::clone(&disk), &BucketOptions::new(bucket), goal)?;
+    let driver = Driver::new(Arc::clone(&disk), options, goal)?;
     let replica = Replica { disk, tracker: Arc::clone(&driver.engine.tracker) };
     driver.run(|| progress(&replica.status()));
     replica.error().map_or(Ok(replica.status()), Err)

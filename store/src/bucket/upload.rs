@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netchan_proto::Instant;
 use netchan_proto::bucket::{BucketError, Change, Extent, FileName, Join, Journal, Manifest, Object, Stage};
+use netchan_proto::{Instant, LogId};
 
 use super::files::{self, failed};
 use super::options::BucketOptions;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile, Open};
+use crate::error::is_short_of_files;
 use crate::link::{Cut, Ticket, Tracker, Update, tombstones};
 
 /// Extents of the largest size that fill a data object.
@@ -30,6 +31,9 @@ const BURST: u32 = 20;
 /// An idle owner in safe mode writes this many entries in the takeover time.
 const HEARTBEATS: u32 = 5;
 
+/// Segments that are kept open so that retention cannot take them.
+const MAX_HELD: usize = 128;
+
 /// Changes that go into one entry.
 #[derive(Default)]
 struct Draft {
@@ -39,6 +43,8 @@ struct Draft {
     /// The end of its cut; `None` for joins.
     ticket: Option<Ticket>,
     removed: Vec<FileName>,
+    /// Logs of which a segment was removed before it was read.
+    outrun: BTreeSet<LogId>,
     /// By how much it makes segments grow, and when the first of its changes was seen.
     bytes: u64,
     since: Option<Instant>,
@@ -59,6 +65,8 @@ pub(super) struct Upload {
     tasks: BTreeMap<FileName, u64>,
     /// A segment was removed before it was read. The draft is only whole with the next cut, which has that removal.
     needs_next_cut: bool,
+    /// The segments of such logs in that cut. Otherwise no draft would end while retention is faster than the upload.
+    held: BTreeMap<FileName, Arc<dyn DiskFile>>,
     /// The bytes of the next object, and the first change of the draft that is about them.
     buffer: Vec<u8>,
     first_buffered: usize,
@@ -75,6 +83,7 @@ pub(super) struct Upload {
     pub(super) has_caught_up: bool,
     /// Why a file cannot be read at the moment.
     pub(super) trouble: Option<BucketError>,
+    unreadable_since: Option<Instant>,
 }
 
 impl Upload {
@@ -94,6 +103,7 @@ impl Upload {
             draft: Draft::default(),
             tasks: BTreeMap::new(),
             needs_next_cut: false,
+            held: BTreeMap::new(),
             buffer: Vec::new(),
             first_buffered: 0,
             next_object: 0,
@@ -104,6 +114,7 @@ impl Upload {
             paid_until: Instant(0),
             has_caught_up: false,
             trouble: None,
+            unreadable_since: None,
         }
     }
 
@@ -123,13 +134,23 @@ impl Upload {
                 self.read(file, len, journal, now);
             } else if self.draft.ticket.is_some() && !self.needs_next_cut {
                 self.finish_draft(journal, now);
+            } else if !self.needs_next_cut && !self.joins.is_empty() && !self.has_drafted_joins() {
+                self.draft_joins(journal, now);
             } else if let Some(cut) = self.take_cut(journal, now) {
                 self.add_cut(cut)?;
-            } else if !self.joins.is_empty() && !self.has_drafted_joins() {
-                self.draft_joins(journal, now);
             } else {
                 break;
             }
+        }
+        match (&self.trouble, self.unreadable_since) {
+            // Nothing can be acknowledged here any more, but by a follower.
+            (Some(error), Some(since))
+                if self.options.is_safe() && now.since(since) >= self.options.takeover =>
+            {
+                return Err(error.clone());
+            }
+            (Some(_), _) => {}
+            (None, _) => self.unreadable_since = None,
         }
         if journal.stage() == Stage::Idle {
             let stored = self.storing.first().copied().unwrap_or(u64::MAX);
@@ -199,6 +220,10 @@ impl Upload {
                     let more = more.ok_or_else(|| BucketError::Diverged { path: file.to_string() })?;
                     draft.bytes += more;
                     self.tasks.extend((more > 0).then_some((file, len)));
+                    if more > 0 && draft.outrun.contains(&file.log) && self.held.len() < MAX_HELD {
+                        self.held
+                            .extend(self.disk.open(&file.to_string(), Open::Read).map(|open| (file, open)));
+                    }
                 }
                 Update::Removed => {
                     draft.removed.push(file);
@@ -215,13 +240,16 @@ impl Upload {
     fn read(&mut self, file: FileName, len: u64, journal: &mut Journal, now: Instant) {
         let pos = self.lens.get(&file).copied().unwrap_or(0);
         let end = len.min(pos + u64::from(self.options.extent_len));
-        match files::read(&*self.disk, file, pos, (end - pos) as usize) {
+        let open =
+            self.held.get(&file).cloned().map_or_else(|| self.disk.open(&file.to_string(), Open::Read), Ok);
+        match open.and_then(|open| files::read_open(&*open, pos, (end - pos) as usize)) {
             Ok(bytes) => {
                 let extent = self.buffer(pos, &bytes);
                 self.draft.changes.push(Change::Append(file, extent));
                 self.lens.insert(file, end);
                 if end == len {
                     self.tasks.remove(&file);
+                    self.held.remove(&file);
                 }
                 if self.buffer.len() >= self.object_len() {
                     self.store(journal, now);
@@ -229,9 +257,15 @@ impl Upload {
             }
             Err(_) if !self.tracker.lock().local.contains_key(&file) => {
                 self.tasks.remove(&file);
+                self.held.remove(&file);
+                self.draft.outrun.insert(file.log);
                 self.needs_next_cut = true;
             }
-            Err(error) => self.trouble = Some(failed("reading", file)(error)),
+            Err(error) => {
+                self.unreadable_since =
+                    self.unreadable_since.or(Some(now)).filter(|_| !is_short_of_files(&error));
+                self.trouble = Some(failed("reading", file)(error));
+            }
         }
     }
 

@@ -94,7 +94,7 @@ impl Writer {
             rolled = self.roll(log, now);
         }
         rolled?;
-        let has_removed = log.trim_for_space(&self.options.retention, 1);
+        let has_removed = log.trim_for_space(&self.options.retention, SpaceLimit::Volume, 1);
         reserve::restore(&*log.env.disk);
         Ok(has_removed)
     }
@@ -112,9 +112,9 @@ impl Writer {
         let mut target = (end + step).min(self.segment_limit().max(end)).next_multiple_of(PAGE);
         let retention = self.options.retention;
         let mut shortfall = log.space_shortfall(&retention, self.allocated, target - self.allocated);
-        if let Some((_, bytes)) = shortfall
+        if let Some((limit, bytes)) = shortfall
             && retention.when_full == WhenFull::TrimOldest
-            && log.trim_for_space(&retention, bytes)
+            && log.trim_for_space(&retention, limit, bytes)
         {
             shortfall = log.space_shortfall(&retention, self.allocated, target - self.allocated);
         }

@@ -13,7 +13,7 @@ use netchan_proto::{Durability, Epoch, Timestamp};
 use super::committer::{CommitTarget, Effort, Timer};
 use super::handle::LogCore;
 use super::log_clock::{self, ClockChange};
-use super::state::Refusal;
+use super::state::{Refusal, SpaceLimit};
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
@@ -125,7 +125,7 @@ impl Writer {
     /// Removes the oldest segment to make space for the queue, if the retention settings allow that.
     fn trim_for_queue(&self, log: &LogCore) -> bool {
         let retention = &self.options.retention;
-        retention.when_full == WhenFull::TrimOldest && log.trim_for_space(retention, 1)
+        retention.when_full == WhenFull::TrimOldest && log.trim_for_space(retention, SpaceLimit::Volume, 1)
     }
 
     fn try_commit(&mut self, log: &LogCore, now: Timestamp, force: bool) -> Result<(), WriteFailure> {

@@ -193,7 +193,9 @@ impl LogCore {
         if !open.iter().any(|known| Arc::ptr_eq(known, segment)) {
             open.push_back(Arc::clone(segment));
         }
-        if open.len() > MAX_OPEN_SEGMENTS
+        // An open file would keep its space on the volume after its eviction.
+        let most = if self.env.local_size().is_some() { 0 } else { MAX_OPEN_SEGMENTS };
+        if open.len() > most
             && let Some(oldest) = open.pop_front()
         {
             oldest.set_open_file(None);

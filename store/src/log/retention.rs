@@ -20,6 +20,7 @@ use netchan_proto::{Offset, Timestamp};
 
 use super::handle::LogCore;
 use super::segment::Segment;
+use super::state::SpaceLimit;
 use super::waiters::wake_all;
 use super::writer::nanos;
 use crate::sync::locked;
@@ -38,6 +39,8 @@ struct Candidate<'a> {
     records_left: u64,
     /// Bytes removed before it.
     removed: u64,
+    /// Only the bucket has it, so its removal frees nothing on the volume.
+    is_evicted: bool,
 }
 
 impl LogCore {
@@ -66,7 +69,7 @@ impl LogCore {
                 || retention.max_bytes.is_some_and(|max| oldest.bytes_left >= max)
                 || retention.max_records.is_some_and(|max| oldest.records_left >= max)
                 // Not until the volume has that much free: others may take the space, and readers keep removed files open.
-                || oldest.removed < missing
+                || oldest.removed < missing && !oldest.is_evicted
         });
         if let (1.., Some(age), Some(newest)) = (removed, max_age, first_expired) {
             self.tell_overdue(*age, now, newest);
@@ -104,8 +107,10 @@ impl LogCore {
     }
 
     /// Removes the oldest segments until `missing` bytes are free, as far as the settings allow. Says whether any was removed.
-    pub(super) fn trim_for_space(&self, retention: &Retention, missing: u64) -> bool {
-        let count = self.remove_while(retention, true, None, |oldest| oldest.removed < missing);
+    pub(super) fn trim_for_space(&self, retention: &Retention, limit: SpaceLimit, missing: u64) -> bool {
+        let helps = |oldest: &Candidate<'_>| !oldest.is_evicted || matches!(limit, SpaceLimit::Channel(_));
+        let count =
+            self.remove_while(retention, true, None, |oldest| oldest.removed < missing && helps(oldest));
         if count > 0 {
             tracing::info!(channel = %self.name, segments = count, missing, "removed the oldest records to make space");
         }
@@ -135,7 +140,13 @@ impl LogCore {
             let len = if needs_bytes { len(oldest) } else { 0 };
             let records = |from: Offset| visible.0.saturating_sub(from.max(first).0);
             let records_left = later.first().map_or(0, |next| records(next.base));
-            let candidate = Candidate { later, bytes_left: bytes.saturating_sub(len), records_left, removed };
+            let candidate = Candidate {
+                later,
+                bytes_left: bytes.saturating_sub(len),
+                records_left,
+                removed,
+                is_evicted: self.env.is_evicted(oldest),
+            };
             let keeps_minimum = retention.keep_records.is_none_or(|min| records_left >= min)
                 && retention.keep_bytes.is_none_or(|min| candidate.bytes_left >= min);
             if !keeps_minimum || !is_unwanted(&candidate) {

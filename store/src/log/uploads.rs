@@ -23,10 +23,19 @@ impl Env {
         self.tracker.as_ref().is_some_and(|tracker| tracker.is_safe)
     }
 
+    /// The bytes of segments that the disk keeps, if older ones are evicted.
+    pub(super) fn local_size(&self) -> Option<u64> {
+        self.tracker.as_ref()?.local_size
+    }
+
+    pub(super) fn is_evicted(&self, segment: &Segment) -> bool {
+        let Some(tracker) = &self.tracker else { return false };
+        FileName::parse(&segment.path).is_some_and(|file| tracker.lock().evicted.contains_key(&file))
+    }
+
     /// When a log with these options begins its next segment.
     pub(super) fn segment_size(&self, options: &LogOptions) -> SegmentSize {
-        SegmentSize::of(options, &*self.disk)
-            .evictable(self.tracker.as_ref().and_then(|tracker| tracker.local_size))
+        SegmentSize::of(options, &*self.disk).evictable(self.local_size())
     }
 
     /// Reports that `len` bytes of a segment are on the disk.

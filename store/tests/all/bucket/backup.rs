@@ -3,9 +3,9 @@
 use std::io::ErrorKind;
 
 use netchan_proto::Offset;
-use netchan_store::LogError;
-use netchan_store::bucket::mend;
+use netchan_store::bucket::{mend, restore_newest};
 use netchan_store::disk::Disk;
+use netchan_store::{LogError, Retention};
 
 use super::*;
 use crate::rig::{segment, try_open};
@@ -126,4 +126,51 @@ fn evicted_segments_are_read_from_the_bucket_and_an_outage_is_no_gap() {
     owner.close();
     bucket.restore(&disk).unwrap();
     assert_eq!(stored(&disk), records(100..300));
+}
+
+#[test]
+fn eviction_frees_the_volume_and_a_lack_of_space_removes_nothing_that_is_evicted() {
+    let disk = SimDisk::new(1);
+    let owner = Owner::start(&disk, &Memory::default().options().local_size(0)).unwrap();
+    let log = send(&owner.store, 0..60);
+    until(|| owner.replica.status().local_bytes < 13_000 && disk.open_files() == 2);
+    disk.set_capacity(10 << 20);
+    log.set_retention(Retention { min_free: Some(1 << 30), ..Retention::default() }).unwrap();
+    assert_eq!(texts(&log), records(0..60));
+}
+
+#[test]
+fn a_backup_that_is_larger_than_the_disk_is_served_also_after_a_restore_has_filled_it() {
+    let ((_, bucket, _), disk) = (backed_up(1000), SimDisk::new(2));
+    disk.set_capacity(400_000);
+    assert!(matches!(refusal(bucket.restore(&disk)), BucketError::Disk(_)));
+    restore_newest(Arc::new(disk.clone()), Arc::new(bucket.clone()), &mut |_| ()).unwrap();
+    for end in [1001, 1002] {
+        let owner = Owner::start(&disk, &bucket.options()).unwrap();
+        assert_eq!(texts(&send(&owner.store, end - 1..end)), records(0..end));
+        owner.close();
+        assert!(matches!(refusal(bucket.restore(&disk)), BucketError::Disk(_)));
+    }
+}
+
+#[test]
+fn entries_are_written_while_retention_is_faster_than_the_upload() {
+    let (bucket, now) = (Memory::default(), netchan_proto::Instant(0));
+    let (disk, options) = (Arc::new(SimDisk::new(1)), bucket.options().scaled(512, 1000));
+    let (replica, mut engine) = Replica::simulate(disk, &options, [1; 16], Box::new(|| ()), now).unwrap();
+    let mut answer_one = || {
+        engine.step(now);
+        if let Some((id, request)) = engine.poll_request(now) {
+            let (sender, reply) = std::sync::mpsc::channel();
+            bucket.send(request, Box::new(move |reply| sender.send(reply).unwrap()));
+            engine.handle_reply(id, reply.recv().unwrap(), now);
+        }
+    };
+    (0..20).for_each(|_| answer_one());
+    let store = replica.open_store(StoreOptions::default()).unwrap();
+    for end in (30..3000).step_by(30) {
+        send(&store, end - 30..end).truncate_before(Offset(u64::from(end) - 30)).unwrap();
+        answer_one();
+    }
+    assert_eq!(stored(&bucket.restored()).len(), 30);
 }

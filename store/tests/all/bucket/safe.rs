@@ -5,7 +5,7 @@ use netchan_store::bucket::{BucketMode, BucketRole};
 use netchan_store::disk::Disk;
 
 use super::*;
-use crate::rig::{durable, try_open};
+use crate::rig::{durable, segment, try_open};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -72,4 +72,18 @@ fn nobody_takes_a_backup_over_until_its_owner_has_changed_to_safe_mode() {
     assert_eq!(follower.role(), BucketRole::Follower);
     Owner::start(&disk, &safe(&bucket, HOUR)).unwrap().close();
     assert_eq!(texts(&send(&follower.open_store(StoreOptions::default()).unwrap(), 0..0)), records(0..20));
+}
+
+#[test]
+fn an_owner_that_cannot_read_its_records_leaves_the_bucket_to_a_follower() {
+    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let first = Owner::start(&disk, &safe(&bucket, Duration::from_millis(200))).unwrap();
+    let log = send(&first.store, 0..2);
+    disk.remove_file(&segment(&log, 0)).unwrap();
+    append(&log, "never acknowledged");
+    assert!(log.sync().is_err());
+    assert_eq!(
+        texts(&send(&Owner::start(&SimDisk::new(2), &safe(&bucket, HOUR)).unwrap().store, 0..0)),
+        records(0..2)
+    );
 }
