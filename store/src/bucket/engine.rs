@@ -66,7 +66,7 @@ impl Engine {
             return Err(StoreError::Bucket { url: status.url, source });
         }
         let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
-        let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, Link::load(&*disk)?);
+        let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, Link::load_durably(&*disk)?);
         Ok(Engine {
             disk,
             tracker,

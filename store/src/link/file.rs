@@ -69,6 +69,12 @@ impl Link {
         meta::read_small(disk, PATH)?.map(decode).transpose()
     }
 
+    /// As [`load`](Self::load), for one that will rely on it: its writer may have been killed before its sync.
+    pub(crate) fn load_durably(disk: &dyn Disk) -> Result<Option<Link>, StoreError> {
+        if_found(disk.sync_dir(DIR)).map_err(failed("syncing", DIR))?;
+        Link::load(disk)
+    }
+
     pub(crate) fn save(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         disk.create_dir(DIR).and_then(|()| disk.sync_dir("")).map_err(failed("creating", DIR))?;
         meta::replace(disk, DIR, "link", &self.encode())
