@@ -93,7 +93,7 @@ impl Bucket {
 const RESTORE_HELP: &str = "\
 Examples:
   netchan restore file://$PWD/backup --data-dir restored
-  netchan restore file://$PWD/backup --data-dir checked --json && netchan verify ./checked";
+  netchan restore file://$PWD/backup --data-dir copy --json && netchan verify --data-dir copy";
 
 /// Fetch a data directory from its bucket
 ///
