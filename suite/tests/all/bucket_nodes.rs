@@ -97,7 +97,7 @@ fn records<Rt: TestRuntime>(node: &Node<Rt>) -> Vec<String> {
 }
 
 fn restore_into(root: &TempDir, dir: &str) {
-    restore(Arc::new(RealDisk::new(&root.path().join(dir)).unwrap()), Arc::new(Way::to(root)), &mut |_| {})
+    restore(Arc::new(RealDisk::new(root.path().join(dir)).unwrap()), Arc::new(Way::to(root)), &mut |_| {})
         .unwrap();
 }
 
