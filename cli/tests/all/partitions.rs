@@ -142,6 +142,7 @@ fn records_of_a_key_stay_in_order_when_the_node_is_killed() {
     }
     senders.into_iter().for_each(|sender| drop(sender.wait().success()));
     assert!(killed >= 3, "killed {killed} times");
+    node.wait_for_line("serving");
     let found = by_key(&dir.run(&format!("recv 127.0.0.1:{port}/shops {ALL}")).success().lines());
     assert_eq!(found.len(), KEYS);
     for (key, (payloads, channels)) in &found {
