@@ -617,6 +617,7 @@ impl Group {
                 continue;
             }
             *since = now;
+            self.workers.set_store_wait(worker, now.since(then), now);
             if until.is_some() {
                 self.lease(worker, number, now, self.workers.lease_end(worker, now));
             }

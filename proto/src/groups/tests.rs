@@ -459,6 +459,20 @@ fn deleted_records_are_skipped_and_told_once() {
 
 // NC-WRK-029
 #[test]
+fn a_worker_gets_enough_jobs_ahead_for_a_slow_store() {
+    for (wait, work, expected) in [(100, 150, 2), (100, 151, 1), (900, 250, 2), (900, 251, 1)] {
+        let mut group = Group::new(Assign::Any, Offset(0));
+        let a = group.join(options("a", 1));
+        take(&mut group, a, 10);
+        let [sent, done] = [wait, wait + work].map(|millis| NOW.plus(Duration::from_millis(millis)));
+        group.begin_leases(a, NOW, sent);
+        assert!(group.answer(a, 0, 0, Answer::Done, done));
+        assert_eq!(take_at(&mut group, a, 10, done).len(), expected, "{wait} {work}");
+    }
+}
+
+// NC-WRK-029
+#[test]
 fn a_worker_gets_jobs_ahead_while_it_answers_quickly() {
     let mut group = Group::new(Assign::Any, Offset(0));
     let a = group.join(options("a", 1));

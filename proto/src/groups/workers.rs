@@ -47,6 +47,8 @@ pub(super) struct Worker {
     queued: VecDeque<u64>,
     /// How many jobs it may hold beyond its room, so that it need not wait for the next.
     ahead: u32,
+    /// When it last got jobs that had waited for the store, and how long that counts.
+    store_wait: (Instant, Duration),
     /// How many jobs it was woken for, and has not taken yet.
     woken: usize,
     /// The jobs that only it may get.
@@ -149,6 +151,7 @@ impl Workers {
             leases,
             queued,
             ahead: 0,
+            store_wait: (Instant(0), Duration::ZERO),
             woken: 0,
             ready,
             is_silent: false,
@@ -401,10 +404,18 @@ impl Workers {
         }
     }
 
+    /// The worker gets jobs that have waited so long for the store. The next ones will too, so it needs work for that time.
+    pub(super) fn set_store_wait(&mut self, id: WorkerId, wait: Duration, now: Instant) {
+        if let Some(worker) = self.all.get_mut(&id) {
+            worker.store_wait = (now, wait.min(4 * AHEAD_TIME));
+        }
+    }
+
     /// The worker has done a job that it was given at `since`. It gets ahead as long as no job waits for long behind others.
     pub(super) fn done(&mut self, id: WorkerId, since: Instant, now: Instant) {
         let Some(worker) = self.all.get_mut(&id) else { return };
-        let is_quick = now <= since.plus(AHEAD_TIME);
+        let (sent, wait) = worker.store_wait;
+        let is_quick = now <= since.plus(AHEAD_TIME).plus(if since <= sent { wait } else { Duration::ZERO });
         worker.ahead = if is_quick { worker.ahead + 1 } else { worker.ahead / 2 };
         worker.ahead = worker.ahead.min(MAX_ROOM.saturating_sub(worker.options.room));
     }
