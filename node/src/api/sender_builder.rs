@@ -123,7 +123,8 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     ///
     /// The sender goes on at the member that takes its channel over from a bucket. So does one whose target has a member's IP address.
     ///
-    /// [`open`](Self::open) fails if the cluster or that member cannot be asked.
+    /// [`open`](Self::open) fails if the cluster or that member cannot be asked. While a bucket of the cluster has no owner, it
+    /// waits for one up to 45 s, and creates nothing.
     pub fn in_cluster(self) -> SenderBuilder<Rt> {
         SenderBuilder { in_cluster: true, ..self }
     }

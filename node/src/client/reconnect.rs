@@ -75,6 +75,8 @@ pub(crate) struct Reconnect {
     give_up_after: Option<Duration>,
     /// Since when there is no connection. `None` while there is one, and before the first was wanted.
     unreachable_since: Option<Instant>,
+    /// The same, from the handshake until the first frame after it: a node that refuses to serve does not count as reached.
+    unserved_since: Option<Instant>,
     /// Why the last connection was lost or could not be made.
     last_loss: Option<Error>,
     /// The only node that may be the peer.
@@ -98,6 +100,7 @@ impl Reconnect {
             now: Instant(0),
             give_up_after: None,
             unreachable_since: None,
+            unserved_since: None,
             last_loss: None,
             peer: None,
         }
@@ -115,6 +118,11 @@ impl Reconnect {
     /// Treats a connection to any other node as a failed attempt: addresses change hands.
     pub(crate) fn only_to(&mut self, peer: NodeId) {
         self.peer = Some(PeerCheck::new(peer));
+    }
+
+    /// Whether the [only peer](Self::only_to) has last said that it follows the owner of a bucket.
+    pub(crate) fn is_to_follower(&self) -> bool {
+        self.peer.as_ref().is_some_and(|peer| peer.is_follower)
     }
 
     /// Ends the back-off, since the peer is known to be back.
@@ -155,20 +163,31 @@ impl Reconnect {
         let (State::Up { connection } | State::Failed { connection, .. }) = &mut self.state else {
             return None;
         };
-        let frame = match (connection.poll_event(now).transpose()?, &mut self.peer) {
-            (Ok(frame), Some(peer)) => match peer.check(frame, connection) {
-                Checked::Passed(frame) => Ok(frame),
-                Checked::Held => return self.poll_frame(now),
-                Checked::Stranger => {
-                    let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
-                    self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
-                    return Some(Err(closed));
-                }
-            },
-            (frame, _) => frame,
+        let frame = loop {
+            let frame = connection.poll_event(now).transpose()?;
+            let unserved_since = self.unserved_since.take();
+            if matches!(&frame, Ok(Frame::StreamError(_, error)) if error.code == ErrorCode::GOING_AWAY) {
+                self.unreachable_since = self.unreachable_since.or(unserved_since);
+            }
+            break match (frame, &mut self.peer) {
+                (Ok(frame), Some(peer)) => match peer.check(frame, unserved_since.is_some(), connection) {
+                    Checked::Passed(frame) => Ok(frame),
+                    Checked::Held => continue,
+                    Checked::Refusing(text) => {
+                        connection.close_with(ErrorCode::NONE, "connecting again later");
+                        Err(ConnectionError::Theirs { code: ErrorCode::GOING_AWAY, text })
+                    }
+                    Checked::Stranger => {
+                        let closed = connection.close_with(ErrorCode::NONE, "another node was meant");
+                        self.fail(Error::new(ErrorKind::Unreachable, "another node has its address"), now);
+                        return Some(Err(closed));
+                    }
+                },
+                (frame, _) => frame,
+            };
         };
         if let Ok(Frame::Ready(_)) = &frame {
-            self.unreachable_since = None;
+            self.unserved_since = self.unreachable_since.take().or(Some(now));
             self.token.on_accepted();
             return Some(frame);
         }
@@ -237,7 +256,8 @@ impl Reconnect {
         };
         let connection = Box::new(Connection::new(config, now));
         self.state = State::Up { connection };
-        self.peer.iter_mut().for_each(|peer| peer.asked = None);
+        self.peer.iter_mut().for_each(|peer| (peer.asked, peer.refused) = (None, None));
+        self.unserved_since = None;
         self.side = side;
         self.useful_since = None;
     }

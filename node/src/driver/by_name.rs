@@ -5,6 +5,7 @@
 
 mod choice;
 mod moves;
+mod vacancy;
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -18,7 +19,7 @@ use netchan_proto::wire::{MemberInfo, Reply, Request};
 use netchan_proto::{ChannelName, CursorName, Holder, Instant, LogId, NodeId};
 use netchan_store::ClusterFile;
 
-use crate::client::chosen_log::{ChosenLog, Expected, ServedLog};
+use crate::client::chosen_log::{ChosenLog, Expected};
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::drive;
 use crate::driver::{Connected, Connector, NodeRuntime, Runtime};
@@ -149,22 +150,6 @@ impl<Rt: Runtime> Finder<Rt> {
             }
             Box::pin(Arc::clone(&finder).connect(until))
         }))
-    }
-
-    /// Chooses the log of another member now. Returns false if this machine has the channel, or no member does.
-    ///
-    /// # Errors
-    /// The cluster or that member cannot be asked.
-    pub(crate) async fn choose_member(self: &Arc<Self>) -> Result<bool, Error> {
-        let name = &self.wanted.name;
-        let place = self.first_place(self.runtime.now().plus(self.patience())).await;
-        let Some(Place::Member { addresses, .. }) = place.map_err(|why| why.to_error(name))? else {
-            return Ok(false);
-        };
-        let holding = self.ask(addresses.clone()).await?;
-        self.chosen.set(ServedLog { node: holding.node, log: holding.log.unwrap_or(LogId::NONE) }, name)?;
-        lock(&self.state).place = Some(Place::Member { addresses, node: holding.node });
-        Ok(true)
     }
 
     fn has_directory(&self) -> bool {

@@ -136,7 +136,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     /// Asks these nodes at once, for at most `time`. Returns the first answer, or else the reply that says most, which may be `known`.
-    async fn ask_others(
+    pub(super) async fn ask_others(
         self: &Arc<Self>,
         others: Vec<Remote>,
         mut known: Result<Vec<MemberInfo>, Error>,

@@ -17,6 +17,8 @@ use crate::wake::lock;
 
 /// How long the start waits for a node that is unlikely to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The pause before the follower of a bucket is asked again, which may have taken over.
+const FOLLOWER_PAUSE: Duration = Duration::from_secs(1);
 /// Failed attempts in a row after which a receiver that does not follow gives a node up, unless it has a time for that.
 const ATTEMPTS: u32 = 3;
 
@@ -54,6 +56,8 @@ pub(super) struct Part {
     /// Connections that were lost or could not be made, since the last one that worked.
     pub(super) losses: u32,
     is_reported_lost: bool,
+    /// It has been the follower of a bucket, without logs or cursors of its own.
+    was_follower: bool,
     /// The kind of the error with which it has failed last. Repeats are not reported.
     failed_with: Option<ErrorKind>,
 }
@@ -69,6 +73,7 @@ impl Part {
             is_initial,
             losses: 0,
             is_reported_lost: false,
+            was_follower: false,
             failed_with: None,
         }
     }
@@ -83,7 +88,7 @@ impl Part {
 
     /// Whether records may be missed without this node.
     fn matters(&self) -> bool {
-        self.core.as_ref().is_some_and(|core| match self.node().is_temporary() {
+        self.core.as_ref().is_some_and(|core| match self.node().is_temporary() || self.was_follower {
             true => core.logs().next().is_some(),
             false => !core.has_no_channels(),
         })
@@ -209,7 +214,16 @@ impl HoldersCore {
                 }
             }
         }
-        if part.is_connected() {
+        if part.core.as_ref().is_some_and(|core| core.is_at_follower()) {
+            part.was_follower = true;
+            match lost.filter(|_| self.is_closing) {
+                // It may have been replaced while its logs were read.
+                Some(why) => self.on_failed(index, why, now),
+                None if self.is_closing => return,
+                None => self.retire(index, now),
+            }
+            self.parts[index].retry_at = Some(now.plus(FOLLOWER_PAUSE));
+        } else if part.is_connected() {
             part.losses = 0;
             part.failed_with.take_if(|kind| *kind == ErrorKind::Unreachable);
             if std::mem::take(&mut part.is_reported_lost) {
@@ -285,7 +299,7 @@ impl HoldersCore {
         let unknown = || self.parts.iter().filter(|part| had_cursor(part).is_none());
         let was_used = self.parts.iter().any(|part| had_cursor(part) == Some(true));
         if was_used || !unknown().any(|part| self.waits_for(part)) {
-            let is_unsure = unknown().any(|part| !part.node().is_temporary());
+            let is_unsure = unknown().any(|part| !part.node().is_temporary() && !part.was_follower);
             self.start =
                 Some(if was_used || is_unsure { self.options.later_start() } else { self.options.start });
         }

@@ -66,6 +66,11 @@ impl PatternCore {
         self.reconnect.is_ready()
     }
 
+    /// Whether its node follows the owner of a bucket.
+    pub(crate) fn is_at_follower(&self) -> bool {
+        self.reconnect.is_to_follower()
+    }
+
     /// Ends the back-off.
     pub(crate) fn retry_now(&mut self) {
         self.reconnect.retry_now();

@@ -1,8 +1,10 @@
-//! Makes sure that a connection leads to one particular member: addresses change hands.
+//! Makes sure that a connection leads to one particular member: addresses change hands. If that member refuses to serve, finds out
+//! whether it is the follower of a bucket, which has no logs to miss.
 
-use netchan_proto::NodeId;
+use netchan_proto::bucket::BucketRole;
 use netchan_proto::conn::{Connection, Event as Frame, Peer};
 use netchan_proto::wire::{ListMembers, MemberState, Reply, Request, StreamId};
+use netchan_proto::{ErrorCode, NodeId};
 
 /// What becomes of a frame.
 #[derive(Debug)]
@@ -11,6 +13,8 @@ pub(super) enum Checked {
     /// The connection is not ready before the peer has answered.
     Held,
     Stranger,
+    /// The peer serves no channels now, and gives this reason.
+    Refusing(String),
 }
 
 #[derive(Debug)]
@@ -18,14 +22,38 @@ pub(super) struct PeerCheck {
     expected: NodeId,
     /// The request for the id of a peer whose handshake has none: earlier releases leave it out if they require a token.
     pub(super) asked: Option<(StreamId, Peer)>,
+    /// The request for the role of a peer that has refused the first stream, and the reason of that.
+    pub(super) refused: Option<(StreamId, String)>,
+    /// As of the last connection on which it has answered.
+    pub(super) is_follower: bool,
 }
 
 impl PeerCheck {
     pub(super) fn new(expected: NodeId) -> PeerCheck {
-        PeerCheck { expected, asked: None }
+        PeerCheck { expected, asked: None, refused: None, is_follower: false }
     }
 
-    pub(super) fn check(&mut self, frame: Frame, connection: &mut Connection) -> Checked {
+    /// `is_first`: nothing has come since the connection is ready.
+    pub(super) fn check(&mut self, frame: Frame, is_first: bool, connection: &mut Connection) -> Checked {
+        if let Some((asked, why)) = &self.refused {
+            self.is_follower = match frame {
+                Frame::Reply(id, Reply::Bucket(status)) if id == *asked => {
+                    status.role == BucketRole::Follower
+                }
+                Frame::StreamError(id, _) if id == *asked => false,
+                _ => return Checked::Held,
+            };
+            return Checked::Refusing(why.clone());
+        }
+        if let Frame::StreamError(_, error) = &frame
+            && is_first
+            && error.code == ErrorCode::GOING_AWAY
+            && let Ok(asked) = connection.request(Request::Bucket)
+        {
+            self.refused = Some((asked, error.text.to_string()));
+            return Checked::Held;
+        }
+        self.is_follower &= !is_first;
         match (frame, self.asked) {
             (Frame::Ready(peer), _) if peer.node == NodeId::NONE => {
                 let after = NodeId(u128::from_be_bytes(self.expected.0).saturating_sub(1).to_be_bytes());

@@ -13,7 +13,7 @@ use super::{Finder, Place, reachable};
 use crate::client::chosen_log::address_taken;
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::drive;
-use crate::driver::{BoxFuture, Connector, Runtime};
+use crate::driver::{Connector, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::machine::Machine;
 
@@ -39,6 +39,33 @@ impl Holding {
         }
         Place::Member { addresses: self.addresses.clone(), node: self.node }
     }
+}
+
+/// Asks members side by side, until an answer `is_enough`.
+pub(super) async fn ask_each<T, F: Future<Output = T>>(
+    members: &[MemberInfo],
+    ask: impl Fn(&MemberInfo) -> F,
+    is_enough: impl Fn(&T) -> bool,
+) -> Vec<(NodeId, T)> {
+    let (mut unasked, mut asked, mut answers) = (members.iter(), Vec::new(), Vec::new());
+    while !answers.last().is_some_and(|(_, answer)| is_enough(answer)) {
+        while asked.len() < MAX_ASKED
+            && let Some(member) = unasked.next()
+        {
+            asked.push((member.node, Box::pin(ask(member))));
+        }
+        if asked.is_empty() {
+            break;
+        }
+        let (index, answer) = poll_fn(|cx| {
+            let polled = asked.iter_mut().enumerate();
+            let mut polled = polled.map(|(index, (_, asked))| asked.as_mut().poll(cx).map(|it| (index, it)));
+            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await;
+        answers.push((asked.swap_remove(index).0, answer));
+    }
+    answers
 }
 
 impl<Rt: Runtime> Finder<Rt> {
@@ -114,26 +141,14 @@ impl<Rt: Runtime> Finder<Rt> {
         members: &[MemberInfo],
         is_enough: impl Fn(&Holding) -> bool,
     ) -> (Vec<Holding>, Option<Error>) {
-        let (mut unasked, mut asked) = (members.iter(), Vec::<(NodeId, BoxFuture<_>)>::new());
-        let (mut answers, mut failure) = (Vec::<Holding>::new(), None);
-        while !answers.last().is_some_and(&is_enough) {
-            while asked.len() < MAX_ASKED
-                && let Some(member) = unasked.next()
-            {
-                let (finder, addresses) = (Arc::clone(self), member.addresses.clone());
-                asked.push((member.node, Box::pin(async move { finder.ask(addresses).await })));
-            }
-            if asked.is_empty() {
-                break;
-            }
-            let (index, answer) = poll_fn(|cx| {
-                let polled = asked.iter_mut().enumerate();
-                let mut polled =
-                    polled.map(|(index, (_, asked))| asked.as_mut().poll(cx).map(|it| (index, it)));
-                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
-            })
-            .await;
-            let (listed, _) = asked.swap_remove(index);
+        let ask = |member: &MemberInfo| {
+            let (finder, addresses) = (Arc::clone(self), member.addresses.clone());
+            async move { finder.ask(addresses).await }
+        };
+        let (mut answers, mut failure) = (Vec::new(), None);
+        for (listed, answer) in
+            ask_each(members, ask, move |answer| answer.as_ref().is_ok_and(&is_enough)).await
+        {
             match answer {
                 Ok(holding) => {
                     if holding.node != listed {
@@ -184,7 +199,7 @@ impl<Rt: Runtime> Finder<Rt> {
     }
 
     /// Returns the node that answered, and its replies or its refusal.
-    async fn request(
+    pub(super) async fn request(
         &self,
         addresses: &[SocketAddr],
         request: Request,

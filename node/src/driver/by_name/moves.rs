@@ -4,10 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netchan_proto::wire::MemberInfo;
 use netchan_proto::{LogId, NodeId};
+use netchan_store::ClusterFile;
 
 use super::choice::Holding;
-use super::{Finder, Place};
+use super::{Finder, Place, reachable};
 use crate::client::chosen_log::{ServedLog, address_taken};
 use crate::driver::Runtime;
 use crate::driver::client_driver::Replaced;
@@ -18,6 +20,8 @@ use crate::wake::lock;
 
 /// How long one look at the other members may take. Frozen ones would take the time of a handshake.
 const LOOK_TIME: Duration = Duration::from_secs(4);
+/// The most nodes that are asked in place of this machine's.
+const MAX_INFORMANTS: usize = 4;
 
 impl<Rt: Runtime> Finder<Rt> {
     /// Where a log is served now that was `last` served there.
@@ -86,6 +90,22 @@ impl<Rt: Runtime> Finder<Rt> {
         Ok(self.moved_from(log, last).await.unwrap_or_else(|_| holding.place()))
     }
 
+    /// The holders of the name. If the `last` one was this machine's node, that may not answer: the members that it knew are asked.
+    async fn holders_beyond(&self, last: &Place) -> Result<Vec<MemberInfo>, Error> {
+        if *last != Place::Here {
+            return self.holders().await;
+        }
+        let dir = self.runtime.data_dir()?.to_owned();
+        let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&dir)).await?;
+        let mut nodes = self.runtime.other_nodes();
+        for node in text.lines().filter_map(|line| line.split_once(' ')?.1.parse().ok()) {
+            if nodes.len() < MAX_INFORMANTS && !nodes.contains(&node) {
+                nodes.push(node);
+            }
+        }
+        self.runtime.ask_others(nodes, Ok(Vec::new()), Some(&self.wanted.name), None).await.map(reachable)
+    }
+
     async fn moved_from(self: Arc<Self>, log: LogId, last: Place) -> Result<Place, Error> {
         let has_log = |holding: &Holding| holding.log == Some(log) || Some(holding.node) == last.node();
         let look = async {
@@ -96,7 +116,7 @@ impl<Rt: Runtime> Finder<Rt> {
             {
                 return Ok(Some(Place::Here));
             }
-            let mut holders = self.holders().await.unwrap_or_default();
+            let mut holders = self.holders_beyond(&last).await.unwrap_or_default();
             holders.retain(|holder| match Some(holder.node) == last.node() {
                 true => holder.addresses != last.addresses(),
                 false => !lock(&self.state).others.contains(&holder.node),

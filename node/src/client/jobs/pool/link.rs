@@ -97,9 +97,10 @@ impl Link {
         self.peer.is_some()
     }
 
-    /// Whether jobs may be missed without this node. Most members without a data directory serve none.
+    /// Whether jobs may be missed without this node. Most members without a data directory serve none, and no follower does.
     pub(crate) fn may_have_logs(&self) -> bool {
-        self.has_had_logs || !self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary())
+        let is_temporary = self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary());
+        self.has_had_logs || !(is_temporary || self.reconnect.is_to_follower())
     }
 
     /// Whether the node has announced its channels, or is a member that cannot be reached.
@@ -114,7 +115,8 @@ impl Link {
 
     /// Whether the node has no log left with jobs.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.is_listed() && self.offered.is_empty()
+        (self.is_listed() && self.offered.is_empty())
+            || (self.reconnect.is_to_follower() && !self.has_had_logs)
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -176,7 +178,11 @@ impl Link {
             return self.reconnect.restart(why, now);
         }
         self.peer = Some(peer);
-        let is_back = std::mem::take(&mut self.is_lost) && self.is_watching && self.may_have_logs();
+        // A follower will most likely refuse again.
+        let is_back = !self.reconnect.is_to_follower()
+            && std::mem::take(&mut self.is_lost)
+            && self.is_watching
+            && self.may_have_logs();
         if let Some(holder) = self.holder().filter(|_| is_back) {
             self.events.push(Event::HolderBack { holder });
         }
@@ -193,6 +199,11 @@ impl Link {
             return;
         }
         *is_complete |= watched.complete;
+        if std::mem::take(&mut self.is_lost)
+            && let Some(holder) = self.holder().filter(|_| self.has_had_logs)
+        {
+            self.events.push(Event::HolderBack { holder });
+        }
         for channel in watched.channels {
             if let Some(chosen) = self.chosen.as_ref().filter(|_| channel.name.partition().unwrap_or(0) == 0)
                 && let Err(error) = chosen.set(ServedLog { node, log: channel.log }, &self.selection)
