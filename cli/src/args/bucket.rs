@@ -93,6 +93,7 @@ impl Bucket {
 const RESTORE_HELP: &str = "\
 Examples:
   netchan restore file://$PWD/backup --data-dir restored
+  netchan restore file://$PWD/backup --data-dir small --newest
   netchan restore file://$PWD/backup --data-dir copy --json && netchan verify --data-dir copy";
 
 /// Fetch a data directory from its bucket
@@ -108,6 +109,9 @@ pub(crate) struct Restore {
     /// The bucket: s3://BUCKET/PREFIX or file:///PATH
     #[arg(value_name = "URL")]
     pub(crate) url: String,
+    /// Leave old records in the bucket, where `serve --bucket` reads them
+    #[arg(long)]
+    pub(crate) newest: bool,
     /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,

@@ -70,6 +70,9 @@ pub(crate) fn run(args: &args::Repair, status: Status) -> Result<Exit> {
                 "damaged data was set aside in files that end in .bad: keep them until the lost records were sent again",
             ),
         }
+        if let Ok(Some(url)) = linked_url(&disk) {
+            status.warn(format_args!("{url} may have the damage too, and put it back: see docs/bucket.md for moving to a new prefix"));
+        }
     }
     if is_complete {
         return Ok(Exit::Done);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use netchan::BucketStatus;
 use netchan_store::StoreError;
-use netchan_store::bucket::restore;
+use netchan_store::bucket::{restore, restore_newest};
 use netchan_store::disk::RealDisk;
 use serde_json::json;
 
@@ -25,6 +25,7 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
     limits::raise_descriptors();
     let (bucket, dir) = (netchan::bucket::open(&args.url)?, args.home.data_dir()?);
     let disk = RealDisk::new(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let restore = if args.newest { restore_newest } else { restore };
     let restored = restore(Arc::new(disk), Arc::new(bucket), &mut progress(status));
     let BucketStatus { url, entry, fetched_bytes, .. } = restored.map_err(|error| match error {
         StoreError::Locked { .. } => in_use(&dir),

@@ -120,6 +120,10 @@ impl Download {
     fn is_evicted(&self, manifest: &Manifest, file: FileName) -> bool {
         let is_left_out = match self.closed {
             Closed::All => false,
+            // Eviction begins with the oldest. A repair would take a later hole for a loss.
+            Closed::Present if self.comparison == Comparison::Full => {
+                !self.local.range(file.meta()..=file).any(|(local, _)| manifest.segments.contains_key(local))
+            }
             Closed::Present => !self.local.contains_key(&file),
             Closed::None => manifest.segments.contains_key(&file),
         };

@@ -239,6 +239,7 @@ impl Store {
         let notes = notes.iter().map(|(key, note)| (&key[..], Some(&note[..])));
         if !self.0.env.is_read_only
             && let Err(error) = self.0.state.put_all(notes)
+            && self.0.env.tracker.as_ref().is_none_or(|tracker| tracker.lock().failure().is_none())
         {
             // Without a note, damage to the newest records of a log looks like a torn tail.
             tracing::warn!(%error, "cannot note where the logs end");
