@@ -125,6 +125,21 @@ fn a_follower_is_not_missed() {
     pair.run("info new").success();
 }
 
+#[test]
+fn a_token_that_may_only_publish_finds_the_owner() {
+    let dir = TestDir::new();
+    std::fs::create_dir(dir.path("bucket")).unwrap();
+    std::fs::write(dir.path("grant"), "limited").unwrap();
+    let options =
+        format!("--bucket file://{} --token main --grant publish=grant", dir.path("bucket").display());
+    let pair = Pair::new(dir, options, Default::default());
+    pair.run("create LIST/log --token main").success();
+    for (token, code) in [("limited", 0), ("wrong", 1)] {
+        let send = pair.line(&format!("send LIST/log --tls always --token {token}"));
+        pair.dir.run_with_stdin(&send, b"record\n").code(code);
+    }
+}
+
 // NC-TKO-005
 #[tokio::test]
 async fn clients_give_up_if_only_a_follower_is_left() {

@@ -10,7 +10,7 @@ use super::search::{Probe, first_found, patience};
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::{Replaced, drive};
 use crate::driver::{Connected, Connector, NodeRuntime, Runtime};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
 use crate::sync::Mutex;
 use crate::target::Remote;
@@ -21,6 +21,8 @@ struct AddressList<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     /// The one that was found last comes first.
     addresses: Mutex<Vec<Remote>>,
+    /// Whether that one is known to have served. If not, the next connection tries the others first.
+    is_certain: Mutex<bool>,
     /// Searches in a row that have failed.
     failures: Mutex<u32>,
 }
@@ -36,22 +38,33 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return self.connector(remote);
         }
         let (runtime, addresses) = (Arc::clone(self), Mutex::new(addresses));
-        let list = Arc::new(AddressList { runtime, addresses, failures: Mutex::new(0) });
+        let list = Arc::new(AddressList {
+            runtime,
+            addresses,
+            is_certain: Mutex::new(true),
+            failures: Mutex::new(0),
+        });
         Ok(Box::new(move || Box::pin(Arc::clone(&list).connect())))
     }
 
-    /// Returns the address if its node serves channels.
-    async fn probe(self: Arc<Self>, address: Remote) -> Result<Remote, Error> {
+    /// Returns the address if its node serves channels, and whether that is certain: the token may lack the right to ask.
+    async fn probe(self: Arc<Self>, address: Remote) -> Result<(Remote, bool), Error> {
         // Hardly a name comes after this one, so the reply is empty.
         let list = List { after: ChannelName::new("\u{10fffd}").ok(), prefix: NamePrefix::default() };
         let request = PendingRequest::new(&self.node(), Request::List(list), address.to_string());
         let connector = self.connector(Some(address.clone()))?;
-        drive(self, request, connector, PendingRequest::take_replies).await.map(|_| address)
+        match drive(self, request, connector, PendingRequest::take_replies).await {
+            Err(error) if error.kind() != ErrorKind::Permission => Err(error),
+            reply => Ok((address, reply.is_ok())),
+        }
     }
 }
 
 impl<Rt: Runtime> AddressList<Rt> {
     async fn connect(self: Arc<Self>) -> Result<Connected<Rt::Stream>, DisconnectReason> {
+        if !*lock(&self.is_certain) {
+            lock(&self.addresses).rotate_left(1);
+        }
         let failures = *lock(&self.failures);
         let found = self.search(patience(failures)).await;
         *lock(&self.failures) = if found.is_ok() { 0 } else { failures.saturating_add(1) };
@@ -72,14 +85,17 @@ impl<Rt: Runtime> AddressList<Rt> {
 
     async fn search(&self, patience: Duration) -> Result<Remote, Vec<(Remote, Error)>> {
         let addresses = lock(&self.addresses).clone();
-        let mut probes = Vec::<Probe<Remote>>::new();
+        let mut probes = Vec::<Probe<_>>::new();
         for address in addresses.clone() {
             let runtime = Arc::clone(&self.runtime);
             probes.push(Box::new(move || Box::pin(Arc::clone(&runtime).probe(address.clone()))));
         }
         match first_found(probes, patience, self.runtime.runtime().timer()).await {
-            Ok(found) => {
-                lock(&self.addresses).sort_by_key(|address| *address != found);
+            Ok((found, is_certain)) => {
+                *lock(&self.is_certain) = is_certain;
+                let mut addresses = lock(&self.addresses);
+                let index = addresses.iter().position(|address| *address == found);
+                addresses.rotate_left(index.unwrap_or(0));
                 Ok(found)
             }
             Err(errors) => Err(addresses.into_iter().zip(errors).collect()),
