@@ -21,7 +21,7 @@ use crate::error::is_short_of_files;
 use crate::link::{Cut, Ticket, Tracker, Update, tombstones};
 
 /// Extents of the largest size that fill a data object.
-const EXTENTS_PER_OBJECT: usize = 4;
+const EXTENTS_PER_OBJECT: usize = 8;
 /// An entry holds up to this part of such an extent itself. A larger one would keep its number taken for long if its writer froze.
 const INLINE_PART: usize = 4;
 /// Data objects that are on their way at a time.
