@@ -353,10 +353,11 @@ impl Served {
         let has_stream = !self.readers.is_empty() || self.publishers.len() + self.job_streams.len() > 0;
         let is_further = (opens && has_stream) || (watches && !self.watchers.is_empty());
         let peer = self.shared.connection.peer();
-        let error = if let Some(error) = self.shared.rights().refusal(access.right, channel) {
-            error
-        } else if let Some(why) = self.shared.node.out_of_service().filter(|_| needs_store(event)) {
+        // Before the rights, so that every token can tell a follower from the owner.
+        let error = if let Some(why) = self.shared.node.out_of_service().filter(|_| needs_store(event)) {
             ErrorFrame::new(ErrorCode::GOING_AWAY, why)
+        } else if let Some(error) = self.shared.rights().refusal(access.right, channel) {
+            error
         } else if self.drain_until.is_some() {
             ErrorFrame::new(ErrorCode::GOING_AWAY, "the node is stopping")
         } else if !self.shared.node.roles().has(Roles::SENDS) && !is_for_member {

@@ -21,8 +21,6 @@ struct AddressList<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     /// The one that was found last comes first.
     addresses: Mutex<Vec<Remote>>,
-    /// Whether that one is known to have served. If not, the next connection tries the others first.
-    is_certain: Mutex<bool>,
     /// Searches in a row that have failed.
     failures: Mutex<u32>,
 }
@@ -38,33 +36,25 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return self.connector(remote);
         }
         let (runtime, addresses) = (Arc::clone(self), Mutex::new(addresses));
-        let list = Arc::new(AddressList {
-            runtime,
-            addresses,
-            is_certain: Mutex::new(true),
-            failures: Mutex::new(0),
-        });
+        let list = Arc::new(AddressList { runtime, addresses, failures: Mutex::new(0) });
         Ok(Box::new(move || Box::pin(Arc::clone(&list).connect())))
     }
 
-    /// Returns the address if its node serves channels, and whether that is certain: the token may lack the right to ask.
-    async fn probe(self: Arc<Self>, address: Remote) -> Result<(Remote, bool), Error> {
+    /// Returns the address if its node serves channels. Only such a node says that the token lacks the right to ask.
+    async fn probe(self: Arc<Self>, address: Remote) -> Result<Remote, Error> {
         // Hardly a name comes after this one, so the reply is empty.
         let list = List { after: ChannelName::new("\u{10fffd}").ok(), prefix: NamePrefix::default() };
         let request = PendingRequest::new(&self.node(), Request::List(list), address.to_string());
         let connector = self.connector(Some(address.clone()))?;
         match drive(self, request, connector, PendingRequest::take_replies).await {
             Err(error) if error.kind() != ErrorKind::Permission => Err(error),
-            reply => Ok((address, reply.is_ok())),
+            _ => Ok(address),
         }
     }
 }
 
 impl<Rt: Runtime> AddressList<Rt> {
     async fn connect(self: Arc<Self>) -> Result<Connected<Rt::Stream>, DisconnectReason> {
-        if !*lock(&self.is_certain) {
-            lock(&self.addresses).rotate_left(1);
-        }
         let failures = *lock(&self.failures);
         let found = self.search(patience(failures)).await;
         *lock(&self.failures) = if found.is_ok() { 0 } else { failures.saturating_add(1) };
@@ -91,8 +81,7 @@ impl<Rt: Runtime> AddressList<Rt> {
             probes.push(Box::new(move || Box::pin(Arc::clone(&runtime).probe(address.clone()))));
         }
         match first_found(probes, patience, self.runtime.runtime().timer()).await {
-            Ok((found, is_certain)) => {
-                *lock(&self.is_certain) = is_certain;
+            Ok(found) => {
                 let mut addresses = lock(&self.addresses);
                 let index = addresses.iter().position(|address| *address == found);
                 addresses.rotate_left(index.unwrap_or(0));
