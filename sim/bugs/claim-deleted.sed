@@ -1,4 +1,4 @@
 # A clean-up deletes claims like other entries.
 # in proto/src/bucket
 # with --bucket
-s/checkpoint\.claims\.iter()/&.take(0)/
+s/let claims = self\.claims\.iter()/&.take(0)/

@@ -31,6 +31,9 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
         StoreError::Locked { .. } => in_use(&dir),
         error => anyhow::Error::new(error).context(format!("{} was not restored", dir.display())),
     })?;
+    if args.newest {
+        status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
+    }
     let dir = dir.display().to_string();
     if args.json {
         let result = json!({"url": url, "directory": dir, "entry": entry, "fetched_bytes": fetched_bytes});

@@ -11,6 +11,7 @@ use anyhow::{Result, anyhow};
 use netchan::{ErrorKind, Node, Start, Target};
 use netchan_proto::ChannelName;
 use netchan_proto::wire::GapReason;
+use netchan_store::bucket::linked_url;
 use netchan_store::{VerifyReport, verify};
 use serde_json::json;
 use tokio::time::Instant;
@@ -75,6 +76,16 @@ fn verify_files(args: &args::Verify, names: &[ChannelName], status: Status) -> R
     )?;
     drop(progress);
     printed?;
+    match linked_url(&disk) {
+        Ok(Some(url)) if is_sound => {
+            status.tell(format_args!("records that only {url} has were not checked; a restore checks them"))
+        }
+        Ok(Some(url)) => status.warn(format_args!(
+            "{url} may have the lost records: send nothing again before netchan repair has fetched them"
+        )),
+        Ok(None) => {}
+        Err(error) => status.warn(error),
+    }
     Ok(is_sound)
 }
 

@@ -16,6 +16,12 @@ pub struct Join {
 }
 
 impl Manifest {
+    /// The objects with its extents, and the claims: an earlier owner may wake up at any time, and must find its next number taken.
+    pub(super) fn needed(&self) -> BTreeSet<Object> {
+        let claims = self.claims.iter().copied().map(Object::Entry);
+        self.segments.values().flatten().map(|extent| extent.object).chain(claims).collect()
+    }
+
     /// The joins of at most `max_len` bytes that are worth their upload in `files`: of short extents, and of those that keep an entry
     /// or a mostly unused data object from being deleted.
     #[must_use]
@@ -59,14 +65,10 @@ pub(super) struct Garbage {
 
 impl Garbage {
     pub(super) fn before(checkpoint: &Manifest) -> Garbage {
-        let mut needed: BTreeSet<Object> =
-            checkpoint.segments.values().flatten().map(|extent| extent.object).collect();
-        // An earlier owner may wake up at any time, and must find its next number taken.
-        needed.extend(checkpoint.claims.iter().copied().map(Object::Entry));
         Garbage {
             checkpoint: checkpoint.number,
             next_data: (checkpoint.term(), checkpoint.next_data),
-            needed,
+            needed: checkpoint.needed(),
         }
     }
 

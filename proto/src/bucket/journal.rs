@@ -7,7 +7,7 @@
 //!
 //! Clocks only decide when to claim. Who owns the bucket is decided by who creates an entry first.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -76,7 +76,8 @@ enum Purpose {
     Store(u64),
     Fetch,
     WriteCheckpoint(Garbage),
-    ListGarbage,
+    /// With the objects that the listing must have.
+    ListGarbage(BTreeSet<Object>),
     /// With the names to delete next.
     Delete(Vec<String>),
 }
@@ -107,6 +108,8 @@ pub struct Journal {
     /// What that checkpoint makes garbage. It is deleted by the next clean-up, so that readers of older ones can finish.
     garbage: Option<Garbage>,
     deleting: Garbage,
+    /// An object that the last clean-up did not find.
+    missing: Option<Object>,
 }
 
 impl Journal {
@@ -129,6 +132,7 @@ impl Journal {
             checkpoint: 0,
             garbage: None,
             deleting: Garbage::default(),
+            missing: None,
         };
         match writer {
             Some(_) => journal.probe(false, now),
@@ -171,10 +175,10 @@ impl Journal {
         self.requests.deadline()
     }
 
-    /// Why a request is still being tried.
+    /// Why a request is still being tried, or that somebody has deleted an object.
     #[must_use]
     pub fn trouble(&self, now: Instant) -> Option<BucketError> {
-        self.requests.trouble(now)
+        self.requests.trouble(now).or_else(|| Some(self.missing?.damaged("it is missing")))
     }
 
     /// Fills in the counts of entries and requests.
@@ -244,11 +248,13 @@ impl Journal {
     /// Deletes what the last checkpoint has made garbage, and writes the next one. Only the owner does so.
     pub fn clean_up(&mut self, now: Instant) {
         let is_deleting =
-            self.requests.has(|purpose| matches!(purpose, Purpose::ListGarbage | Purpose::Delete(_)));
+            self.requests.has(|purpose| matches!(purpose, Purpose::ListGarbage(_) | Purpose::Delete(_)));
         if let Some(garbage) = self.garbage.take_if(|_| !is_deleting) {
-            self.deleting = garbage;
-            for folder in ["journal", "data", "checkpoint"] {
-                self.requests.add(Purpose::ListGarbage, Request::List { folder }, now);
+            (self.deleting, self.missing) = (garbage, None);
+            let mut data = self.manifest.needed();
+            let entries = data.split_off(&Object::Entry(0));
+            for (folder, needed) in [("journal", entries), ("data", data), ("checkpoint", BTreeSet::new())] {
+                self.requests.add(Purpose::ListGarbage(needed), Request::List { folder }, now);
             }
         }
         if self.entries_since_checkpoint() > 0 {
@@ -329,7 +335,9 @@ impl Journal {
             }
             Purpose::Fetch => self.events.push_back(Event::Fetched(id, bytes(outcome))),
             Purpose::WriteCheckpoint(garbage) => self.garbage = is_created.then_some(garbage),
-            Purpose::ListGarbage => {
+            Purpose::ListGarbage(needed) => {
+                self.missing =
+                    self.missing.or(needed.difference(&objects(&outcome).collect()).next().copied());
                 let garbage = objects(&outcome).filter(|object| self.deleting.has(*object));
                 self.delete(garbage.map(|object| object.to_string()).collect(), now);
             }

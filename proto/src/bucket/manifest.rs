@@ -59,10 +59,10 @@ impl Manifest {
         &extents[extents.partition_point(|extent| extent.end() <= pos)..]
     }
 
-    /// Whether a later segment follows this one, which therefore does not grow.
+    /// Whether this is one of the segments, and does not grow because a later one follows.
     #[must_use]
     pub fn is_closed(&self, file: FileName) -> bool {
-        self.segments.range(file.and_later()).any(|(later, _)| *later != file)
+        self.segments.contains_key(&file) && self.segments.range(file.and_later()).nth(1).is_some()
     }
 
     /// Whether `entry` is the one after this manifest's.

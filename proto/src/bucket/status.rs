@@ -135,7 +135,7 @@ pub enum BucketError {
     OtherDirectory,
     /// The bucket has changes that the directory lacks, and the node is no follower.
     #[error(
-        "it has records that this data directory lacks; restore it into an empty directory, or use another prefix"
+        "it has records that this data directory lacks; follow its owner in safe mode, or restore it into an empty directory (docs/bucket.md)"
     )]
     NotRestored,
     /// Another node has claimed the bucket.

@@ -5,7 +5,7 @@ use std::error::Error;
 
 use netchan_proto::batch::{Batch, BatchHeader};
 use netchan_proto::{ChannelName, Epoch, LogId, Offset};
-use netchan_store::{Log, Store};
+use netchan_store::{Log, MIN_SEGMENT_BYTES, Store};
 
 pub(super) const CHANNELS: [&str; 3] = ["a", "b", "c"];
 
@@ -39,6 +39,9 @@ pub(super) fn read(store: &Store) -> Result<BTreeMap<LogId, Found>, Box<dyn Erro
     let mut found = BTreeMap::new();
     for name in CHANNELS {
         if let Some(log) = store.open_existing(&ChannelName::new(name)?)? {
+            if log.settings()?.options.segment_bytes != MIN_SEGMENT_BYTES {
+                return Err(format!("{log:?} has lost its settings").into());
+            }
             let position = Offset(number(&store.state().get(&log.id().0).unwrap_or_default()));
             found.insert(
                 log.id(),

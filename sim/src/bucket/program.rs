@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use netchan_proto::{ChannelName, Durability, Offset, RecordRef};
-use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, Replica};
+use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, Replica, mend};
 use netchan_store::{Clock, Log, LogError, LogOptions, MIN_SEGMENT_BYTES, Store, StoreError};
 
 use super::oracle::{self, CHANNELS, Fact};
@@ -80,6 +80,11 @@ impl Program {
     fn start(&mut self, simulation: &Arc<Simulation>) -> Outcome {
         let mut world = lock(&simulation.world);
         let disk = Arc::new(world.hosts[self.host].disk.clone());
+        if self.random.u8(..8) == 0
+            && mend(disk.clone(), Arc::clone(&world.objects) as _, &mut |_| ()).is_ok()
+        {
+            world.note(self.host, "mends");
+        }
         if world.mode == BucketMode::Backup && self.random.u8(..3) == 0 {
             match Store::open(disk.clone(), world.store_options(self.random.u64(..))) {
                 Err(StoreError::NeedsBucket { .. }) => {}

@@ -125,7 +125,7 @@ impl Download {
                 !self.local.range(file.meta()..=file).any(|(local, _)| manifest.segments.contains_key(local))
             }
             Closed::Present => !self.local.contains_key(&file),
-            Closed::None => manifest.segments.contains_key(&file),
+            Closed::None => true,
         };
         is_left_out && file.log != LogId::NONE && manifest.is_closed(file)
     }

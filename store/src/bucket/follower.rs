@@ -178,6 +178,11 @@ impl Follower {
             (Round::Again, _) => journal.reload(now),
             (Round::Done, Goal::Serve(_)) if is_entitled || journal.is_vacant() => {
                 download.sync(manifest)?;
+                if manifest.takeover.is_some() && !self.options.is_safe() {
+                    tracing::warn!(
+                        "the bucket changes from safe mode to backup mode: no follower will take over"
+                    );
+                }
                 let is_whole =
                     manifest.takeover.is_some() || manifest.changed == 0 && !self.has_channels()?;
                 journal.claim(

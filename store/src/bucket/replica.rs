@@ -67,6 +67,8 @@ impl Replica {
     pub fn status(&self) -> BucketStatus {
         let tracked = self.tracker.lock();
         let mut status = tracked.status.clone();
+        status.lag +=
+            tracked.ended.filter(|_| !tracked.is_uploaded()).map_or(Duration::ZERO, |at| at.elapsed());
         status.lag_bytes += tracked.next_cut.bytes;
         // Also while a change without bytes is on its way, and until the engine has counted a cut that it took.
         status.lag_bytes = status.lag_bytes.max((!tracked.is_uploaded()).into());
@@ -270,5 +272,6 @@ impl Driver {
                 self.engine.handle_reply(id, reply, now());
             }
         }
+        self.engine.tracker.lock().ended = Some(std::time::Instant::now());
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Tracked {
 
     pub(crate) status: BucketStatus,
     pub(crate) error: Option<BucketError>,
+    /// When the bucket's thread ended. The lag goes on growing from there.
+    pub(crate) ended: Option<std::time::Instant>,
     pub(crate) role_wakers: Vec<Waker>,
     /// The directory's lock, until the role is final and no store is open.
     lock: Option<Box<dyn DiskLock>>,

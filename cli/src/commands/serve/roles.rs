@@ -38,7 +38,7 @@ pub(super) async fn report(node: &Node, dir: &Path, status: Status) -> Error {
             BucketRole::CutOff => {
                 status.warn(format_args!("cut off from {url}, and refusing clients until it answers{why}"));
             }
-            _ if mode == BucketMode::Backup => {
+            _ if mode == BucketMode::Backup && role.is_final() => {
                 status.warn(format_args!("the backup has stopped, but the node goes on serving{why}"));
             }
             BucketRole::Starting | BucketRole::Follower | BucketRole::Replaced => {

@@ -1,5 +1,6 @@
 //! Backup mode: outages, damage on the disk, eviction, clean-up.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
 use netchan_proto::Offset;
@@ -173,4 +174,27 @@ fn entries_are_written_while_retention_is_faster_than_the_upload() {
         answer_one();
     }
     assert_eq!(stored(&bucket.restored()).len(), 30);
+}
+
+#[test]
+fn a_mend_beside_evicted_segments_fills_a_hole_and_changes_nothing_else() {
+    let (disk, bucket, log) = backed_up(40);
+    Owner::start(&disk, &bucket.options().local_size(u64::MAX)).unwrap().close();
+    disk.remove_file(&segment(&log, 0)).unwrap();
+    let files = || disk.list(&format!("channels/{}", log.id())).unwrap().into_iter().collect::<BTreeSet<_>>();
+    let before = files();
+    disk.remove_file(&segment(&log, 14)).unwrap();
+    mend(Arc::new(disk.clone()), Arc::new(bucket), &mut |_| ()).unwrap();
+    assert_eq!(files(), before);
+}
+
+#[test]
+fn an_owner_notices_that_its_objects_were_deleted() {
+    let bucket = Memory::default();
+    let owner = Owner::start(&SimDisk::new(1), &bucket.options().scaled(1024, 2)).unwrap();
+    bucket.objects().clear();
+    until(|| {
+        send(&owner.store, 0..1);
+        owner.replica.status().error.is_some_and(|error| error.contains("missing"))
+    });
 }
