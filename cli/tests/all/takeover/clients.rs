@@ -92,6 +92,23 @@ fn clients_leave_a_frozen_owner_and_then_a_killed_one() {
     round(3);
 }
 
+#[test]
+fn a_sender_by_name_finds_the_new_owner_although_its_own_node_is_gone() {
+    let mut pair = pair("2s");
+    let (sender, mut input) = pair.spawn_piped("send log --in-cluster --data-dir 1");
+    let mut receiver = pair.spawn("recv LIST/log --from earliest");
+    writeln!(input, "1").unwrap();
+    wait_for_lines(&mut receiver, "recv", &["1"]);
+    pair.nodes = [None, None];
+    let (address, options) = (pair.addresses[1], &pair.options);
+    let _third = pair
+        .spawn(&format!("serve --data-dir 2 --listen {address} --join LIST --bucket-mode safe {options}"));
+    writeln!(input, "2").unwrap();
+    drop(input);
+    sender.wait().success();
+    wait_for_lines(&mut receiver, "recv", &["1", "2"]);
+}
+
 // NC-TKO-006
 #[test]
 fn clients_that_start_during_a_takeover_wait_for_the_channel() {

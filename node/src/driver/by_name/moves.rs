@@ -20,6 +20,8 @@ use crate::wake::lock;
 
 /// How long one look at the other members may take. Frozen ones would take the time of a handshake.
 const LOOK_TIME: Duration = Duration::from_secs(4);
+/// The part of it that this machine's node gets. A request to one that was killed is repeated for longer.
+const OWN_NODE_TIME: Duration = Duration::from_secs(1);
 /// The most nodes that are asked in place of this machine's.
 const MAX_INFORMANTS: usize = 4;
 
@@ -90,10 +92,16 @@ impl<Rt: Runtime> Finder<Rt> {
         Ok(self.moved_from(log, last).await.unwrap_or_else(|_| holding.place()))
     }
 
-    /// The holders of the name. If the `last` one was this machine's node, that may not answer: the members that it knew are asked.
+    /// The holders of the name. If this machine's node was the `last` one, or does not answer, the members that it knew are asked.
     async fn holders_beyond(&self, last: &Place) -> Result<Vec<MemberInfo>, Error> {
         if *last != Place::Here {
-            return self.holders().await;
+            if !self.is_guest_in_cluster() {
+                return self.holders().await;
+            }
+            let asked = async { self.holders().await.map_err(io::Error::other) };
+            if let Ok(holders) = within(&mut self.runtime.runtime().timer(), OWN_NODE_TIME, asked).await {
+                return Ok(holders);
+            }
         }
         let dir = self.runtime.data_dir()?.to_owned();
         let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&dir)).await?;
