@@ -221,8 +221,11 @@ impl CurrentTokens {
 
     pub(crate) fn replace(&self, tokens: AcceptedTokens) {
         let mut current = lock(&self.tokens);
+        // A new version ends the connections that are in their handshake.
+        if !current.is_empty() || !tokens.is_empty() {
+            self.version.fetch_add(1, Ordering::Release);
+        }
         *current = tokens.into();
-        self.version.fetch_add(1, Ordering::Release);
     }
 }
 
