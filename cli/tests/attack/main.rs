@@ -14,18 +14,18 @@ use std::process::Stdio;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::program::{Process, TIMEOUT, TestDir, wait_until};
 use bytes::Buf;
 use netchan_proto::conn::{Connection, ConnectionConfig, ConnectionError, Event};
 use netchan_proto::limits::MAX_HANDSHAKES;
 use netchan_proto::wire::{PREFACE, Roles};
 use netchan_proto::{ErrorCode, NodeId, Side, Token};
+use peers::{Attack, Discard, Seen, Sizes, all_rubbish};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
-use peers::{Attack, Discard, Seen, Sizes, all_rubbish};
+use crate::program::{Process, TIMEOUT, TestDir, wait_until};
 
-/// Limit for the memory of the node.
-const MAX_KIB: usize = 64 << 10;
+/// Limit for the memory of the node, beside its code.
+const MAX_KIB: usize = 40 << 10;
 
 fn is_full() -> bool {
     std::env::var("NETCHAN_ATTACK").is_ok_and(|how| how == "full")
@@ -48,11 +48,14 @@ fn node(dir: &TestDir, words: &str) -> (Process, String) {
     (node, address)
 }
 
-/// Peak memory of a process in KiB.
+/// Peak memory of a process in KiB, without the pages of its code, which in a debug build are the larger part.
 fn peak_memory(node: &Process) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    let kib = |name| -> usize {
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    kib("VmHWM") - kib("RssFile")
 }
 
 struct Client {
