@@ -87,7 +87,7 @@ pub(super) fn set_aside(disk: &dyn Disk, manifest: &Manifest) -> Result<(), Buck
         if if_found(set_aside_file(disk, manifest, file)).map_err(failed("setting aside", file))?
             == Some(true)
         {
-            tracing::warn!(%file, "another node has taken over: what the bucket does not have was moved to *.bad");
+            tracing::warn!(%file, "another node has taken over: what the bucket may not have was moved to *.bad");
         }
     }
     Ok(())
