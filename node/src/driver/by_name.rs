@@ -211,7 +211,7 @@ impl<Rt: Runtime> Finder<Rt> {
                 pending::<()>().await;
             }
         };
-        Ok(Connected { moved: Some(Box::pin(moved)), replaced, ..connected })
+        Ok(Connected { moved: Some(Box::pin(moved)), ..connected.until_replaced(replaced) })
     }
 
     /// Where a client connects to that has opened no log yet. Without a holder that is this machine's node, which says that there is

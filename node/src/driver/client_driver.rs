@@ -73,8 +73,8 @@ impl<Rt: Runtime> ClientLink<Rt> {
             }
             Link::Down => {}
             Link::Connecting(attempt) => match attempt.as_mut().poll(cx) {
-                Poll::Ready(Ok(Connected { stream, side, trusted, moved, replaced, security, .. })) => {
-                    (self.moved, self.replaced) = (moved, replaced);
+                Poll::Ready(Ok(Connected { stream, side, trusted, moved, security, address })) => {
+                    (self.moved, self.replaced) = (moved, address.replaced);
                     machine.connected(side, trusted, now);
                     if let Some(connection) = machine.connection().filter(|_| self.replaced.is_some()) {
                         connection.ping_after(EARLY_PING);

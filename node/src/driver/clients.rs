@@ -56,7 +56,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             let (connecting, address) = (connect(), Arc::clone(&address));
             Box::pin(async move {
                 let connected = connecting.await?;
-                *lock(&address) = connected.address;
+                *lock(&address) = connected.address.socket;
                 Ok(connected)
             })
         });

@@ -125,7 +125,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let addresses = addresses.into_iter().flat_map(with_scopes).collect();
         let (mut stream, address) = first_connected(addresses, connect, self.runtime().timer()).await?;
         if !self.tls().is_wanted(address.ip()) {
-            return Ok(Connected { address: Some(address), ..Connected::new(stream, Side::Dialler) });
+            return Ok(Connected { address: address.into(), ..Connected::new(stream, Side::Dialler) });
         }
         let remote =
             &remote.unwrap_or_else(|| Remote { host: address.ip().to_string(), port: address.port() });
@@ -140,7 +140,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 Security::Fallback
             }
         };
-        Ok(Connected { security, address: Some(address), ..Connected::new(stream, Side::Dialler) })
+        Ok(Connected { security, address: address.into(), ..Connected::new(stream, Side::Dialler) })
     }
 
     /// The next connection of a node that calls this one, on a listener of the program.

@@ -38,13 +38,25 @@ pub struct Connected<S> {
     /// Ready when another connection should take this one's place.
     #[debug(skip)]
     pub moved: Option<BoxFuture<()>>,
+    /// How the bytes are protected.
+    pub(crate) security: Security,
+    pub(crate) address: PeerAddress,
+}
+
+/// Where a connection leads, and whether that is still the right place.
+#[derive(derive_more::Debug, Default)]
+pub(crate) struct PeerAddress {
+    /// The address that was connected to.
+    pub(crate) socket: Option<SocketAddr>,
     /// Set if another node may take over from the peer.
     #[debug(skip)]
     pub(crate) replaced: Option<Replaced>,
-    /// How the bytes are protected.
-    pub(crate) security: Security,
-    /// The address that was connected to.
-    pub(crate) address: Option<SocketAddr>,
+}
+
+impl From<SocketAddr> for PeerAddress {
+    fn from(socket: SocketAddr) -> PeerAddress {
+        PeerAddress { socket: Some(socket), replaced: None }
+    }
 }
 
 impl<S> Connected<S> {
@@ -55,10 +67,14 @@ impl<S> Connected<S> {
             side,
             trusted: false,
             moved: None,
-            replaced: None,
             security: Security::Plain,
-            address: None,
+            address: PeerAddress::default(),
         }
+    }
+
+    pub(crate) fn until_replaced(mut self, replaced: Option<Replaced>) -> Connected<S> {
+        self.address.replaced = replaced;
+        self
     }
 }
 

@@ -70,7 +70,7 @@ impl<Rt: Runtime> AddressList<Rt> {
             let (list, address) = (Arc::clone(&self), address.clone());
             Box::pin(async move { list.search(Duration::ZERO).await.is_ok_and(|found| found != address) })
         });
-        Ok(Connected { replaced: Some(replaced), ..connected })
+        Ok(connected.until_replaced(Some(replaced)))
     }
 
     async fn search(&self, patience: Duration) -> Result<Remote, Vec<(Remote, Error)>> {
