@@ -176,7 +176,10 @@ fn a_new_channel_is_not_reported_because_of_a_program_beside_its_holder() {
     beside.wait_for_line("through it");
     let sent =
         second.run_with_stdin(&format!("send my_log --join {seed} --token secret"), b"hello\n").success();
-    assert_eq!(sent.stderr, "");
+    // On a busy machine the sender meets the moment at which the receiver hands the directory over.
+    let is_of_handover =
+        |line: &str| ["waiting for it", "retrying", "connected"].iter().any(|end| line.ends_with(end));
+    assert!(sent.stderr.lines().all(is_of_handover), "{}", sent.stderr);
     let found = second.run(&format!("find my_log --join {seed} --token secret")).success().stdout;
     assert_eq!(found.iter().filter(|byte| **byte == b'\n').count(), 1, "the other program answers");
 }
