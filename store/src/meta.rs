@@ -165,9 +165,7 @@ pub(crate) fn seal(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 pub(crate) fn unseal(bytes: &[u8], magic: [u8; 8]) -> Option<&[u8]> {
-    let (bytes, crc) = bytes.split_last_chunk::<4>()?;
-    (bytes.len() >= 16 && bytes.starts_with(&magic) && crc32c(bytes) == u32::from_le_bytes(*crc))
-        .then_some(bytes)
+    without_crc(bytes).filter(|bytes| bytes.len() >= 16 && bytes.starts_with(&magic))
 }
 
 /// Adds to a disk's error the operation that failed, as in "writing", and its file.

@@ -1,7 +1,6 @@
 //! The file `replica/link`: the bucket of a data directory, and how the two relate.
 
 use netchan_proto::bucket::Manifest;
-use netchan_proto::crc::crc32c;
 
 use super::DIR;
 use crate::StoreError;
@@ -93,10 +92,9 @@ impl Link {
             Standing::Owner(_) => 3,
         };
         let flags = [standing, self.is_safe.into(), self.evicts.into(), self.is_mending.into()];
-        let mut bytes =
-            [MAGIC, &self.journal[..], &self.entry().to_le_bytes(), &flags, self.url.as_bytes()].concat();
-        bytes.extend(crc32c(&bytes).to_le_bytes());
-        bytes
+        meta::seal(
+            [MAGIC, &self.journal[..], &self.entry().to_le_bytes(), &flags, self.url.as_bytes()].concat(),
+        )
     }
 
     fn decode(bytes: &[u8]) -> Option<Link> {

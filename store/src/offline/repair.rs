@@ -16,6 +16,7 @@ use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
+use crate::store::lock_directory;
 use crate::{StoreError, quarantine};
 
 /// Repairs the logs of the channels `names`; or, if it is empty, all logs, the state log and the node's identity. A dry run changes
@@ -44,8 +45,7 @@ pub fn repair(
     mut each: impl FnMut(RepairReport),
     mut progress: impl FnMut(VerifyProgress<'_>),
 ) -> Result<(), StoreError> {
-    let lock = disk.try_lock("LOCK").map_err(failed("locking", "LOCK"))?;
-    let _lock = lock.ok_or_else(|| StoreError::Locked { path: "LOCK".to_owned() })?;
+    let _lock = lock_directory(disk)?;
     if meta::is_renewing(disk)? {
         return Err(StoreError::Renewing);
     }
