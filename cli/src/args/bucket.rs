@@ -18,7 +18,7 @@ pub(crate) struct Bucket {
     /// Keys, region and endpoint come from the AWS_ variables. See docs/bucket.md.
     #[arg(long, value_name = "URL", env = "NETCHAN_BUCKET", conflicts_with = "stdio")]
     bucket: Option<String>,
-    /// Whether acknowledgements wait for the bucket [default: backup]
+    /// Choose whether acknowledgements wait for the bucket [default: backup]
     #[arg(
         long,
         value_name = "MODE",

@@ -228,7 +228,7 @@ fn event_time(text: &str) -> Result<EventTime, String> {
 }
 
 impl Send {
-    /// Whether a name without an address may be that of another machine's channel.
+    /// Returns true if a name without an address may be that of another machine's channel.
     pub(crate) fn is_indirect(&self) -> bool {
         self.via.is_some() || self.in_cluster
     }

@@ -1,4 +1,4 @@
-//! What commands show of a node's bucket.
+//! Formats a node's bucket status for the commands that show it.
 
 use std::path::Path;
 

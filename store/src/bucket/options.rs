@@ -59,7 +59,7 @@ impl BucketOptions {
         }
     }
 
-    /// Whether acknowledgements wait for the bucket, so that another node can take over.
+    /// Sets whether acknowledgements wait for the bucket, so that another node can take over.
     pub fn mode(mut self, mode: BucketMode) -> BucketOptions {
         self.mode = mode;
         self

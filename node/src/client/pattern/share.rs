@@ -66,7 +66,7 @@ impl PatternCore {
         self.reconnect.is_ready()
     }
 
-    /// Whether its node follows the owner of a bucket.
+    /// True if its node follows the owner of a bucket.
     pub(crate) fn is_at_follower(&self) -> bool {
         self.reconnect.is_to_follower()
     }

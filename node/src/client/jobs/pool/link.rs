@@ -97,7 +97,7 @@ impl Link {
         self.peer.is_some()
     }
 
-    /// Whether jobs may be missed without this node. Most members without a data directory serve none, and no follower does.
+    /// Returns true if jobs may be missed without this node. Most members without a data directory serve none, and no follower does.
     pub(crate) fn may_have_logs(&self) -> bool {
         let is_temporary = self.member.as_ref().is_some_and(|member| member.holder.node().is_temporary());
         self.has_had_logs || !(is_temporary || self.reconnect.is_to_follower())
