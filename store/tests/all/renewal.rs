@@ -91,7 +91,9 @@ fn all_ids_are_new_or_none_wherever_a_renewal_is_interrupted() {
                 disk.cut_power_at(at)
             }
             let _ = renew(&disk);
+            // The number of operations varies from run to run, so the fault may not have come.
             disk.fail_at(1 << 40, Fault::NoSpace);
+            disk.cut_power_at(1 << 40);
             if way == "power cut" {
                 disk.crash()
             } else {
