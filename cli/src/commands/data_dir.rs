@@ -1,9 +1,9 @@
-//! What `verify` and `repair` share: both read the files of this machine's data directory, without a node.
+//! Shared by `verify`, `repair` and `restore`, which work on the files of this machine's data directory, without a node.
 
 use std::io;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use netchan::Offset;
 use netchan_formats::is_control;
 use netchan_proto::ChannelName;
@@ -11,6 +11,11 @@ use netchan_store::disk::RealDisk;
 
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
+
+/// The error for a data directory that is locked.
+pub(super) fn in_use(dir: &Path) -> anyhow::Error {
+    anyhow!("a node has {} open; stop it first: nothing was changed", dir.display())
+}
 
 /// Opens a data directory, which must exist.
 ///

@@ -11,7 +11,7 @@ use netchan_store::bucket::{linked_url, mend};
 use netchan_store::{RepairReport, RepairStep, StoreError, renew_ids, repair};
 use serde_json::{Value, json};
 
-use super::data_dir::{self, BytesProgress, log_name, lost};
+use super::data_dir::{self, BytesProgress, in_use, log_name, lost};
 use super::restore;
 use crate::args;
 use crate::exit::Exit;
@@ -117,10 +117,6 @@ fn new_id(dir: &Path, as_json: bool, status: Status) -> Result<Exit> {
         "the node and its channels have new ids. A cloned machine also needs an /etc/machine-id of its own, if it sends files to other nodes",
     );
     Ok(Exit::Done)
-}
-
-pub(super) fn in_use(dir: &Path) -> anyhow::Error {
-    anyhow!("a node has {} open; stop it first: nothing was changed", dir.display())
 }
 
 /// The data directory to repair, and the channel in it if one is named.

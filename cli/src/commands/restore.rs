@@ -10,7 +10,7 @@ use netchan_store::bucket::{restore, restore_newest};
 use netchan_store::disk::RealDisk;
 use serde_json::json;
 
-use super::repair::in_use;
+use super::data_dir::in_use;
 use crate::exit::Exit;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;

@@ -8,7 +8,6 @@ use super::column::{Affinity, Column};
 use super::loaded::{Cause, Doubt, Reason};
 use super::quoted;
 use super::row::{Row, is_same_name};
-use super::table::Table;
 use super::upsert::Upsert;
 use crate::error::{Error, Result};
 
@@ -27,8 +26,12 @@ pub(super) struct Columns {
 impl Columns {
     /// # Errors
     /// The table has no unique column for the ID.
-    pub(super) fn read(connection: &Connection, of: &Table) -> Result<Columns> {
-        let Table { name: table, key: FieldPath(path), has_decimal_comma, .. } = of;
+    pub(super) fn read(
+        connection: &Connection,
+        table: &str,
+        FieldPath(path): &FieldPath,
+        has_decimal_comma: bool,
+    ) -> Result<Columns> {
         let is_strict =
             connection.prepare("SELECT 1 FROM pragma_table_list(?1) WHERE strict")?.exists([table])?;
         let mut statement =
@@ -41,7 +44,7 @@ impl Columns {
                 kind,
                 is_primary: row.get(2)?,
                 default: row.get(3)?,
-                has_decimal_comma: *has_decimal_comma,
+                has_decimal_comma,
             })
         };
         let mut others = statement.query_map([table], read)?.collect::<Result<Vec<_>, _>>()?;
@@ -66,7 +69,7 @@ impl Columns {
             .prepare(&format!("INSERT INTO {name} ({column}) VALUES (?1) ON CONFLICT ({column}) DO NOTHING"));
         let is_ambiguous = upsert.as_ref().is_err_and(|error| error.to_string().contains("ON CONFLICT"));
         if is_ambiguous {
-            return Err(Error::KeyNotUnique { table: table.clone(), column: key.name });
+            return Err(Error::KeyNotUnique { table: table.to_owned(), column: key.name });
         }
         upsert?;
         Ok(Columns { table: name, key, is_row_id, passed, others })

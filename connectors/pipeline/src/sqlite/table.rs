@@ -230,7 +230,7 @@ impl Table {
         self.schema.replace(Schema::read(&transaction, &self.name)?);
         Versions::upgrade(&transaction, &self.versions())?;
         Rejects::upgrade(&transaction, &self.rejects())?;
-        let columns = Columns::read(&transaction, self)?;
+        let columns = Columns::read(&transaction, &self.name, &self.key, self.has_decimal_comma)?;
         let saved = self.source.read(&transaction, &self.name)?;
         Ok((transaction, columns, saved))
     }
@@ -288,7 +288,7 @@ impl Table {
             quoted(&rejects),
             quoted(&versions)
         ))?;
-        let key = quoted(Columns::read(transaction, self)?.key());
+        let key = quoted(Columns::read(transaction, &self.name, &self.key, self.has_decimal_comma)?.key());
         Ok(set_mark(&self.name, &key, "WHERE 0")?)
     }
 }

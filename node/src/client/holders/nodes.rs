@@ -8,9 +8,8 @@ use netchan_proto::limits::{BACKOFF_MAX, HANDSHAKE_TIMEOUT};
 use netchan_proto::{ChannelName, Holder, Instant, NodeId, Position};
 
 use super::HoldersCore;
-use super::records::Head;
 use crate::client::GiveUp;
-use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions};
+use crate::client::pattern::{ChannelPositions, Logs, PatternCore, PatternOptions, Received};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use crate::wake::lock;
@@ -40,6 +39,15 @@ impl Listed {
     pub fn new(holder: Holder, is_running: bool, addresses: Vec<SocketAddr>) -> Listed {
         Listed { holder, is_running, addresses }
     }
+}
+
+/// The next record of a node, while it waits to be merged.
+#[derive(Debug)]
+pub(super) struct Head {
+    pub(super) received: Received,
+    /// The position at which it comes again.
+    pub(super) before: Option<Position>,
+    pub(super) arrived: Instant,
 }
 
 /// One node, and its receiver.

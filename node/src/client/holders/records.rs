@@ -7,20 +7,11 @@ use netchan_proto::limits::SLOT_TURN;
 use netchan_proto::{Instant, Position};
 
 use super::HoldersCore;
-use super::nodes::Part;
+use super::nodes::{Head, Part};
 use crate::client::pattern::Received;
 use crate::client::receiver::Next;
 use crate::error::{Error, ErrorKind};
 use crate::machine::Machine;
-
-/// The next record of a node, while it waits to be merged.
-#[derive(Debug)]
-pub(super) struct Head {
-    pub(super) received: Received,
-    /// The position at which it comes again.
-    pub(super) before: Option<Position>,
-    arrived: Instant,
-}
 
 impl HoldersCore {
     /// The next record of any log, or what comes in its place. Never blocks.

@@ -10,7 +10,7 @@ use netchan_proto::limits::{BACKOFF_MAX, MAX_LINK_LOGS, MAX_MATCHES};
 use netchan_proto::wire::{StreamId, Watch, Watched};
 use netchan_proto::{ChannelName, ErrorCode, Holder, Instant, LogId, NodeId, Side};
 
-use super::logs::LogWorker;
+use super::log_worker::LogWorker;
 use super::selection::Selection;
 use crate::client::chosen_log::{ChosenLog, ServedLog};
 use crate::client::holders::Listed;

@@ -7,14 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::{ANSWER_PATIENCE, MAX_WORKER_LOGS};
-use netchan_proto::wire::{Assign, Work};
+use netchan_proto::wire::Work;
 use netchan_proto::{ChannelName, Instant, LogId, Partitions};
 
 use super::Pool;
-use super::gathering::Gathering;
 use super::link::Link;
+use super::log_worker::LogWorker;
 use crate::client::jobs::Role;
 use crate::client::jobs::backlog::Backlog;
 use crate::client::jobs::stream::{JobStream, StreamEnd};
@@ -28,57 +27,6 @@ const LOST_PAUSE: Duration = Duration::from_millis(250);
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// How long the answers for a log are kept whose node is away.
 const KEEP_TIME: Duration = Duration::from_secs(600);
-
-/// The worker of one log. Dropped, it has ended.
-#[derive(Debug)]
-pub(super) struct LogWorker {
-    pub(super) stream: JobStream<WorkerRole>,
-    /// Set by key, once the stream is open.
-    pub(super) gathering: Option<Gathering>,
-    log: LogId,
-    pool: Arc<Pool>,
-    partitions: Option<Partitions>,
-    /// Since when it has no open stream, and when to open the next one.
-    away_since: Option<Instant>,
-    retry_at: Instant,
-    is_unavailable: bool,
-}
-
-impl LogWorker {
-    pub(super) fn owns(&self, frame: &Frame) -> bool {
-        self.stream.owns(frame) || self.gathering.as_ref().is_some_and(|it| it.query.owns(frame))
-    }
-
-    pub(super) fn on_frame(&mut self, frame: Frame, events: &Events, now: Instant) -> Result<(), StreamEnd> {
-        if let Some(gathering) = self.gathering.as_mut().filter(|it| it.query.owns(&frame)) {
-            if gathering.on_frame(&frame, &self.pool, now) {
-                self.stream.role.queue.set_gathered();
-            }
-            return Ok(());
-        }
-        let Frame::Opened(_, opened) = frame else { return self.stream.on_frame(frame, now) };
-        let channel = self.stream.name.clone();
-        if opened.log != self.log {
-            // The new log is announced by itself.
-            return Err(StreamEnd::Final(
-                Error::new(ErrorKind::Deleted, "the channel was deleted").about(channel),
-            ));
-        }
-        self.stream.on_opened(&opened, now).map_err(StreamEnd::Final)?;
-        (self.partitions, self.away_since, self.is_unavailable) = (opened.partitions, None, false);
-        let work = &self.stream.role.work;
-        self.gathering = (work.assign == Assign::ByKey).then(|| Gathering::new(work, now));
-        events.push(Event::Joined { channel, log: self.log });
-        Ok(())
-    }
-}
-
-impl Drop for LogWorker {
-    fn drop(&mut self) {
-        self.stream.role.finish(None);
-        self.pool.remove(&self.stream.role.queue);
-    }
-}
 
 /// How a worker works on each of its logs.
 #[derive(Debug)]

@@ -5,6 +5,7 @@
 
 mod gathering;
 pub(crate) mod link;
+mod log_worker;
 pub(crate) mod logs;
 pub(crate) mod selection;
 
