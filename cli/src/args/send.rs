@@ -232,4 +232,9 @@ impl Send {
     pub(crate) fn is_indirect(&self) -> bool {
         self.via.is_some() || self.in_cluster
     }
+
+    /// Returns true if the channel may be another machine's.
+    pub(crate) fn is_remote(&self, target: &netchan::Target) -> bool {
+        target.remote.is_some() || self.is_indirect()
+    }
 }

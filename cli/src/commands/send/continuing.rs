@@ -280,7 +280,7 @@ impl Continuing<'_> {
         let lists = is_first.then(|| SentLog::all(&own.saved())).into_iter().flatten();
         let lists: Vec<_> = lists.filter(is_of_file).collect();
         if let Some(other) = lists.first().filter(|_| lists.iter().all(|list| list.channel != own.channel)) {
-            let advice = match target.remote.is_none() && !args.is_indirect() {
+            let advice = match !args.is_remote(target) {
                 true => format!(" on this machine. For another machine, write HOST:PORT/{target}"),
                 false => String::new(),
             };

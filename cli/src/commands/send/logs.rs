@@ -73,7 +73,7 @@ impl TailInput {
             skipped: None,
         };
         // A run that is given the rotated files finds them without that.
-        let is_remote = target.remote.is_some() || args.is_indirect();
+        let is_remote = args.is_remote(target);
         let saves = args.follow || is_remote && tail.log.rotated.is_empty();
         let Some(saved) = saved_place(&tail.known_as, args, target).filter(|_| saves) else {
             return Ok(tail);

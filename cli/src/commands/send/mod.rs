@@ -363,7 +363,7 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
 /// How long to wait for the node that has the channel.
 fn connect_timeout(args: &args::Send, target: &Target, node: &Node) -> Result<ConnectTimeout> {
     let timeout = ConnectTimeout::new(&args.target, args.wait, args.via.is_some(), true);
-    let has_owner = target.remote.is_none() && !args.is_indirect() && !node.is_holder();
+    let has_owner = !args.is_remote(target) && !node.is_holder();
     Ok(if has_owner { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Search(Option<JoinHandle<()>>);
 impl Search {
     /// Begins to look, if the command is about to create a channel and names a cluster, or this machine's node is in one.
     pub(super) async fn begin(node: &Node, args: &args::Send, target: &Target, status: Status) -> Search {
-        if !args.cluster.is_given() && node.is_holder() || target.remote.is_some() || args.is_indirect() {
+        if !args.cluster.is_given() && node.is_holder() || args.is_remote(target) {
             return Search(None);
         }
         match timeout(INFO_TIMEOUT, node.info(target.to_string())).await {

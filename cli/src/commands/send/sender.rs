@@ -19,7 +19,7 @@ use crate::input::follow;
 
 /// The producer of a file that is sent over several runs. See [`follow::producer`].
 pub(super) fn producer(args: &args::Send, target: &Target, path: &Path, generation: u32) -> ProducerId {
-    let is_remote = target.remote.is_some() || args.is_indirect();
+    let is_remote = args.is_remote(target);
     let (place, path) = match (&args.source, path.file_name()) {
         (Some(source), Some(name)) => (format!("--source {source}"), Path::new(name)),
         _ if is_remote => (follow::machine(), path),

@@ -65,7 +65,7 @@ impl StandIn {
             || args.cluster.is_given()
             || listen.metrics.is_some()
             || listen.address().is_some() && !listen.is_shared;
-        let is_local = target.remote.is_none() && !args.is_indirect();
+        let is_local = !args.is_remote(target);
         let is_direct = node.is_holder() && !args.follow;
         if !is_local || serves || is_direct || args.wait.is_some_and(|wait| wait < MIN_WAIT) {
             return Ok((node, StandIn(None)));
