@@ -96,7 +96,7 @@ pub enum StoreError {
     Bucket {
         /// The bucket and the prefix in it.
         url: String,
-        /// Why not.
+        /// The cause.
         source: BucketError,
     },
     /// The data directory is in safe mode, or lacks files that its bucket has. Nothing was changed.

@@ -18,7 +18,7 @@ use crate::terminal::stdout::print;
 use crate::terminal::units::bytes;
 use crate::{args, limits};
 
-/// How often a line reports the progress where there is no bar.
+/// The time between two lines of progress where there is no bar.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {

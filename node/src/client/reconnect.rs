@@ -120,7 +120,7 @@ impl Reconnect {
         self.peer = Some(PeerCheck::new(peer));
     }
 
-    /// Whether the [only peer](Self::only_to) has last said that it follows the owner of a bucket.
+    /// True if the [only peer](Self::only_to) has last said that it follows the owner of a bucket.
     pub(crate) fn is_to_follower(&self) -> bool {
         self.peer.as_ref().is_some_and(|peer| peer.is_follower)
     }

@@ -87,7 +87,7 @@ pub(crate) struct Finder<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     wanted: ByName,
     chosen: ChosenLog,
-    /// Where the client begins, if it has no choice.
+    /// The place where the client begins, if it has no choice.
     start: Option<Place>,
     state: Mutex<State>,
 }
@@ -259,12 +259,12 @@ impl<Rt: Runtime> Finder<Rt> {
             .map_err(|error| DisconnectReason::Failed(error.about(&self.wanted.name)))
     }
 
-    /// Whether this machine's node serves no channels now, while another member may: it follows that one.
+    /// True if this machine's node serves no channels now, while another member may: it follows that one.
     async fn is_refused_here(&self) -> bool {
         self.is_guest_in_cluster() && self.ask(Vec::new()).await.is_err_and(|error| error.is_retryable())
     }
 
-    /// Whether another program has this machine's channels, from which a member may take them over.
+    /// True if another program has this machine's channels, from which a member may take them over.
     fn is_guest_in_cluster(&self) -> bool {
         self.has_directory() && self.runtime.node().store().is_none() && self.is_in_cluster()
     }

@@ -15,7 +15,7 @@ use crate::machine::{ConnectingMachine, DisconnectReason};
 
 /// The silence after which a peer that may be replaced is sent PING.
 const EARLY_PING: Duration = Duration::from_secs(3);
-/// How long its answer may take before the client looks for a successor, and the pause between two looks.
+/// The time that its answer may take before the client looks for a successor, and the pause between two looks.
 const OVERDUE: Duration = Duration::from_secs(1);
 
 /// Finds out whether another node has taken over from the peer of a connection.
@@ -38,7 +38,7 @@ pub(super) struct ClientLink<Rt: Runtime> {
     replaced: Option<Replaced>,
     /// The look for a successor, while the peer is silent.
     look: Option<BoxFuture<bool>>,
-    /// When the last one has ended.
+    /// The end of the last look.
     looked_at: Instant,
     timer: Rt::Timer,
 }

@@ -260,7 +260,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.settings.data_dir.as_deref().ok_or_else(|| Error::new(ErrorKind::Config, text))
     }
 
-    /// Whether this program holds the data directory, and serves its channels.
+    /// True if this program holds the data directory, and serves its channels.
     pub(crate) async fn holds(self: &Arc<Self>) -> Result<bool, Error> {
         match self.find(self.data_dir()?).await {
             // The node with the bucket ran when this one started, and may come back.

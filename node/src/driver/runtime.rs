@@ -43,7 +43,7 @@ pub struct Connected<S> {
     pub(crate) address: PeerAddress,
 }
 
-/// Where a connection leads, and whether that is still the right place.
+/// The address of a connection's peer, and the check that it is still the right place.
 #[derive(derive_more::Debug, Default)]
 pub(crate) struct PeerAddress {
     /// The address that was connected to.

@@ -38,12 +38,12 @@ pub(super) fn start(shared: &mut Shared, stream: StreamId, request: Request) {
     shared.jobs.push(stream, move || JobResult::Reply(Box::new(handle(&node, &peer, &rights, request))));
 }
 
-/// Whether a member of a cluster answers the request although it has no channels.
+/// True if a member of a cluster answers the request although it has no channels.
 pub(super) fn is_for_member(request: &Request) -> bool {
     matches!(request, Request::Members(_) | Request::Datagrams(_) | Request::MessagePart(_))
 }
 
-/// Whether a node that is [out of service](NodeCore::out_of_service) answers the request.
+/// True if a node that is [out of service](NodeCore::out_of_service) answers the request.
 pub(super) fn needs_no_store(request: &Request) -> bool {
     is_for_member(request) || matches!(request, Request::Status | Request::Bucket)
 }

@@ -11,7 +11,7 @@ use super::names::{FileName, Object};
 /// Bytes of a segment, and where the bucket has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
-    /// Where they begin in the segment.
+    /// Their start in the segment.
     pub pos: u64,
     /// Their number.
     pub len: u32,
@@ -19,9 +19,9 @@ pub struct Extent {
     pub hash: u64,
     /// A data object, or an entry.
     pub object: Object,
-    /// Where they begin in the object's bytes of segments.
+    /// Their start in the object's bytes of segments.
     pub offset: u32,
-    /// How many bytes of segments the object has.
+    /// The number of bytes of segments in the object.
     pub object_len: u32,
 }
 
@@ -32,13 +32,13 @@ impl Extent {
         XxHash64::oneshot(0, bytes)
     }
 
-    /// Where the bytes end in the segment.
+    /// The end of the bytes in the segment.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.pos + u64::from(self.len)
     }
 
-    /// Where they are in the object.
+    /// Their range in the object.
     #[must_use]
     pub fn range(&self) -> Range<u64> {
         let header = if matches!(self.object, Object::Entry(_)) { Entry::HEADER_LEN } else { 0 };
@@ -46,7 +46,7 @@ impl Extent {
         start..start + u64::from(self.len)
     }
 
-    /// Whether these are the bytes.
+    /// True if these are the bytes.
     #[must_use]
     pub fn matches(&self, bytes: &[u8]) -> bool {
         bytes.len() == self.len as usize && Extent::hash_of(bytes) == self.hash
@@ -66,7 +66,7 @@ pub enum Change {
     Remove(FileName),
 }
 
-/// What an entry says about its writer.
+/// The state of an entry's writer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EntryKind {
     /// It is the owner from now on.
@@ -89,9 +89,9 @@ pub struct Entry {
     pub writer: [u8; 16],
     /// The SHA-256 of the entry before it.
     pub previous: [u8; 32],
-    /// What it says about its writer.
+    /// The state of its writer.
     pub kind: EntryKind,
-    /// How long followers wait for the next entry. `None` if they must not take over, because the bucket may lack acknowledged records.
+    /// The time that followers wait for the next entry. `None` if they must not take over, because the bucket may lack acknowledged records.
     pub takeover: Option<Duration>,
     /// Bytes of segments that are too few for a data object.
     #[debug("{} bytes", data.len())]

@@ -27,7 +27,7 @@ const READ_AHEAD: u64 = 16;
 /// The most names in one request to delete.
 const MAX_DELETED: usize = 1000;
 
-/// What a [`Journal`] is doing.
+/// The state of a [`Journal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// It reads entries, and the manifest changes.
@@ -44,7 +44,7 @@ pub enum Stage {
     Ended,
 }
 
-/// What a [`Journal`] tells its caller.
+/// A notice from a [`Journal`] to its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The manifest is that of the newest entry.
@@ -87,7 +87,7 @@ enum Purpose {
 pub struct Journal {
     writer: [u8; 16],
     stage: Stage,
-    /// When the stage began.
+    /// The start of the stage.
     since: Instant,
     manifest: Manifest,
     requests: Requests<Purpose>,
@@ -105,7 +105,7 @@ pub struct Journal {
 
     /// The newest checkpoint that this node knows of.
     checkpoint: u64,
-    /// What that checkpoint makes garbage. It is deleted by the next clean-up, so that readers of older ones can finish.
+    /// The garbage of that checkpoint. It is deleted by the next clean-up, so that readers of older ones can finish.
     garbage: Option<Garbage>,
     deleting: Garbage,
     /// An object that the last clean-up did not find.
@@ -147,13 +147,13 @@ impl Journal {
         &self.manifest
     }
 
-    /// What it is doing.
+    /// The current stage.
     #[must_use]
     pub fn stage(&self) -> Stage {
         self.stage
     }
 
-    /// When it began to do that.
+    /// The start of the current stage.
     #[must_use]
     pub fn since(&self) -> Instant {
         self.since
@@ -169,13 +169,13 @@ impl Journal {
         self.events.pop_front()
     }
 
-    /// When [`poll_request`](Self::poll_request) has something again.
+    /// The time when [`poll_request`](Self::poll_request) has something again.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.requests.deadline()
     }
 
-    /// Why a request is still being tried, or that somebody has deleted an object.
+    /// The reason why a request is still being tried, or that somebody has deleted an object.
     #[must_use]
     pub fn trouble(&self, now: Instant) -> Option<BucketError> {
         self.requests.trouble(now).or_else(|| Some(self.missing?.damaged("it is missing")))
@@ -200,7 +200,7 @@ impl Journal {
         self.requests.add(Purpose::ListEntries, Request::List { folder: "journal" }, now);
     }
 
-    /// Whether the owner allows a takeover, and had stopped or been silent for long enough when this node caught up.
+    /// True if the owner allows a takeover, and had stopped or been silent for long enough when this node caught up.
     #[must_use]
     pub fn is_vacant(&self) -> bool {
         let has_stopped = self.manifest.kind == EntryKind::Release;
@@ -266,7 +266,7 @@ impl Journal {
         }
     }
 
-    /// Whether any request has no outcome yet.
+    /// True if any request has no outcome yet.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         self.requests.has(|_| true)

@@ -59,13 +59,13 @@ impl Manifest {
         &extents[extents.partition_point(|extent| extent.end() <= pos)..]
     }
 
-    /// Whether this is one of the segments, and does not grow because a later one follows.
+    /// True if this is one of the segments, and does not grow because a later one follows.
     #[must_use]
     pub fn is_closed(&self, file: FileName) -> bool {
         self.segments.contains_key(&file) && self.segments.range(file.and_later()).nth(1).is_some()
     }
 
-    /// Whether `entry` is the one after this manifest's.
+    /// True if `entry` is the one after this manifest's.
     #[must_use]
     pub fn is_next(&self, entry: &Entry) -> bool {
         let is_same =

@@ -65,7 +65,7 @@ impl FileName {
         names.iter().filter_map(|name| files.remove(name)).collect()
     }
 
-    /// Whether this is a segment, which only grows. Other files are small, and are replaced as a whole.
+    /// True if this is a segment, which only grows. Other files are small, and are replaced as a whole.
     #[must_use]
     pub fn is_segment(self) -> bool {
         matches!(self.kind, FileKind::Segment(_))

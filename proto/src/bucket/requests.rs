@@ -18,7 +18,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A request without an answer counts as trouble after this time.
 const SLOW: Duration = Duration::from_secs(10);
 
-/// What a bucket must be able to do. Names are relative to the prefix. Reads and listings must show all finished creations.
+/// A request to a bucket. Names are relative to the prefix. Reads and listings must show all finished creations.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub enum Request {
     /// Creates an object durably, and only if its name is free. The reply is [`Done`](Reply::Done) or [`Exists`](Reply::Exists).
@@ -38,7 +38,7 @@ pub enum Request {
     },
     /// Lists objects. The reply is [`Names`](Reply::Names).
     List {
-        /// What their names have before the slash.
+        /// The part of their names before the slash.
         folder: &'static str,
     },
     /// Deletes those of up to 1,000 objects that exist. The reply is [`Done`](Reply::Done).
@@ -77,7 +77,7 @@ struct Open<T> {
     purpose: T,
     request: Request,
     since: Instant,
-    /// When to send it; `None` while it is on its way.
+    /// The time to send it; `None` while it is on its way.
     due: Option<Instant>,
     pause: Duration,
     /// The object to create exists, and is being read.
@@ -171,12 +171,12 @@ impl<T> Requests<T> {
         }
     }
 
-    /// When a request is to be sent again.
+    /// The time when a request is to be sent again.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.open.values().filter_map(|open| open.due).min()
     }
 
-    /// What holds up the oldest request that has failed or is slow.
+    /// The error of the oldest request that has failed or is slow.
     pub(super) fn trouble(&self, now: Instant) -> Option<BucketError> {
         let is_slow = || self.open.values().any(|open| now.since(open.since) >= SLOW);
         let failure = self.open.values().find_map(|open| open.failure.clone());

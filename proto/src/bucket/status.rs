@@ -1,10 +1,10 @@
-//! How a node uses its bucket, how far it has got, and why it cannot go on.
+//! Modes, roles, status and errors of a node with a bucket.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// What "durable" means for a node with a bucket.
+/// The meaning of "durable" for a node with a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BucketMode {
@@ -36,7 +36,7 @@ impl FromStr for BucketMode {
     }
 }
 
-/// What a node does with its bucket.
+/// A node's role in its bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BucketRole {
@@ -58,7 +58,7 @@ pub enum BucketRole {
 }
 
 impl BucketRole {
-    /// Whether no other role follows this one.
+    /// True if no other role follows this one.
     #[must_use]
     pub fn is_final(self) -> bool {
         matches!(self, BucketRole::Replaced | BucketRole::Failed | BucketRole::Closed)
@@ -85,15 +85,15 @@ impl fmt::Display for BucketRole {
 pub struct BucketStatus {
     /// The bucket and the prefix in it.
     pub url: String,
-    /// What "durable" means.
+    /// The meaning of "durable".
     pub mode: BucketMode,
-    /// What the node does.
+    /// The node's role.
     pub role: BucketRole,
     /// The number of the newest journal entry that the node knows.
     pub entry: u64,
     /// Bytes that an owner has yet to upload, or any other node to fetch.
     pub lag_bytes: u64,
-    /// How long the oldest change has waited for that.
+    /// The time that the oldest change has waited for that.
     pub lag: Duration,
     /// Bytes of segments on the owner's disk.
     pub local_bytes: u64,
@@ -109,11 +109,11 @@ pub struct BucketStatus {
     pub requests: u64,
     /// Attempts that failed.
     pub failed_requests: u64,
-    /// What is wrong at the moment.
+    /// The current error.
     pub error: Option<String>,
 }
 
-/// Why a node cannot use its bucket.
+/// The reason why a node cannot use its bucket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BucketError {
@@ -154,7 +154,7 @@ pub enum BucketError {
     Damaged {
         /// Its name below the prefix.
         object: String,
-        /// What is wrong with it.
+        /// The kind of damage.
         what: &'static str,
     },
     /// A file has other records than the bucket.

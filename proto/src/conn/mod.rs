@@ -144,7 +144,7 @@ pub struct Connection {
     shared: SharedCredit,
     started: Instant,
     last_received: Instant,
-    /// How much sooner than usual PING is sent.
+    /// PING is sent this much sooner than usual.
     ping_lead: Duration,
     /// Whether bytes have arrived since the connection was last idle.
     busy: bool,

@@ -47,7 +47,7 @@ pub(super) struct Worker {
     queued: VecDeque<u64>,
     /// How many jobs it may hold beyond its room, so that it need not wait for the next.
     ahead: u32,
-    /// When it last got jobs that had waited for the store, and how long that counts.
+    /// The time when it last got jobs that had waited for the store, and how long that counts.
     store_wait: (Instant, Duration),
     /// How many jobs it was woken for, and has not taken yet.
     woken: usize,

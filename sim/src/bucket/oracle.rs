@@ -1,4 +1,4 @@
-//! What the owners have acknowledged, and whether a store has it.
+//! Checks that a store has all that the owners have acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -75,7 +75,7 @@ fn values(log: &Log) -> Result<Vec<u64>, Box<dyn Error>> {
 pub(super) struct Oracle {
     /// With the term of the owner that acknowledged it.
     facts: Vec<(u64, LogId, Fact)>,
-    /// What was begun, and may or may not have happened.
+    /// Changes that were begun, and may or may not have happened.
     pub(super) maybe_deleted: BTreeSet<LogId>,
     maybe_truncated: BTreeMap<LogId, Offset>,
     seen: BTreeMap<(LogId, Epoch, Offset), u64>,

@@ -1,4 +1,4 @@
-//! What runs on a host: starts a replica, checks its store when it is the owner, and then changes channels at random.
+//! The program of a host: starts a replica, checks its store when it is the owner, and then changes channels at random.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ const PARALLEL: usize = 8;
 /// A quick comparison reads this much at the end of a log, where recovery would take damage for a torn tail.
 const TAIL: u64 = 16 << 20;
 
-/// How a directory is compared with the bucket.
+/// The way in which a directory is compared with the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
     /// It has nothing of its own, and becomes equal to the bucket.
@@ -41,7 +41,7 @@ pub(super) enum Closed {
     None,
 }
 
-/// What a round has to do.
+/// The work of a round.
 #[derive(Default)]
 pub(super) struct Plan {
     remove: Vec<FileName>,
@@ -63,7 +63,7 @@ impl Plan {
     }
 }
 
-/// How a round has ended.
+/// The outcome of a round.
 pub(super) enum Round {
     /// The directory matches the manifest.
     Done,
@@ -77,7 +77,7 @@ pub(super) struct Download {
     closed: Closed,
     /// The files on the disk. With a segment, how many of its bytes are known to be those of the bucket.
     local: BTreeMap<FileName, u64>,
-    /// What the bucket had in small files when they were last compared.
+    /// The bucket's small files when they were last compared.
     small: BTreeMap<FileName, Bytes>,
     unsynced: BTreeSet<FileName>,
     has_cleared_suspects: bool,

@@ -18,9 +18,9 @@ use crate::store::lock_directory;
 
 /// The longest time between two steps.
 const TICK: Duration = Duration::from_millis(100);
-/// How long a node in backup mode waits at its start for a bucket that it has used before, and then serves without it.
+/// The time that a node in backup mode waits at its start for a bucket that it has used before, and then serves without it.
 const GO_AHEAD_AFTER: Duration = Duration::from_secs(2);
-/// How long any other start waits for the first answer, and for each later one.
+/// The time that any other start waits for the first answer, and for each later one.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
 const LATER_PATIENCE: Duration = Duration::from_secs(60);
 /// Trouble is logged when it has lasted this long.
@@ -44,10 +44,10 @@ pub struct Engine {
     side: Side,
     role: BucketRole,
     started: Instant,
-    /// When the node last got on, or had nothing to wait for.
+    /// The time when the node last got on, or had nothing to wait for.
     progress: Instant,
     stopping_since: Option<Instant>,
-    /// When the current trouble began, and whether it was logged.
+    /// The time when the current trouble began, and whether it was logged.
     trouble: Option<(Instant, bool)>,
 }
 
@@ -213,7 +213,7 @@ impl Engine {
         }
     }
 
-    /// Why the node does not get on.
+    /// The reason why the node does not get on.
     fn reason(&self, now: Instant) -> BucketError {
         self.trouble(now).unwrap_or_else(|| BucketError::Unavailable("no answer".to_owned()))
     }

@@ -74,7 +74,7 @@ pub(super) fn intact_len(disk: &dyn Disk, file: FileName) -> u64 {
     at.pos
 }
 
-/// Whether the bucket's log begins after this segment, which retention has therefore removed.
+/// True if the bucket's log begins after this segment, which retention has therefore removed.
 pub(super) fn is_trimmed(manifest: &Manifest, file: FileName) -> bool {
     file.is_segment()
         && manifest.segments.range(file.meta().and_later()).next().is_some_and(|(first, _)| *first > file)

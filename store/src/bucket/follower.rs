@@ -12,11 +12,11 @@ use super::options::BucketOptions;
 use crate::disk::Disk;
 use crate::link::{Link, Standing, tombstones};
 
-/// How often a follower asks for the next entry in the takeover time.
+/// A follower asks this many times for the next entry in the takeover time.
 const POLLS: u32 = 20;
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the directory is made to match the bucket for.
+/// The purpose of making the directory match the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Goal {
     /// To become the owner, with this random identity.
@@ -33,7 +33,7 @@ pub(super) struct Follower {
     goal: Goal,
     link: Option<Link>,
     download: Option<Download>,
-    /// When the current round of the download began.
+    /// The time when the current round of the download began.
     round: Option<Instant>,
     next_read: Option<Instant>,
     /// It waits for another node to end.
@@ -62,7 +62,7 @@ impl Follower {
         }
     }
 
-    /// Whether the directory can be served without an answer from the bucket.
+    /// True if the directory can be served without an answer from the bucket.
     pub(super) fn may_go_ahead(&self) -> bool {
         let is_whole = |link: &Link| !link.needs_bucket() && link.url == self.options.bucket.url();
         matches!(self.goal, Goal::Serve(_))
@@ -136,7 +136,7 @@ impl Follower {
         Ok(Link { evicts: self.evicts(), ..Link::new(url, manifest.journal, Standing::Copy) })
     }
 
-    /// Whether closed segments may be missing on the disk. Only a restore brings evicted ones back: they may not fit.
+    /// True if closed segments may be missing on the disk. Only a restore brings evicted ones back: they may not fit.
     fn evicts(&self) -> bool {
         self.options.local_size.is_some()
             || self.goal != Goal::Restore && self.link.as_ref().is_some_and(|link| link.evicts)

@@ -79,7 +79,7 @@ impl BucketOptions {
         self
     }
 
-    /// How long this node may be silent in safe mode before a follower takes over, from 100 ms to a day. Default: 5 s.
+    /// The time that this node may be silent in safe mode before a follower takes over, from 100 ms to a day. Default: 5 s.
     pub fn takeover(mut self, time: Duration) -> BucketOptions {
         self.takeover = time.clamp(MIN_TAKEOVER, MAX_TIME);
         self

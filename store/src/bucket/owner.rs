@@ -43,7 +43,7 @@ pub(super) fn track_files(
             tracker.lock().unrecovered.push(file.log);
         }
     }
-    // How much of that the bucket lacks is known when the cut is taken.
+    // The part that the bucket lacks is known when the cut is taken.
     tracker.lock().next_cut.bytes = 0;
     Ok(())
 }
@@ -98,7 +98,7 @@ impl Owner {
         self.upload.step(journal, hurries, now).map(|()| false)
     }
 
-    /// Whether a follower may have taken over.
+    /// True if a follower may have taken over.
     pub(super) fn is_cut_off(&self, journal: &Journal, now: Instant) -> bool {
         self.options.is_safe() && now.since(journal.since()) >= self.options.takeover
     }

@@ -25,7 +25,7 @@ pub(super) struct Reads {
 impl Reads {
     pub(super) fn step(&mut self, tracker: &Tracker, journal: &mut Journal, now: Instant) {
         let (mut tracked, manifest) = (tracker.lock(), journal.manifest());
-        // What finds no room is wanted again when its reader wakes up.
+        // An extent that finds no room is wanted again when its reader wakes up.
         let wanted = std::mem::take(&mut tracked.blocks.wanted).into_iter().map(|place| (place, 1));
         let ahead =
             std::mem::take(&mut tracked.blocks.ahead).into_iter().map(|place| (place, 1 + READ_AHEAD));

@@ -17,7 +17,7 @@ use crate::meta::failed;
 use crate::store::identity::Identities;
 use crate::{Store, StoreError, StoreOptions};
 
-/// How long closing waits for a bucket that makes no progress, unless it is told another time.
+/// The time that closing waits for a bucket that makes no progress, unless it is told another time.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A data directory that is tied to a bucket, as its owner or as a follower.
@@ -75,13 +75,13 @@ impl Replica {
         status
     }
 
-    /// What the node does with the bucket.
+    /// The node's role in the bucket.
     #[must_use]
     pub fn role(&self) -> BucketRole {
         self.tracker.lock().status.role
     }
 
-    /// Why the role is [`Failed`](BucketRole::Failed) or [`Replaced`](BucketRole::Replaced).
+    /// The reason why the role is [`Failed`](BucketRole::Failed) or [`Replaced`](BucketRole::Replaced).
     #[must_use]
     pub fn error(&self) -> Option<StoreError> {
         self.tracker.lock().failure().filter(|error| !matches!(error, StoreError::Closed))

@@ -1,4 +1,4 @@
-//! What an owner does now and then: evicts segments, and cleans the bucket up. Both begin by joining short extents, from the disk.
+//! An owner's periodic work: evicts segments, and cleans the bucket up. Both begin by joining short extents, from the disk.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const EXTENTS_PER_ENTRY: usize = 64;
 /// Eviction also keeps one in so many bytes of the volume free: more than the share at which appends stop by default.
 const FREE_PART: u64 = 10;
 
-/// What follows when the joins are in the bucket.
+/// The step that follows when the joins are in the bucket.
 enum Job {
     Evict(Vec<FileName>),
     CleanUp,

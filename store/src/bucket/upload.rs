@@ -58,7 +58,7 @@ pub(super) struct Upload {
     lens: BTreeMap<FileName, u64>,
     small: BTreeMap<FileName, Bytes>,
 
-    /// When the tracker was first seen to have changes.
+    /// The time when the tracker was first seen to have changes.
     changed_since: Option<Instant>,
     /// The draft that is being made, and the segments that it has yet to read, with their lengths.
     draft: Draft,
@@ -81,7 +81,7 @@ pub(super) struct Upload {
     paid_until: Instant,
     /// The bucket has had the whole directory.
     pub(super) has_caught_up: bool,
-    /// Why a file cannot be read at the moment.
+    /// The reason why a file cannot be read at the moment.
     pub(super) trouble: Option<BucketError>,
     unreadable_since: Option<Instant>,
 }
@@ -162,7 +162,7 @@ impl Upload {
         Ok(())
     }
 
-    /// When an entry is due without another event.
+    /// The time when an entry is due without another event.
     pub(super) fn deadline(&self, journal: &Journal) -> Option<Instant> {
         [self.heartbeat(journal), self.changed_since.map(|_| self.next_turn())].into_iter().flatten().min()
     }
@@ -171,7 +171,7 @@ impl Upload {
         self.options.is_safe().then(|| journal.since().plus(self.options.takeover / HEARTBEATS))
     }
 
-    /// When the interval allows the next cut.
+    /// The time when the interval allows the next cut.
     fn next_turn(&self) -> Instant {
         let credit =
             if self.options.is_safe() { self.options.entry_interval() * BURST } else { Duration::ZERO };

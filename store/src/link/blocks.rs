@@ -18,7 +18,7 @@ struct Block {
     len: u64,
     bytes: Result<Bytes, BucketError>,
     last_use: u64,
-    /// Whether a read of it has asked for the blocks after it.
+    /// True if a read of it has asked for the blocks after it.
     has_read_ahead: bool,
 }
 

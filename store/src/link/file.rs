@@ -10,7 +10,7 @@ use crate::meta::{self, failed};
 const PATH: &str = "replica/link";
 const MAGIC: &[u8; 8] = b"NCLINK01";
 
-/// Where a directory's files come from.
+/// The origin of a directory's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// All are from the bucket, and they may be incomplete.
@@ -39,7 +39,7 @@ impl Link {
         Link { url: url.to_owned(), journal, standing, is_safe: false, evicts: false, is_mending: false }
     }
 
-    /// Whether a store can only be opened through the bucket.
+    /// True if a store can only be opened through the bucket.
     pub(crate) fn needs_bucket(&self) -> bool {
         self.standing == Standing::Copy || self.is_safe || self.evicts || self.is_mending
     }
@@ -52,7 +52,7 @@ impl Link {
         }
     }
 
-    /// Whether the directory has had all that the bucket has: no other node has changed a file since.
+    /// True if the directory has had all that the bucket has: no other node has changed a file since.
     pub(crate) fn is_current(&self, manifest: &Manifest) -> bool {
         match self.standing {
             Standing::Copy => false,

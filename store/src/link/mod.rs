@@ -1,4 +1,4 @@
-//! What an open store knows of its bucket. It sends no request: that is done by [`bucket`](crate::bucket).
+//! An open store's view of its bucket. It sends no request: that is done by [`bucket`](crate::bucket).
 //!
 //! | file | contents |
 //! |---|---|

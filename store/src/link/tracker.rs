@@ -1,4 +1,4 @@
-//! What a store and the thread of its bucket share: the durable changes that the bucket lacks, and who waits for them.
+//! The state that a store and the thread of its bucket share: the durable changes that the bucket lacks, and who waits for them.
 //!
 //! The store reports a change after its sync, and before anything depends on it. So the reports up to any moment describe a directory
 //! that a power failure could leave. They hold no bytes of segments: the files are the queue.
@@ -26,7 +26,7 @@ type Waiter = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
 
-/// What has become of a file.
+/// A change to a file.
 #[derive(Clone, Debug)]
 pub(crate) enum Update {
     Replaced(Bytes),
@@ -61,14 +61,14 @@ pub(crate) struct Tracked {
 
     pub(crate) status: BucketStatus,
     pub(crate) error: Option<BucketError>,
-    /// When the bucket's thread ended. The lag goes on growing from there.
+    /// The time when the bucket's thread ended. The lag goes on growing from there.
     pub(crate) ended: Option<std::time::Instant>,
     pub(crate) role_wakers: Vec<Waker>,
     /// The directory's lock, until the role is final and no store is open.
     lock: Option<Box<dyn DiskLock>>,
     pub(crate) has_store: bool,
     pub(crate) wants_close: bool,
-    /// How long the bucket may make no progress before the node gives up.
+    /// The time that the bucket may make no progress before the node gives up.
     pub(crate) patience: Option<Duration>,
 }
 
@@ -110,12 +110,12 @@ impl Tracked {
         self.evicted.insert(file, len);
     }
 
-    /// Whether the bucket has all changes.
+    /// True if the bucket has all changes.
     pub(crate) fn is_uploaded(&self) -> bool {
         self.confirmed == self.next_cut.ticket
     }
 
-    /// Why the bucket confirms nothing more, if so.
+    /// The reason why the bucket confirms nothing more, if so.
     pub(crate) fn failure(&self) -> Option<StoreError> {
         let with_url = |source| StoreError::Bucket { url: self.status.url.clone(), source };
         self.status.role.is_final().then(|| self.error.clone().map_or(StoreError::Closed, with_url))
@@ -200,7 +200,7 @@ impl Tracker {
         ticket
     }
 
-    /// Whether a change counts as durable; `None` while that is open.
+    /// True if a change counts as durable; `None` while that is open.
     fn outcome(&self, tracked: &Tracked, ticket: Ticket) -> Option<Result<(), StoreError>> {
         let counts = !self.is_safe || !tracked.is_recovered || ticket <= tracked.confirmed;
         if counts { Some(Ok(())) } else { tracked.failure().map(Err) }

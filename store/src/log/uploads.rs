@@ -18,7 +18,7 @@ use crate::link::{Ticket, Update};
 use crate::sync::locked;
 
 impl Env {
-    /// Whether "durable" means that the bucket has it.
+    /// True if "durable" means that the bucket has it.
     pub(super) fn is_safe(&self) -> bool {
         self.tracker.as_ref().is_some_and(|tracker| tracker.is_safe)
     }
@@ -33,7 +33,7 @@ impl Env {
         FileName::parse(&segment.path).is_some_and(|file| tracker.lock().evicted.contains_key(&file))
     }
 
-    /// When a log with these options begins its next segment.
+    /// The size at which a log with these options begins its next segment.
     pub(super) fn segment_size(&self, options: &LogOptions) -> SegmentSize {
         SegmentSize::of(options, &*self.disk).evictable(self.local_size())
     }

@@ -20,7 +20,7 @@ use crate::disk::DiskFile;
 use crate::error::{is_short_of_space, is_shortage};
 use crate::link::Ticket;
 
-/// How often a log that leaves syncs to the system is synced for its bucket.
+/// The interval at which a log that leaves syncs to the system is synced for its bucket.
 const BUCKET_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl Writer {
         (count, len)
     }
 
-    /// When the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
+    /// The time when the sync of an interval is due. With a bucket every log has one, since only synced records are uploaded.
     pub(super) fn sync_due(&self, has_bucket: bool) -> Option<Timestamp> {
         let interval = match self.options.durability {
             Durability::Interval => self.options.interval,

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::terminal::status::Status;
 
-/// How often to look at the role.
+/// The time between two looks at the role.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Ready with the reason when the node can serve no more. Cancel safe.

@@ -136,7 +136,7 @@ fn worker_outputs(pair: &Pair) -> [Vec<u8>; 2] {
     ["runs.0", "runs.1"].map(|name| fs::read(pair.dir.path(name)).unwrap_or_default())
 }
 
-/// How often each job before `end` was run.
+/// The number of runs of each job before `end`.
 fn runs(pair: &Pair, end: usize) -> Vec<usize> {
     let mut runs = vec![0; end];
     let offsets =

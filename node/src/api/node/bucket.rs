@@ -46,7 +46,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// also without this call.
     ///
     /// # Errors
-    /// Why this node will never be the owner again, mostly [`ErrorKind::Bucket`](crate::ErrorKind::Bucket);
+    /// The reason why this node will never be the owner again, mostly [`ErrorKind::Bucket`](crate::ErrorKind::Bucket);
     /// [`ErrorKind::Closed`](crate::ErrorKind::Closed) after a shutdown; [`ErrorKind::Config`](crate::ErrorKind::Config) without a
     /// bucket.
     ///

@@ -19,7 +19,7 @@ impl NodeCore {
         self.0.replica.get().map(|(_, replica)| replica)
     }
 
-    /// Whether this program has locked the data directory, if only to follow.
+    /// True if this program has locked the data directory, if only to follow.
     pub(crate) fn has_directory(&self) -> bool {
         self.store().is_some() || self.replica().is_some()
     }
@@ -29,7 +29,7 @@ impl NodeCore {
         self.store().filter(|_| self.out_of_service().is_none())
     }
 
-    /// Why the node serves no channels now, although it has a bucket. The text is for its clients.
+    /// The reason why the node serves no channels now, although it has a bucket. The text is for its clients.
     pub(crate) fn out_of_service(&self) -> Option<&'static str> {
         let (mode, replica) = self.0.replica.get()?;
         let is_open = self.store().is_some();

@@ -18,7 +18,7 @@ use crate::driver::waiting::within;
 use crate::error::{Error, ErrorKind};
 use crate::wake::lock;
 
-/// How long one look at the other members may take. Frozen ones would take the time of a handshake.
+/// The time that one look at the other members may take. Frozen ones would take the time of a handshake.
 const LOOK_TIME: Duration = Duration::from_secs(4);
 /// The part of it that this machine's node gets. A request to one that was killed is repeated for longer.
 const OWN_NODE_TIME: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const OWN_NODE_TIME: Duration = Duration::from_secs(1);
 const MAX_INFORMANTS: usize = 4;
 
 impl<Rt: Runtime> Finder<Rt> {
-    /// Where a log is served now that was `last` served there.
+    /// Finds the place that serves a log now, beginning with the `last` one.
     ///
     /// # Errors
     /// It is not found now.

@@ -16,9 +16,9 @@ use crate::driver::waiting::within;
 use crate::error::{Error, ErrorKind};
 use crate::wake::lock;
 
-/// How long a sender waits for a bucket to have an owner. An upload of a frozen one can delay the takeover by 30 s.
+/// The time that a sender waits for a bucket to have an owner. An upload of a frozen one can delay the takeover by 30 s.
 const VACANCY_TIME: Duration = Duration::from_secs(45);
-/// How long a member gets to tell its role.
+/// The time that a member gets to tell its role.
 const ROLE_TIME: Duration = Duration::from_secs(2);
 
 /// A member that has a bucket, or may have one.

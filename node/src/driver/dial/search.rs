@@ -11,15 +11,15 @@ use netchan_proto::Instant;
 use crate::driver::{BoxFuture, Timer};
 use crate::error::Error;
 
-/// How long a probe runs alone before the next one begins too, and the pause before one that has failed is repeated.
+/// The time that a probe runs alone before the next one begins too, and the pause before one that has failed is repeated.
 const PROBE_PAUSE: Duration = Duration::from_millis(250);
-/// How long probes are repeated without a back-off, which would add up to 5 s to a takeover.
+/// The time that probes are repeated without a back-off, which would add up to 5 s to a takeover.
 const TAKEOVER_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Asks one candidate whether it serves.
 pub(in crate::driver) type Probe<T> = Box<dyn Fn() -> BoxFuture<Result<T, Error>> + Send>;
 
-/// How long to search after so many searches in a row have failed. The first one ends at once, so that the program learns why.
+/// The time to search after so many searches in a row have failed. The first one ends at once, so that the program learns why.
 pub(in crate::driver) fn patience(failures: u32) -> Duration {
     if failures == 1 { TAKEOVER_PATIENCE } else { Duration::ZERO }
 }
@@ -27,7 +27,7 @@ pub(in crate::driver) fn patience(failures: u32) -> Duration {
 struct Candidate<T> {
     probe: Probe<T>,
     running: Option<BoxFuture<Result<T, Error>>>,
-    /// When to probe, unless that is under way.
+    /// The time of the next probe, unless one is under way.
     due: Instant,
     failure: Option<Error>,
 }

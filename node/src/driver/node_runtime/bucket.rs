@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Pause while another program has locked the data directory, only to find that it needs the bucket.
 const LOCKED_PAUSE: Duration = Duration::from_millis(50);
 
-/// How far the task has got, for those that wait for it.
+/// The progress of the task, for those that wait for it.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// `None` until the node is owner or follower for the first time. An error: it will never be the owner again.
