@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use netchan_proto::wire::Request;
-use netchan_proto::{AsRecord, ChannelName, Offset, Partitions};
+use netchan_proto::{AsRecord, ChannelName, Offset, Partitions, Record};
 
 use crate::api::SenderBuilder;
 use crate::api::handles::Handles;
-use crate::api::sender::{PartitionSenders, Sender, Sent};
+use crate::api::sender::{Call, PartitionSenders, Sender, Sent};
 use crate::api::{blocking, blocking::BlockingRuntime};
 use crate::client::receiver::Wanted;
 use crate::driver::{Connector, Runtime};
@@ -226,6 +226,11 @@ impl<Rt: Handles> PartitionedSender<Rt, Sender> {
     pub async fn close(&self) -> Result<(), Error> {
         closed(&self.of).await
     }
+
+    /// Calls the workers of the job's partition, which is chosen as for [`send`](Self::send). See [`Sender::call`].
+    pub fn call(&self, job: impl AsRecord) -> Call {
+        self.of.choose(&job).call(job)
+    }
 }
 
 impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
@@ -277,6 +282,11 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// The error of the first partition that has one.
     pub fn close(&self) -> Result<(), Error> {
         Rt::block_on(closed(&self.of))
+    }
+
+    /// Calls the workers of the job's partition, which is chosen as for [`send`](Self::send). See [`blocking::Sender::call`].
+    pub fn call(&self, job: impl AsRecord) -> blocking::Call<Rt, Record> {
+        self.of.choose(&job).call(job).into()
     }
 }
 

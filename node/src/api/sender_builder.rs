@@ -226,10 +226,11 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             Some(member) => member.connector(),
             None => runtime.target_connector(remote.clone()),
         };
-        let callers = self
-            .way
-            .is_none()
-            .then(|| Callers::new(&self.runtime, connector.clone(), follows.then(|| chosen.clone()), &name));
+        let callers = self.way.is_none().then(|| {
+            let (runtime, connector, name) = (Arc::clone(&self.runtime), connector.clone(), name.clone());
+            let (chosen, content) = (follows.then(|| chosen.clone()), self.content.clone());
+            move |publisher| Callers::new(&runtime, connector, chosen, &name, content, publisher)
+        });
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));
@@ -259,7 +260,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     .served_by(&self.runtime.node())
                     .holding(self.runtime);
                 return Ok(match callers {
-                    Some(callers) => sender.calling(callers),
+                    Some(callers) => sender.calling(callers(None)),
                     None => sender,
                 });
             }
@@ -284,7 +285,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         let (core, publisher) = PublisherCore::new(&node, publishing);
         self.runtime.publish(core.keeping_to(chosen), way);
         Ok(match callers {
-            Some(callers) => Sender::remote(publisher).calling(callers),
+            Some(callers) => Sender::remote(publisher.clone()).calling(callers(Some(publisher))),
             None => Sender::remote(publisher),
         })
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 
-use super::{Beside, CodecError, Transform};
+use super::{Beside, CodecError, ENCRYPTION, Transform};
 
 /// Bytes of a key.
 const KEY_LEN: usize = 32;
@@ -15,6 +15,8 @@ const KEY_LEN: usize = 32;
 const NONCE_LEN: usize = 24;
 /// What the associated data begins with.
 const DOMAIN: &[u8] = b"netchan value 1\0";
+/// Results have their own, so that a job cannot pass for one.
+const RESULT_DOMAIN: &[u8] = b"netchan reply 1\0";
 /// The key length that says "no key".
 const NO_KEY: u32 = u32::MAX;
 
@@ -58,6 +60,9 @@ impl fmt::Debug for EncryptionKey {
 /// The record's key and headers stay readable, but the value is bound to them and to the channel's name. If
 /// any of them or the value is changed, or the encryption key is another, the receiver gets an error with the
 /// record's offset. It does not notice whether a node omits, repeats or reorders values.
+///
+/// Calls, results and dead jobs stay bound to the channel of their jobs; the headers that netchan adds to them are not
+/// authenticated. The reader of a copy names its [`origin`](crate::api::TypedBuilder::origin).
 pub struct Encryption {
     cipher: XChaCha20Poly1305,
     /// What this sealer's nonces begin with, drawn when the first is wanted.
@@ -92,7 +97,7 @@ impl Encryption {
 
 impl Transform for Encryption {
     fn name(&self) -> &str {
-        "xchacha20poly1305"
+        ENCRYPTION
     }
 
     fn apply(&self, beside: &Beside<'_>, bytes: &mut Vec<u8>) -> Result<(), CodecError> {
@@ -124,7 +129,7 @@ fn bound_to(beside: &Beside<'_>) -> Vec<u8> {
     let name = beside.channel.as_str().as_bytes();
     let key = beside.key.unwrap_or_default();
     let mut bytes = Vec::with_capacity(DOMAIN.len() + 5 + name.len() + key.len() + beside.headers.len());
-    bytes.extend_from_slice(DOMAIN);
+    bytes.extend_from_slice(if beside.is_result { RESULT_DOMAIN } else { DOMAIN });
     bytes.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
     bytes.extend_from_slice(name);
     let key_len = beside.key.map_or(NO_KEY, |key| u32::try_from(key.len()).unwrap_or(NO_KEY - 1));
@@ -136,4 +141,17 @@ fn bound_to(beside: &Beside<'_>) -> Vec<u8> {
 
 fn no_randomness(error: getrandom::Error) -> CodecError {
     CodecError::new(format_args!("no random numbers from the operating system: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // NC-VAL-020
+    #[test]
+    fn a_result_has_the_associated_data_of_the_spec() {
+        let channel = &"demo".parse().unwrap();
+        let result = Beside { channel, key: Some(b"k"), headers: &[], is_result: true };
+        assert_eq!(bound_to(&result), b"netchan reply 1\0\x04demo\x01\0\0\0k");
+    }
 }

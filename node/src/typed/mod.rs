@@ -1,9 +1,12 @@
 //! Values instead of bytes. A [`Codec`] encodes each value, then [`Transform`]s change the bytes; the receiver undoes them
 //! in reverse order. `spec/16-values.md` has the formats.
 
+mod binding;
 mod codecs;
 #[cfg(feature = "encryption")]
 mod encryption;
+#[cfg(feature = "serde")]
+mod results;
 mod shorter;
 
 use std::cell::Cell;
@@ -13,8 +16,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netchan_proto::limits::MAX_PAYLOAD;
 use netchan_proto::types::InvalidContent;
-use netchan_proto::{AsRecord, ChannelName, Content, NewRecord, Record, RecordRef};
+use netchan_proto::{AsRecord, ChannelName, Content, NewRecord, Pattern, Record, RecordRef};
 
+use self::binding::Binding;
 #[cfg(feature = "cbor")]
 pub use self::codecs::Cbor;
 #[cfg(feature = "json")]
@@ -30,6 +34,9 @@ pub use self::shorter::Lz4;
 #[cfg(feature = "zstd")]
 pub use self::shorter::Zstd;
 use crate::error::{Error, ErrorKind};
+
+/// The name of the transform that encrypts.
+const ENCRYPTION: &str = "xchacha20poly1305";
 
 /// Encodes values as bytes, and decodes them.
 ///
@@ -118,6 +125,9 @@ pub trait Transform: Send + Sync + 'static {
     /// Changes the bytes back. Any sender may have written them, so this must not panic, and must not produce
     /// more than [`MAX_PAYLOAD`] bytes.
     ///
+    /// Calls, results, dead jobs and copies have another channel or more headers than `apply` saw. If this fails for
+    /// such a record, it is called again with what the record had before.
+    ///
     /// # Errors
     /// Why it failed; the value is not delivered.
     fn undo(&self, beside: &Beside<'_>, bytes: &mut Vec<u8>) -> Result<(), CodecError>;
@@ -135,13 +145,15 @@ pub struct Beside<'a> {
     /// The record's headers, as they are encoded.
     #[debug("{} bytes", headers.len())]
     pub headers: &'a [u8],
+    /// True if the value is bound as the result of a job. Channel and key are then those of the job.
+    pub is_result: bool,
 }
 
 impl<'a> Beside<'a> {
     /// What `record` has beside its payload.
     #[must_use]
     pub fn of(channel: &'a ChannelName, record: RecordRef<'a>) -> Beside<'a> {
-        Beside { channel, key: record.key, headers: record.headers }
+        Beside { channel, key: record.key, headers: record.headers, is_result: false }
     }
 }
 
@@ -219,7 +231,12 @@ pub(crate) struct Form<T>(Arc<Steps<T>>);
 struct Steps<T> {
     codec: Box<dyn Codec<T>>,
     transforms: Arc<[Box<dyn Transform>]>,
+    /// The other channels whose values the reader accepts.
+    origins: Vec<Pattern>,
 }
+
+/// The name of the codec or transform that failed, and its error.
+type Failure<'a> = (&'a str, CodecError);
 
 impl<T> Clone for Form<T> {
     fn clone(&self) -> Form<T> {
@@ -234,8 +251,12 @@ impl<T: 'static> fmt::Debug for Form<T> {
 }
 
 impl<T: 'static> Form<T> {
-    pub(crate) fn new(codec: Box<dyn Codec<T>>, transforms: Vec<Box<dyn Transform>>) -> Form<T> {
-        Form(Arc::new(Steps { codec, transforms: transforms.into() }))
+    pub(crate) fn new(
+        codec: Box<dyn Codec<T>>,
+        transforms: Vec<Box<dyn Transform>>,
+        origins: Vec<Pattern>,
+    ) -> Form<T> {
+        Form(Arc::new(Steps { codec, transforms: transforms.into(), origins }))
     }
 
     /// The same codec and transforms, for values of another type.
@@ -249,7 +270,7 @@ impl<T: 'static> Form<T> {
             let text = format!("the codec {name} is the program's own: encode and decode results yourself");
             Error::new(ErrorKind::Encode, text)
         })?;
-        Ok(Form(Arc::new(Steps { codec, transforms: Arc::clone(&self.0.transforms) })))
+        Ok(Form(Arc::new(Steps { codec, transforms: Arc::clone(&self.0.transforms), origins: Vec::new() })))
     }
 
     /// The names of the codec and the transforms, as the channel stores them.
@@ -306,21 +327,20 @@ impl<T: 'static> Form<T> {
         channel: &ChannelName,
         bytes: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let Steps { codec, transforms } = &*self.0;
-        let failed = |name: &str, error: CodecError| {
-            let text = format!("{channel}: the value was not sent: {name}: {error}");
-            Error::new(ErrorKind::Encode, text)
-        };
         if !beside.payload.is_empty() {
-            return Err(failed(
-                "the channel",
-                CodecError::new("the record for send_with must not have a payload"),
-            ));
+            let error = CodecError::new("the record for send_with must not have a payload");
+            return Err(encode_error(channel, ("the channel", error)));
         }
+        self.apply(value, &Beside::of(channel, beside), bytes)
+    }
+
+    #[inline]
+    fn apply(&self, value: &T, beside: &Beside<'_>, bytes: &mut Vec<u8>) -> Result<(), Error> {
+        let Steps { codec, transforms, .. } = &*self.0;
+        let failed = |name, error| encode_error(beside.channel, (name, error));
         codec.encode(value, bytes).map_err(|error| failed(codec.name(), error))?;
         for transform in transforms.iter() {
-            let beside = Beside::of(channel, beside);
-            transform.apply(&beside, bytes).map_err(|error| failed(transform.name(), error))?;
+            transform.apply(beside, bytes).map_err(|error| failed(transform.name(), error))?;
         }
         Ok(())
     }
@@ -328,29 +348,54 @@ impl<T: 'static> Form<T> {
     /// The value that a record holds.
     #[inline]
     pub(crate) fn decode(&self, record: &Record, channel: &ChannelName) -> Result<T, Error> {
-        let Steps { codec, transforms } = &*self.0;
-        let offset = record.offset;
-        let failed = |name: &str, error: CodecError| {
-            let text = format!("{channel}: cannot decode the record at offset {offset}: {name}: {error}");
-            Error::new(ErrorKind::Decode { offset }, text)
-        };
+        let Steps { codec, transforms, .. } = &*self.0;
         let decoded = match transforms.is_empty() {
             true => codec.decode(&record.payload),
-            false => {
-                let beside = Beside::of(channel, record.as_ref());
-                let mut bytes = Vec::from(&*record.payload);
-                for transform in transforms.iter().rev() {
-                    transform.undo(&beside, &mut bytes).map_err(|error| failed(transform.name(), error))?;
-                    if bytes.len() > MAX_PAYLOAD {
-                        let len = bytes.len();
-                        let error =
-                            CodecError::new(format_args!("{len} bytes; at most {MAX_PAYLOAD} are allowed"));
-                        return Err(failed(transform.name(), error));
-                    }
-                }
-                codec.decode(&bytes.into())
-            }
+            false => codec.decode(&self.restore(record, channel)?),
         };
-        decoded.map_err(|error| failed(codec.name(), error))
+        decoded.map_err(|error| decode_error(record, channel, (codec.name(), error)))
     }
+
+    /// Undoes the transforms with the first binding that fits.
+    fn restore(&self, record: &Record, channel: &ChannelName) -> Result<Bytes, Error> {
+        let (name, mut error) = match self.undo(&record.payload, &Beside::of(channel, record.as_ref())) {
+            Ok(bytes) => return Ok(bytes),
+            Err(failure) => failure,
+        };
+        for binding in binding::trace(channel, record.as_ref(), &self.0.origins).iter().skip(1) {
+            let Binding { ref channel, key, headers, is_result } = *binding;
+            if let Ok(bytes) = self.undo(&record.payload, &Beside { channel, key, headers, is_result }) {
+                return Ok(bytes);
+            }
+        }
+        if name == ENCRYPTION && self.0.origins.is_empty() {
+            error.0.push_str("; if it comes from another channel, name that with origin()");
+        }
+        Err(decode_error(record, channel, (name, error)))
+    }
+
+    fn undo(&self, payload: &Bytes, beside: &Beside<'_>) -> Result<Bytes, Failure<'_>> {
+        if self.0.transforms.is_empty() {
+            return Ok(payload.clone());
+        }
+        let mut bytes = payload.to_vec();
+        for transform in self.0.transforms.iter().rev() {
+            transform.undo(beside, &mut bytes).map_err(|error| (transform.name(), error))?;
+            if bytes.len() > MAX_PAYLOAD {
+                let text = format!("{} bytes; at most {MAX_PAYLOAD} are allowed", bytes.len());
+                return Err((transform.name(), CodecError(text)));
+            }
+        }
+        Ok(bytes.into())
+    }
+}
+
+fn encode_error(channel: &ChannelName, (name, error): Failure<'_>) -> Error {
+    Error::new(ErrorKind::Encode, format!("{channel}: the value was not sent: {name}: {error}"))
+}
+
+fn decode_error(record: &Record, channel: &ChannelName, (name, error): Failure<'_>) -> Error {
+    let offset = record.offset;
+    let text = format!("{channel}: cannot decode the record at offset {offset}: {name}: {error}");
+    Error::new(ErrorKind::Decode { offset }, text)
 }

@@ -16,6 +16,8 @@ use super::Sender;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::jobs::caller::{CallQueue, CallReply, CallerRole, with_header};
 use crate::client::jobs::{Closing, JobClient};
+use crate::client::publisher::Publisher;
+use crate::client::receiver::Wanted;
 use crate::core::groups::DEFAULT_GROUP;
 use crate::driver::{Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
@@ -34,23 +36,30 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    /// Calls the workers of the channel `name` over the connections of `connector`.
+    /// Calls the workers of the channel `name` over the connections of `connector`, unless the channel has another `content`.
+    /// `publisher` is that of the sender, if it has one.
     pub(crate) fn new<Rt: Runtime>(
         runtime: &Arc<NodeRuntime<Rt>>,
         connector: impl Fn() -> Result<Connector<Rt::Stream>, Error> + Send + Sync + 'static,
         chosen: Option<ChosenLog>,
         name: &ChannelName,
+        content: Option<Wanted>,
+        publisher: Option<Publisher>,
     ) -> Arc<Callers> {
+        let content = content.map(|wanted| Wanted { trust: true, ..wanted });
         let node = runtime.node();
         let clock = Box::new(move || node.clock());
         let (runtime, name) = (Arc::clone(runtime), name.clone());
         let start: StartCaller = Box::new(move |group| {
-            let connector = connector()?;
+            let connector = match &publisher {
+                Some(publisher) => after_open::<Rt>(publisher.clone(), connector()?),
+                None => connector()?,
+            };
             let queue = CallQueue::new(name.clone(), runtime.node().seed());
             let call = wire::Call { name: name.clone(), group, credit: CREDIT_WINDOW };
             let role = CallerRole { call, queue: Arc::clone(&queue) };
-            let client =
-                JobClient::new(&runtime.node(), role, name.clone(), None, None).keeping_to(chosen.clone());
+            let client = JobClient::new(&runtime.node(), role, name.clone(), content.clone(), None)
+                .keeping_to(chosen.clone());
             runtime.run_client(client, connector, &queue);
             Ok(queue)
         });
@@ -68,20 +77,36 @@ impl Callers {
     }
 }
 
+/// Connects once the publisher has opened the channel. A call that overtook it would find no channel, or store a record before
+/// the content is declared.
+fn after_open<Rt: Runtime>(publisher: Publisher, connector: Connector<Rt::Stream>) -> Connector<Rt::Stream> {
+    let connector = Arc::new(Mutex::new(connector));
+    Box::new(move || {
+        let (opened, connector) = (publisher.producer(), Arc::clone(&connector));
+        Box::pin(async move {
+            // If the publisher's error also concerns calls, the node tells the caller.
+            let _ = opened.await;
+            let connecting = lock(&connector)();
+            connecting.await
+        })
+    })
+}
+
 impl Drop for Callers {
     fn drop(&mut self) {
         lock(&self.open).values().for_each(|queue| queue.begin_close());
     }
 }
 
-/// What becomes of a result.
-type Decode<T> = Box<dyn FnOnce(Record) -> Result<T, Error> + Send>;
+/// Decodes a result. It also gets the job as it was sent, and whether that is stored.
+type Decode<T> = Box<dyn FnOnce(Record, &Record, bool) -> Result<T, Error> + Send>;
 
 /// A job that was sent. Dropped, nobody waits for its result any more.
 struct Waiting {
     queue: Arc<CallQueue>,
     number: u64,
     reply: Arc<CallReply>,
+    job: Record,
 }
 
 impl Drop for Waiting {
@@ -133,7 +158,7 @@ impl<T> Call<T> {
     #[cfg(feature = "serde")]
     pub(crate) fn decoded<U>(
         self,
-        decode: impl FnOnce(Record) -> Result<U, Error> + Send + 'static,
+        decode: impl FnOnce(Record, &Record, bool) -> Result<U, Error> + Send + 'static,
     ) -> Call<U> {
         let Call { callers, group, name, job, timeout, is_stored, waiting, .. } = self;
         Call { callers, group, name, job, timeout, is_stored, waiting, decode: Some(Box::new(decode)) }
@@ -145,8 +170,8 @@ impl<T> Call<T> {
         if let (Some(timeout), Some(callers)) = (self.timeout, &self.callers) {
             job = with_deadline(&job, &(callers.clock)(), timeout);
         }
-        let (number, reply) = queue.call(job, self.timeout, self.is_stored);
-        Ok(Waiting { queue, number, reply })
+        let (number, reply) = queue.call(job.clone(), self.timeout, self.is_stored);
+        Ok(Waiting { queue, number, reply, job })
     }
 }
 
@@ -183,7 +208,7 @@ impl<T> Future for Call<T> {
         let result = std::task::ready!(waiting.reply.poll(cx.waker()));
         let decode = call.decode.take();
         Poll::Ready(result.and_then(|record| match decode {
-            Some(decode) => decode(record),
+            Some(decode) => decode(record, &waiting.job, call.is_stored),
             None => Err(Error::new(ErrorKind::Closed, "the result was returned before")),
         }))
     }
@@ -221,7 +246,7 @@ impl Sender {
             timeout: None,
             is_stored: true,
             waiting: None,
-            decode: Some(Box::new(Ok)),
+            decode: Some(Box::new(|answer, _, _| Ok(answer))),
         }
     }
 

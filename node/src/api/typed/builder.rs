@@ -2,12 +2,14 @@
 
 use std::fmt;
 
+use netchan_proto::Pattern;
+
 use super::Typed;
 use crate::api::handles::Handles;
 use crate::api::{PartitionedBuilder, PartitionedSender, ReceiverBuilder, SenderBuilder};
 use crate::client::receiver::Wanted;
 use crate::driver::Runtime;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 #[cfg(feature = "postcard")]
 use crate::typed::Postcard;
 use crate::typed::{Codec, Form, Transform};
@@ -27,12 +29,19 @@ pub struct TypedBuilder<B, T> {
     builder: B,
     codec: Box<dyn Codec<T>>,
     transforms: Vec<Box<dyn Transform>>,
+    origins: Vec<String>,
     trust: bool,
 }
 
 impl<B, T: 'static> TypedBuilder<B, T> {
     pub(crate) fn new(builder: B, codec: impl Codec<T>) -> TypedBuilder<B, T> {
-        TypedBuilder { builder, codec: Box::new(codec), transforms: Vec::new(), trust: false }
+        TypedBuilder {
+            builder,
+            codec: Box::new(codec),
+            transforms: Vec::new(),
+            origins: Vec::new(),
+            trust: false,
+        }
     }
 
     /// Adds a step that changes the bytes of each value before they are sent, for instance compression.
@@ -49,6 +58,16 @@ impl<B, T: 'static> TypedBuilder<B, T> {
         self.transform(Lz4).transform(Encryption::new(key))
     }
 
+    /// Also accepts values that were encrypted for the channel `name`, and copied from there. Without it, a receiver or
+    /// worker of a copy with another name gets only errors. Can be repeated; has no effect on a sender.
+    ///
+    /// `name` has no address. For a copy of all nodes it can be a pattern. If it is invalid, `open` fails with
+    /// [`ErrorKind::Config`].
+    pub fn origin(mut self, name: impl AsRef<str>) -> TypedBuilder<B, T> {
+        self.origins.push(name.as_ref().to_owned());
+        self
+    }
+
     /// Whether to accept a channel that has records but no stored codec. Default: no. A sender to another
     /// node then checks nothing.
     pub fn trust(self, trust: bool) -> TypedBuilder<B, T> {
@@ -57,12 +76,16 @@ impl<B, T: 'static> TypedBuilder<B, T> {
 
     /// Changes the builder of the sender or receiver of bytes.
     pub(crate) fn map<C>(self, change: impl FnOnce(B) -> C) -> TypedBuilder<C, T> {
-        let TypedBuilder { builder, codec, transforms, trust } = self;
-        TypedBuilder { builder: change(builder), codec, transforms, trust }
+        let TypedBuilder { builder, codec, transforms, origins, trust } = self;
+        TypedBuilder { builder: change(builder), codec, transforms, origins, trust }
     }
 
     pub(crate) fn formed(self) -> Result<(B, Form<T>, Wanted), Error> {
-        let form = Form::new(self.codec, self.transforms);
+        let origins = self.origins.iter().map(|name| {
+            Pattern::new(name)
+                .map_err(|error| Error::new(ErrorKind::Config, format!("invalid origin {name:?}: {error}")))
+        });
+        let form = Form::new(self.codec, self.transforms, origins.collect::<Result<_, _>>()?);
         let wanted = Wanted { content: form.content()?, trust: self.trust };
         Ok((self.builder, form, wanted))
     }

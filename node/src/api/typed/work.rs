@@ -8,7 +8,7 @@ use super::{Typed, TypedBuilder};
 use crate::api::sender::{Call, Sender};
 use crate::api::worker::{Job, Worker, WorkerBuilder};
 #[cfg(feature = "serde")]
-use crate::api::{blocking, blocking::BlockingRuntime};
+use crate::api::{PartitionedSender, blocking, blocking::BlockingRuntime, handles::Handles};
 use crate::driver::Runtime;
 use crate::error::Error;
 #[cfg(feature = "postcard")]
@@ -125,7 +125,7 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
         let form = self.form.of_other::<U>();
-        let encoded = form.and_then(|form| form.encode(result, None, self.job.channel()));
+        let encoded = form.and_then(|form| form.encode_result(result, &self.job, self.job.channel()));
         match encoded {
             Ok(encoded) => self.job.done_with(encoded),
             Err(error) => {
@@ -163,11 +163,12 @@ impl<T: 'static> Typed<Sender, T> {
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
         let (form, channel) = (self.form.of_other::<U>(), self.handle.name().clone());
-        let call = match self.form.encode(value, None, &channel) {
+        // A job whose result cannot be decoded is not sent.
+        let call = match form.clone().and_then(|_| self.form.encode(value, None, &channel)) {
             Ok(job) => self.handle.call(job),
             Err(error) => self.handle.call("").failing(error),
         };
-        call.decoded(move |record| form?.decode(&record, &channel))
+        call.decoded(move |answer, job, is_stored| form?.decode_answer(&answer, job, is_stored, &channel))
     }
 }
 
@@ -181,5 +182,28 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<blocking::Sender<Rt>, T> {
     {
         let sender = Typed { handle: self.handle.inner().clone(), form: self.form.clone() };
         sender.call(value).into()
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<Rt: Handles, T: 'static> Typed<PartitionedSender<Rt, Sender>, T> {
+    /// Calls the workers of the partition whose turn it is. The result is encoded like the value. See [`Sender::call`].
+    pub fn call<U>(&self, value: &T) -> Call<U>
+    where
+        U: serde::Serialize + serde::de::DeserializeOwned + 'static,
+    {
+        Typed { handle: self.handle.of.choose(&"").clone(), form: self.form.clone() }.call(value)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<Rt: BlockingRuntime, T: 'static> Typed<PartitionedSender<Rt, blocking::Sender<Rt>>, T> {
+    /// Calls the workers of the partition whose turn it is. The result is encoded like the value. See
+    /// [`blocking::Sender::call`].
+    pub fn call<U>(&self, value: &T) -> blocking::Call<Rt, U>
+    where
+        U: serde::Serialize + serde::de::DeserializeOwned + 'static,
+    {
+        Typed { handle: self.handle.of.choose(&"").clone(), form: self.form.clone() }.call(value).into()
     }
 }
