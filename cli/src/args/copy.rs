@@ -10,7 +10,7 @@ use super::units::duration_or_zero;
 
 const COPY_HELP: &str = "\
 What is copied:
-  Payloads, keys, headers and event times. As its own time a record gets the time at which it is copied. A channel that still has its first record \
+  Payloads, keys, headers, event times, and the codec of typed values. As its own time a record gets the time at which it is copied. A channel that still has its first record \
 gets a copy with the same offsets; otherwise they begin at 0. Each partition is copied to the one with the same number. Settings are not \
 copied: a new channel gets those of the options, and an existing one keeps its own.
 

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::checkpoint::producer_id;
 use super::lane::Lane;
-use super::{Event, has_records};
+use super::{Event, content, has_records};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
 use crate::source::Source;
@@ -37,6 +37,8 @@ pub struct Collector<'a> {
     to: Target,
     sender: Sender,
     appends: bool,
+    /// A source that is empty may have no content yet, so the first record has it declared.
+    is_declared: bool,
     lanes: BTreeMap<LogId, (Option<Holder>, ChannelName, Lane)>,
     #[debug(skip)]
     on_event: Box<dyn FnMut(Event) + Send + 'a>,
@@ -68,6 +70,7 @@ impl<'a> Collector<'a> {
             to,
             sender,
             appends: false,
+            is_declared: false,
             lanes: BTreeMap::new(),
             on_event: Box::new(drop),
         })
@@ -152,6 +155,10 @@ impl<'a> Collector<'a> {
             let Some(at) = source.position_at(record.offset).filter(|at| at.log != own) else { continue };
             if !self.lanes.contains_key(&at.log) && self.add_lanes(&source, own).await? {
                 return Ok(false);
+            }
+            if !std::mem::replace(&mut self.is_declared, true) {
+                let content = content::of_all(self.source, &self.from);
+                content::declare(self.destination, &self.to, &self.sender, content).await?;
             }
             let Some((_, channel, lane)) = self.lanes.get_mut(&at.log) else { continue };
             match record.headers().get(FROM_NODE) {

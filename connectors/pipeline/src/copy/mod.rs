@@ -26,6 +26,7 @@
 
 mod checkpoint;
 mod collector;
+mod content;
 mod lane;
 
 use std::future::poll_fn;
@@ -98,6 +99,8 @@ pub enum Event {
 /// The receiver and the sender of a copy.
 #[derive(derive_more::Debug)]
 pub struct Copier<'a> {
+    source: Node,
+    destination: Node,
     receiver: Receiver,
     log: LogId,
     /// The oldest records, or the gap before them, until they are copied.
@@ -139,7 +142,17 @@ impl<'a> Copier<'a> {
         };
         let sender = destination.sender(to.to_string()).settings(options.settings.clone());
         let sender = sender.producer(producer_id(&to.name, log)).open().await?;
-        Ok(Copier { receiver, log, first, sender, options, on_event: Box::new(on_event) })
+        let (source, destination) = (source.clone(), destination.clone());
+        Ok(Copier {
+            source,
+            destination,
+            receiver,
+            log,
+            first,
+            sender,
+            options,
+            on_event: Box::new(on_event),
+        })
     }
 
     /// Returns the sender of the destination, for its events, or to seal it. A record that is sent through it would count as a copied one.
@@ -161,6 +174,10 @@ impl<'a> Copier<'a> {
             self.first = None;
         } else if !self.options.appends && has_records(&self.sender).await? {
             return Err(Error::NotEmpty(self.options.to.to_string()));
+        } else if let Some(at) = self.receiver.position() {
+            let Options { from, to, follows, .. } = &self.options;
+            let content = content::of_log(&self.source, from, at, *follows);
+            content::declare(&self.destination, to, &self.sender, content).await?;
         }
         if let Some(record) = self.first.iter().flatten().flatten().next() {
             (self.on_event)(Event::First(record.clone()));
