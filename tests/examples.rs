@@ -1,6 +1,8 @@
 //! Runs the test at the end of each example.
 #![cfg(all(feature = "postcard", feature = "encryption"))]
 
+#[path = "../examples/capitalize.rs"]
+mod capitalize;
 #[path = "../examples/fan_out.rs"]
 mod fan_out;
 #[path = "../examples/hello.rs"]
