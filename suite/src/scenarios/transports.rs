@@ -50,6 +50,8 @@ pub fn a_second_program_takes_over_the_data_directory<S: TestRuntime, R: TestRun
     receives::<R>(&mut receiver, 0, (0..400).map(payload));
     R::flush(&log).unwrap();
     stopping.join().unwrap().unwrap();
+    // The holder may have taken all records so far.
+    R::durable(&send::<R>(&log, payload(400))).unwrap();
     assert!(guest.is_holder());
 }
 

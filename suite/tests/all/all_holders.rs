@@ -1,5 +1,6 @@
 //! A receiver of all holders, on each runtime.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -9,8 +10,11 @@ use netchan_suite::TestRuntime;
 
 /// A member in the directory `dir` below `root`. It passes connections on if another one holds that.
 fn member<Rt: TestRuntime>(root: &Path, dir: &str, seed: Option<&Node<Rt>>) -> Node<Rt> {
+    // An address for this test alone: at the port of a stopped member, the node of another test would refuse the token.
+    let [a, b, ..] = BuildHasherDefault::<DefaultHasher>::new().hash_one(root).to_le_bytes();
+    let address = if cfg!(target_os = "linux") { format!("127.{a}.{b}.2:0") } else { "127.0.0.1:0".into() };
     let builder =
-        NodeBuilder::<Rt>::default().data_dir(root.join(dir)).shared(true).listen("127.0.0.1:0").name(dir);
+        NodeBuilder::<Rt>::default().data_dir(root.join(dir)).shared(true).listen(address).name(dir);
     let builder = builder
         .token(root.display().to_string())
         .join(seed.map(|seed| seed.local_addr().unwrap().to_string()));
