@@ -9,8 +9,10 @@ mod adapter;
 mod os;
 mod sockets;
 mod threads;
+mod time_limit;
 mod wait;
 
+pub use crate::time_limit::timeout;
 pub use adapter::Std;
 pub use netchan_node::api::prelude::*;
 

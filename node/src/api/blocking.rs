@@ -23,6 +23,24 @@ pub trait BlockingRuntime: Handles {
     /// Blocks until the future is ready, or returns `None` after `time`. The future is polled at least once.
     fn block_for<F: Future>(time: Option<Duration>, work: F) -> Option<F::Output>;
 
+    /// The rest of the calling thread's time limit, if it has one.
+    #[must_use]
+    fn time_left() -> Option<Duration> {
+        None
+    }
+
+    /// Blocks until the future is ready.
+    ///
+    /// # Errors
+    /// Its own, and [`ErrorKind::TimedOut`] at the calling thread's time limit.
+    #[inline]
+    fn try_block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        match Self::time_left() {
+            Some(time) => in_time::<Self, T>(time, work),
+            None => Self::block_on(work),
+        }
+    }
+
     /// Blocks until the future is ready.
     #[inline]
     fn block_on<F: Future>(work: F) -> F::Output {
@@ -70,7 +88,7 @@ impl<Rt: BlockingRuntime, T> Call<Rt, T> {
     /// # Errors
     /// Like [`sender::Sender::call`].
     pub fn wait(self) -> Result<T, Error> {
-        Rt::block_on(self.call)
+        Rt::try_block_on(self.call)
     }
 }
 
@@ -124,7 +142,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     pub fn send(&self, record: impl AsRecord) -> Result<Sent<Rt>, Error> {
         match self.sender.try_send_waiting(&record) {
             Err(error) if error.kind() == ErrorKind::Full => {
-                Rt::block_on(self.sender.send(record)).map(Sent::from)
+                Rt::try_block_on(self.sender.send(record)).map(Sent::from)
             }
             sent => sent.map(Sent::from),
         }
@@ -180,7 +198,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// Like [`receivers`](Self::receivers); [`ErrorKind::Closed`] if the node shuts down; errors of the
     /// channel.
     pub fn wait_until_ready(&self, receivers: usize) -> Result<(), Error> {
-        Rt::block_on(self.sender.wait_until_ready(receivers))
+        Rt::try_block_on(self.sender.wait_until_ready(receivers))
     }
 
     /// Like [`wait_until_ready`](Self::wait_until_ready), for at most `time`.
@@ -197,7 +215,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Like [`receivers`](Self::receivers), and why records could not be acknowledged.
     pub fn done(&self) -> Result<usize, Error> {
-        Rt::block_on(self.sender.done())
+        Rt::try_block_on(self.sender.done())
     }
 
     /// Like [`done`](Self::done), for at most `time`.
@@ -217,7 +235,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// After [`ErrorKind::Closed`], when the node shuts down, and other errors of the channel, the record was
     /// sent.
     pub fn send_to(&self, receivers: usize, record: impl AsRecord) -> Result<Sent<Rt>, Error> {
-        Rt::block_on(self.sender.send_to(receivers, record)).map(Sent::from)
+        Rt::try_block_on(self.sender.send_to(receivers, record)).map(Sent::from)
     }
 
     /// Sends a job to the [workers](crate::api::worker) of the channel. [`Call::wait`] waits for the result.
@@ -230,7 +248,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Errors of the channel's node.
     pub fn workers(&self, group: impl AsRef<str>, count: usize) -> Result<usize, Error> {
-        Rt::block_on(self.sender.workers(group, count))
+        Rt::try_block_on(self.sender.workers(group, count))
     }
 
     /// Waits until everything sent so far is durable, whatever the channel's
@@ -239,7 +257,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Why it could not become durable.
     pub fn flush(&self) -> Result<(), Error> {
-        Rt::block_on(self.sender.flush())
+        Rt::try_block_on(self.sender.flush())
     }
 
     /// Why nothing can be written at the moment, usually a full disk. `None` if all is well, and for a
@@ -256,7 +274,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// If the disk or the connection failed, the channel may be sealed all the same.
     pub fn seal(&self) -> Result<Offset, Error> {
-        Rt::block_on(self.sender.seal())
+        Rt::try_block_on(self.sender.seal())
     }
 
     /// Returns the channel's size, offsets, times and durability.
@@ -264,7 +282,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Errors of the disk or of the other node.
     pub fn info(&self) -> Result<LogInfo, Error> {
-        Rt::block_on(self.sender.info())
+        Rt::try_block_on(self.sender.info())
     }
 
     /// Returns the state of this sender's producer ID: the next sequence number, and the last note. Waits for
@@ -273,7 +291,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// [`ErrorKind::Config`] if the sender has no [producer](crate::SenderBuilder::producer); errors of the other node.
     pub fn producer(&self) -> Result<Producer, Error> {
-        Rt::block_on(self.sender.producer())
+        Rt::try_block_on(self.sender.producer())
     }
 
     /// Stores a note before the next record, whose sequence number is `next_sequence`; for instance how far
@@ -284,7 +302,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// [`ErrorKind::Config`] if `next_sequence` is not the next one, or the sender has no producer; otherwise
     /// like [`send`](Self::send).
     pub fn note(&self, next_sequence: u64, note: Note) -> Result<(), Error> {
-        Rt::block_on(self.sender.note(next_sequence, note))
+        Rt::try_block_on(self.sender.note(next_sequence, note))
     }
 
     /// Whether it accepts no more records: the sender was closed or has failed, or the channel is sealed or
@@ -300,19 +318,19 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Why records could not be acknowledged.
     pub fn close(&self) -> Result<(), Error> {
-        Rt::block_on(self.sender.close())
+        Rt::try_block_on(self.sender.close())
     }
 
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if there will be no more,
     /// and for a channel of this node, which needs no connection.
     #[must_use]
     pub fn next_event(&self) -> Option<Event> {
-        Rt::block_on(self.sender.next_event())
+        Rt::block_for(Rt::time_left(), self.sender.next_event()).flatten()
     }
 }
 
 /// What comes of `work` in `time`.
-fn in_time<Rt: BlockingRuntime, T>(
+pub(super) fn in_time<Rt: BlockingRuntime, T>(
     time: Duration,
     work: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
@@ -357,7 +375,7 @@ impl<Rt: BlockingRuntime> Sent<Rt> {
     /// # Errors
     /// Why it could not be written.
     pub fn written(&self) -> Result<(), Error> {
-        Rt::block_on(self.sent.written())
+        Rt::try_block_on(self.sent.written())
     }
 
     /// Waits until the record survives a power failure, whatever the channel's
@@ -366,7 +384,7 @@ impl<Rt: BlockingRuntime> Sent<Rt> {
     /// # Errors
     /// Why it could not become durable.
     pub fn durable(&self) -> Result<(), Error> {
-        Rt::block_on(self.sent.durable())
+        Rt::try_block_on(self.sent.durable())
     }
 }
 
@@ -405,7 +423,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     pub fn recv(&mut self) -> Result<Option<Record>, Error> {
         match self.0.next_view() {
             Some(view) => Ok(Some(view.to_record())),
-            None => Rt::block_on(poll_fn(|cx| self.0.poll_recv(cx))),
+            None => Rt::try_block_on(poll_fn(|cx| self.0.poll_recv(cx))),
         }
     }
 
@@ -415,7 +433,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`recv`](Self::recv). Records before the error are returned first.
     pub fn recv_batch(&mut self, most: usize) -> Result<Vec<Record>, Error> {
-        Rt::block_on(poll_fn(|cx| self.0.poll_recv_batch(cx, most)))
+        Rt::try_block_on(poll_fn(|cx| self.0.poll_recv_batch(cx, most)))
     }
 
     /// Like [`recv_batch`](Self::recv_batch), but appends the records to `records`, and returns how many: 0
@@ -424,7 +442,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`recv_batch`](Self::recv_batch).
     pub fn recv_many(&mut self, records: &mut Vec<Record>, most: usize) -> Result<usize, Error> {
-        Rt::block_on(poll_fn(|cx| self.0.poll_recv_many(cx, records, most)))
+        Rt::try_block_on(poll_fn(|cx| self.0.poll_recv_many(cx, records, most)))
     }
 
     /// Like [`recv`](Self::recv), for at most `time`.
@@ -457,7 +475,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`Receiver::commit`](api::Receiver::commit).
     pub fn commit(&mut self, position: impl Into<Positions>) -> Result<(), Error> {
-        Rt::block_on(self.0.commit(position))
+        Rt::try_block_on(self.0.commit(position))
     }
 
     /// Moves the cursor past the last record that was returned: all records so far are processed. See
@@ -466,7 +484,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`commit`](Self::commit).
     pub fn commit_received(&mut self) -> Result<(), Error> {
-        Rt::block_on(self.0.commit_received())
+        Rt::try_block_on(self.0.commit_received())
     }
 
     /// Whether the receiver has ended: [`recv`](Self::recv) has returned `None`, or an error that it will
@@ -484,7 +502,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if the receiver has
     /// ended. Meanwhile the receiver keeps receiving, up to its window.
     pub fn next_event(&mut self) -> Option<Event> {
-        Rt::block_on(poll_fn(|cx| self.0.poll_event(cx)))
+        Rt::block_for(Rt::time_left(), poll_fn(|cx| self.0.poll_event(cx))).flatten()
     }
 }
 

@@ -5,11 +5,13 @@ use std::fmt;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use netchan_proto::NodeId;
 use netchan_proto::members::{Member, Message, Standing};
 
+use crate::api::blocking::{BlockingRuntime, in_time};
 use crate::core::cluster::{Cluster, refused};
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
@@ -81,8 +83,12 @@ impl<Rt: Runtime> Members<Rt> {
     /// Cancel safe: no event is lost.
     #[must_use = "the event is in the result"]
     pub fn next_event(&self) -> Rt::Output<MemberEvent> {
+        Rt::run(self.next_event_future())
+    }
+
+    fn next_event_future(&self) -> impl Future<Output = MemberEvent> + Send + use<Rt> {
         let (runtime, reported) = (Arc::clone(&self.runtime), Arc::clone(&self.reported));
-        Rt::run(async move {
+        async move {
             poll_fn(|cx| {
                 poll_cluster(&runtime, cx, |members| {
                     let current = members.nodes().map(|(member, standing, _)| (member, standing));
@@ -90,7 +96,7 @@ impl<Rt: Runtime> Members<Rt> {
                 })
             })
             .await
-        })
+        }
     }
 
     /// Sends a message of at most 1 MiB to a member. Messages to one member arrive in order, and each at most once. Ready
@@ -109,7 +115,7 @@ impl<Rt: Runtime> Members<Rt> {
     /// If dropped before it is ready, the message may or may not arrive.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Rt::Output<Result<(), Error>> {
         let sent = cluster(&self.runtime).and_then(|cluster| cluster.send(to, message.into()));
-        Rt::run(async move { sent?.await?.map_err(|error| error.about(to)) })
+        Rt::try_run(async move { sent?.await?.map_err(|error| error.about(to)) })
     }
 
     /// Sends a message to each member, and returns those that did not get it, with the reason.
@@ -154,10 +160,32 @@ impl<Rt: Runtime> Members<Rt> {
     /// Cancel safe: no message is lost.
     #[must_use = "the message is in the result"]
     pub fn recv(&self) -> Rt::Output<Message> {
+        Rt::run(self.recv_future())
+    }
+
+    fn recv_future(&self) -> impl Future<Output = Message> + Send + use<Rt> {
         let runtime = Arc::clone(&self.runtime);
-        Rt::run(async move {
+        async move {
             poll_fn(|cx| poll_cluster(&runtime, cx, netchan_proto::members::Members::poll_message)).await
-        })
+        }
+    }
+}
+
+impl<Rt: BlockingRuntime> Members<Rt> {
+    /// Like [`next_event`](Self::next_event), for at most `time`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::TimedOut`]
+    pub fn next_event_timeout(&self, time: Duration) -> Result<MemberEvent, Error> {
+        in_time::<Rt, _>(time, async { Ok(self.next_event_future().await) })
+    }
+
+    /// Like [`recv`](Self::recv), for at most `time`.
+    ///
+    /// # Errors
+    /// [`ErrorKind::TimedOut`]
+    pub fn recv_timeout(&self, time: Duration) -> Result<Message, Error> {
+        in_time::<Rt, _>(time, async { Ok(self.recv_future().await) })
     }
 }
 

@@ -73,7 +73,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe: a dropped call may still take the directory, or listen.
     pub fn hold(&self) -> Rt::Output<Result<bool, Error>> {
         let runtime = Arc::clone(&self.0);
-        Rt::run(async move { runtime.hold().await })
+        Rt::try_run(async move { runtime.hold().await })
     }
 
     /// Replaces the tokens that this node accepts, and the one that it uses for new connections to other nodes. Peers whose
@@ -135,7 +135,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn channels(&self, place: impl AsRef<str>) -> Rt::Output<Result<Vec<LogInfo>, Error>> {
         let (runtime, selected) = (Arc::clone(&self.0), parse_names(place.as_ref()));
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (remote, names) = selected?;
             runtime.channels(names, remote).await
         })
@@ -182,7 +182,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn own_status(&self) -> Rt::Output<Result<NodeStatus, Error>> {
         let node = self.0.node();
-        Rt::run(async move {
+        Rt::try_run(async move {
             match node.out_of_service() {
                 // All threads may be waiting for the bucket.
                 Some(_) => Ok(node.status()),
@@ -246,7 +246,7 @@ impl<Rt: Runtime> Node<Rt> {
     ) -> Rt::Output<Result<Description, Error>> {
         let change = settings_change(target.as_ref(), settings);
         let (runtime, text) = (Arc::clone(&self.0), target.as_ref().to_owned());
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (remote, change) = change?;
             runtime.require_port(&text).await?;
             let request = Request::Create(change);
@@ -320,7 +320,7 @@ impl<Rt: Runtime> Node<Rt> {
     pub fn delete(&self, target: impl AsRef<str>) -> Rt::Output<Result<(), Error>> {
         let target = Target::parse(target.as_ref());
         let runtime = Arc::clone(&self.0);
-        Rt::run(async move { runtime.delete(target?).await })
+        Rt::try_run(async move { runtime.delete(target?).await })
     }
 
     /// Lists cursors, sorted by channel and name. `""` means all cursors of this machine, `NAME` those of one
@@ -356,7 +356,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn own_cursors(&self) -> Rt::Output<Result<Vec<CursorInfo>, Error>> {
         let node = self.0.node();
-        Rt::run(async move { node.list_cursors() })
+        Rt::try_run(async move { node.list_cursors() })
     }
 
     /// Lists groups of workers, sorted by channel and name, also those without workers. `place` is as for
@@ -440,7 +440,7 @@ impl<Rt: Runtime> Node<Rt> {
         take: impl FnOnce(Vec<Reply>) -> Result<T, Reply> + Send + 'static,
     ) -> Rt::Output<Result<T, Error>> {
         let runtime = Arc::clone(&self.0);
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (remote, request) = request?;
             let kind = request.kind();
             take(runtime.request(request, remote).await?).map_err(|reply| unexpected(kind, &reply))
@@ -467,7 +467,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn list_members(&self, place: impl AsRef<str>) -> Rt::Output<Result<Vec<MemberInfo>, Error>> {
         let (runtime, place) = (Arc::clone(&self.0), parse_channels(place.as_ref()));
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (remote, channel) = place?;
             match channel {
                 Some(channel) => runtime.list_holders(remote, &channel, runtime.now()).await,
@@ -489,7 +489,7 @@ impl<Rt: Runtime> Node<Rt> {
         Rt: FromStream<S>,
     {
         let (runtime, stream) = (Arc::clone(&self.0), Rt::from_stream(stream));
-        Rt::run(async move {
+        Rt::try_run(async move {
             let stream = stream.map_err(|error| Error::new(ErrorKind::Io, error.to_string()))?;
             let stream = TlsStream::new(stream, Security::Plain);
             match runtime.serve(stream, side, false, "a stream").await {
@@ -513,7 +513,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Dropping it closes the connection.
     pub fn dial(&self, address: impl AsRef<str>) -> Rt::Output<Result<(), Error>> {
         let (runtime, remote) = (Arc::clone(&self.0), address.as_ref().parse::<Remote>());
-        Rt::run(async move {
+        Rt::try_run(async move {
             let remote = remote?;
             let calling = DialOut::new(&runtime.node(), remote.to_string(), runtime.runtime().timer().now());
             let way = runtime.connector(Some(remote))?;
@@ -539,7 +539,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// The shutdown begins at the first poll and continues if the future is dropped. The next call waits for
     /// it again.
     pub fn shutdown(&self, deadline: Duration) -> Rt::Output<Result<ShutdownReport, Error>> {
-        Rt::run(Arc::clone(&self.0).shut_down(deadline))
+        Rt::try_run(Arc::clone(&self.0).shut_down(deadline))
     }
 }
 

@@ -304,7 +304,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe: everything that was opened is closed again.
     pub fn start(self) -> Rt::Output<Result<Node<Rt>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let mut settings = self.settings;
             // Otherwise those who create channels here would get the error.
             netchan_store::check_limits(&settings.node.created)?;

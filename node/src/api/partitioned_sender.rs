@@ -58,7 +58,7 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe, except that the channel may have been created.
     pub fn open(self) -> Rt::Output<Result<PartitionedSender<Rt>, Error>> {
-        Rt::run(self.opened())
+        Rt::try_run(self.opened())
     }
 
     pub(crate) async fn opened(self) -> Result<PartitionedSender<Rt>, Error> {
@@ -263,7 +263,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one.
     pub fn flush(&self) -> Result<(), Error> {
-        Rt::block_on(flushed(&self.of))
+        Rt::try_block_on(flushed(&self.of))
     }
 
     /// Seals all partitions, and returns the number of records that each has had. See
@@ -272,7 +272,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one. The others may or may not be sealed.
     pub fn seal(&self) -> Result<Vec<Offset>, Error> {
-        Rt::block_on(sealed(&self.of))
+        Rt::try_block_on(sealed(&self.of))
     }
 
     /// Stops accepting records, and waits until everything sent is acknowledged. See
@@ -281,7 +281,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one.
     pub fn close(&self) -> Result<(), Error> {
-        Rt::block_on(closed(&self.of))
+        Rt::try_block_on(closed(&self.of))
     }
 
     /// Calls the workers of the job's partition, which is chosen as for [`send`](Self::send). See [`blocking::Sender::call`].

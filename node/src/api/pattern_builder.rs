@@ -175,7 +175,7 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<PatternReceiver<Rt>, Error>> {
-        Rt::run(self.opened())
+        Rt::try_run(self.opened())
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {

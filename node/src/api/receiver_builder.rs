@@ -135,7 +135,7 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<Rt::Receiver, Error>> {
-        Rt::run(async move { self.opened().await.map(Rt::Receiver::from) })
+        Rt::try_run(async move { self.opened().await.map(Rt::Receiver::from) })
     }
 }
 

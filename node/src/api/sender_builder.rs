@@ -160,7 +160,7 @@ impl<Rt: Handles> SenderBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe, except that the channel may have been created.
     pub fn open(self) -> Rt::Output<Result<Rt::Sender, Error>> {
-        Rt::run(async move { self.opened().await.map(Rt::Sender::from) })
+        Rt::try_run(async move { self.opened().await.map(Rt::Sender::from) })
     }
 }
 

@@ -27,7 +27,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn bucket_status(&self, place: impl AsRef<str>) -> Rt::Output<Result<Option<BucketStatus>, Error>> {
         let (runtime, remote) = (Arc::clone(&self.0), parse_node(place.as_ref()));
-        Rt::run(async move {
+        Rt::try_run(async move {
             let remote = remote?;
             // An older node would take the request for a violation of the protocol.
             let status = Arc::clone(&runtime).request(Request::Status, remote.clone()).await?;
@@ -54,6 +54,6 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn wait_until_owner(&self) -> Rt::Output<Result<(), Error>> {
         let runtime = Arc::clone(&self.0);
-        Rt::run(async move { runtime.wait_until_owner().await })
+        Rt::try_run(async move { runtime.wait_until_owner().await })
     }
 }
