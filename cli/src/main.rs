@@ -52,6 +52,9 @@ const MAX_BLOCKING_THREADS: usize = 16;
 fn main() -> ExitCode {
     allocator::return_large_blocks();
     let words: Vec<_> = std::env::args_os().collect();
+    if commands::work::guard::run_if_started(&words) {
+        return ExitCode::SUCCESS;
+    }
     let is_token_visible = secret_args::have_token(&words) && secret_args::hide_tokens().is_err();
     let settled = match settings::settle(&words, |name| std::env::var_os(name)) {
         Ok(settled) => settled,

@@ -196,6 +196,8 @@ pub const LARGE_TIME: Duration = Duration::from_secs(30);
 
 /// Time that a worker has to come back after its connection was lost, and keep its jobs.
 pub const RETURN_TIME: Duration = Duration::from_secs(1);
+/// The longest time for which a worker by key runs its jobs without contact to its node.
+pub const KEY_CONTACT_TIME: Duration = Duration::from_secs(5);
 /// Jobs that one worker may hold.
 pub const MAX_ROOM: u32 = 4096;
 /// Time from handing a job out to its answer, up to which a worker gets more jobs ahead than it works on.
@@ -205,6 +207,10 @@ pub const MAX_GROUP_JOBS: usize = 64 << 10;
 /// Jobs of a group by key, or in turn, that are handed out or wait for their worker. Beyond it, the group does not look further
 /// for jobs of other workers.
 pub const MAX_GROUP_WAITING: usize = 8 << 10;
+/// Memory for the unfinished jobs of a group, also those that wait for their key or their time: 64 MiB.
+pub const MAX_GROUP_MEMORY: usize = 64 << 20;
+/// Runs of unfinished records in the stored state of a group.
+pub const MAX_GROUP_RUNS: usize = 128 << 10;
 /// Stored calls of one stream that wait for their results. The results of further ones are stored.
 pub const MAX_CALLS: usize = 16 << 10;
 /// Calls of one stream without an answer, stored or not, beyond which no more are taken in.

@@ -40,10 +40,28 @@ pub struct Retention {
     /// Do not delete the oldest segment before all durable cursors of the channel have passed it, until the
     /// log's files have more bytes than this. `None` and 0 mean that cursors do not delay deletion. The
     /// setting does not apply to explicit truncation, nor to segments that are deleted because of
-    /// [`WhenFull::TrimOldest`].
+    /// [`WhenFull::TrimOldest`]. The value [`Retention::QUEUE`] makes the channel a queue.
     pub hold_cursors: Option<u64>,
     /// What happens to appends when `ceiling` is reached or the volume is almost full.
     pub when_full: WhenFull,
+}
+
+impl Retention {
+    /// The value of [`hold_cursors`](Self::hold_cursors) for a queue. A queue deletes only jobs that all its groups of workers have
+    /// finished, and none before it has a group. Without a limit of age, size, number or free space, it deletes all of those.
+    pub const QUEUE: Option<u64> = Some(u64::MAX - 1);
+
+    /// The retention of a [queue](Self::QUEUE).
+    #[must_use]
+    pub fn queue() -> Retention {
+        Retention { hold_cursors: Retention::QUEUE, ..Retention::default() }
+    }
+
+    /// Returns true for a [queue](Self::QUEUE).
+    #[must_use]
+    pub fn is_queue(&self) -> bool {
+        self.hold_cursors == Retention::QUEUE
+    }
 }
 
 /// What happens to appends when there is no space for them.

@@ -1,4 +1,4 @@
 # Two jobs with the same key are handed out at the same time.
 # in proto/src/groups
 # with --workers
-s/if queue.len() > 1 {/if queue.len() > 2 {/
+s/if is_behind \(&& number < UNSTORED \)\?{/if is_behind \&\& number % 2 == 0 \1{/

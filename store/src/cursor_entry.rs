@@ -32,11 +32,6 @@ pub(crate) fn channel_of(key: &[u8]) -> Option<ChannelName> {
     Some(parse_key(key)?.channel)
 }
 
-/// The position in a cursor's value.
-pub(crate) fn position(key: &[u8], value: &[u8]) -> Option<Positions> {
-    Some(decode(parse_key(key)?, value)?.info.position)
-}
-
 /// The key of a cursor.
 pub(crate) fn key_of(key: &CursorKey) -> Vec<u8> {
     [&prefix_of(&key.channel), key.cursor.as_str().as_bytes()].concat()

@@ -9,3 +9,4 @@ mod restarts;
 mod settings;
 mod stored_positions;
 mod without_waiting;
+mod workers;

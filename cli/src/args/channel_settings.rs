@@ -10,6 +10,7 @@ const CREATE_HELP: &str = "\
 Examples:
   netchan create audit --keep-age 90d
   netchan create clicks --partitions 8
+  netchan create mails --queue --ceiling 10G
   netchan create build7:4747/metrics --durability os --keep-age 7d --hold-cursors 20G
   netchan create payments --durability sync --unsealable";
 

@@ -145,6 +145,11 @@ pub(crate) struct Limits {
     /// Keep records that cursors still need, until the channel is larger than this, or `none`
     #[arg(long, value_name = "SIZE", env = "NETCHAN_HOLD_CURSORS", value_parser = size_limit)]
     pub(crate) hold_cursors: Option<Limit<u64>>,
+    /// Delete only jobs that all groups of workers have finished
+    ///
+    /// With a --keep option, finished jobs stay up to that limit. `--hold-cursors none` turns it off. See docs/workers.md.
+    #[arg(long)]
+    pub(crate) queue: bool,
     /// Maximum disk space that the channel may take, or `none`; see --when-full
     #[arg(long, value_name = "SIZE", env = "NETCHAN_CEILING", value_parser = size_limit)]
     pub(crate) ceiling: Option<Limit<u64>>,
@@ -192,6 +197,9 @@ impl Limits {
             least_records as keep_records;
             ceiling as ceiling;
             hold_cursors as hold_cursors;
+        }
+        if self.queue {
+            all = all.hold_cursors(netchan::Retention::QUEUE);
         }
         match self.when_full {
             Some(when_full) => all.when_full(when_full.into()),

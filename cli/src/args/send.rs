@@ -33,6 +33,7 @@ Examples:
   netchan send orders orders.csv --delimiter '\\r\\n' --key shop1 --header source=import
   find . -print0 | netchan send -0 files
   netchan send files app.log --whole --content-type text/plain
+  echo remind | netchan send jobs --delay 1s
   echo '{\"t\":1767690000000}' | netchan send app --event-time 't{ms}' --allow-bad-time
   netchan send orders orders.jsonl --json --skip-invalid=bad.jsonl
   netchan send orders orders.jsonl --key-field id --mark-invalid
@@ -168,6 +169,11 @@ pub(crate) struct Send {
     /// With --event-time FIELD: send a line whose time is garbled, with the last plausible time
     #[arg(long, help_heading = RECORDS, requires = "event_time", hide_short_help = true)]
     pub(crate) allow_bad_time: bool,
+    /// Have workers get each record only after this time: 30s, 2h
+    ///
+    /// It counts from when the channel has stored the record. Receivers get it at once. See docs/workers.md.
+    #[arg(long, help_heading = RECORDS, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
+    pub(crate) delay: Option<Duration>,
     /// MIME type of the payloads, such as application/json
     #[arg(long, help_heading = RECORDS, value_name = "TYPE", hide_short_help = true)]
     pub(crate) content_type: Option<Box<str>>,

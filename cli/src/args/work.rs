@@ -17,12 +17,12 @@ Command:
 NETCHAN_EPOCH and NETCHAN_POSITION, and also NETCHAN_GROUP and NETCHAN_ATTEMPT, which is 1 the first time.
   Exit code 0 means that the job is done. What the command has printed is the result: it goes to the program that waits for it \
 (netchan call), or else to the channel NAME.results. Without output there is no result. The newline at the end of a text is not part of it.
-  With any other exit code the attempt has failed. The job is handed out again after half a second, then after a second, and so on. \
+  With any other exit code the attempt has failed. The job is handed out again after --retry-delay, and all that the command has started is killed. \
 After the last attempt it is moved to the channel NAME.dead, with the exit code and the last line of stderr in the header reason.
   For pipes and several commands, use a shell: -- sh -c 'sort | uniq -c'
 
 Lost workers:
-  If the command, its worker or the machine is killed, the job is handed out again. A command must be able to run twice for the same job. \
+  If the command, its worker or the machine is killed, the job is handed out again. A worker that dies or loses a job takes the command with it. A command must be able to run twice for the same job. \
 NAME.results can then have two results for it, with the same header job, which is the job's offset.
 
 Stop:
@@ -35,6 +35,7 @@ Examples:
   netchan work jobs -j 4 -- sh -c 'tr a-z A-Z | rev'
   netchan work build7:4747/jobs --group billing --wait 30s -- wc -c
   netchan work jobs --retries 1 --timeout 30s --lease 1m -- wc -c
+  netchan work jobs --retry-delay 10s --max-retry-delay 5m --no-retry-exit 65 -- wc -c
   netchan work jobs --by-key -- sh -c 'echo $NETCHAN_KEY $NETCHAN_ATTEMPT'
   netchan work jobs --in-turn --name first -- wc -c";
 
@@ -80,6 +81,19 @@ pub(crate) struct Work {
     /// lost counts too.
     #[arg(long, value_name = "N", default_value_t = 4)]
     pub(crate) retries: u32,
+    /// Delay before the first retry
+    ///
+    /// It doubles with each retry, and varies by up to a quarter.
+    #[arg(long, value_name = "TIME", default_value = "500ms", value_parser = duration_or_zero)]
+    pub(crate) retry_delay: Duration,
+    /// Longest delay before a retry [default: 60 times --retry-delay]
+    #[arg(long, value_name = "TIME", value_parser = duration_or_zero, hide_short_help = true)]
+    pub(crate) max_retry_delay: Option<Duration>,
+    /// Exit codes that mean "do not retry": 65, or 2,65
+    ///
+    /// The job is moved to the channel NAME.dead at once.
+    #[arg(long, value_name = "CODES", value_delimiter = ',', value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) no_retry_exit: Vec<u8>,
     /// Stop a command that takes longer: the attempt has failed
     ///
     /// The command and the programs that it has started get SIGTERM, and 5 s later SIGKILL.
@@ -100,7 +114,8 @@ pub(crate) struct Work {
     pub(crate) name: Option<String>,
     /// Time after which the jobs of a worker that does not respond are handed out again
     ///
-    /// This is no limit for the command: the worker says three times within TIME that it still works.
+    /// This is no limit for the command: the worker renews it. The command is killed if the node does not answer for TIME, with
+    /// --by-key for at most 5 s.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = lease, hide_short_help = true)]
     pub(crate) lease: Duration,
     /// Time to wait for a node or channel that is missing: 30s, 5m [default: forever]

@@ -49,7 +49,7 @@ pub(crate) async fn set(args: args::Set, status: Status) -> Result<Exit> {
     if changes.is_empty() {
         bail!(
             "nothing to change: give at least one of --keep-age, --keep-size, --keep-records, --keep-free, --least-size, \
-             --least-records, --hold-cursors, --ceiling and --when-full"
+             --least-records, --hold-cursors, --queue, --ceiling and --when-full"
         );
     }
     let (node, selection) = select(&args.home, &args.target).await?;

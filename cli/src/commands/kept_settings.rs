@@ -82,6 +82,7 @@ pub(crate) fn differing(
     let wanted = keeping.settings();
     let differing = OPTIONS.iter().filter(|(option, setting)| {
         counts(option)
+            && *option != if keeping.limits.queue { "--hold-cursors" } else { "--queue" }
             && match wanted.get(*setting) {
                 Some(value) => actual.settings.get(*setting) != Some(value),
                 None => !is_default(actual, *setting),
@@ -116,7 +117,7 @@ fn is_default(actual: &Description, setting: Setting) -> bool {
 }
 
 /// The options, and the settings that they are for.
-const OPTIONS: [(&str, Setting); 11] = [
+const OPTIONS: [(&str, Setting); 12] = [
     ("--durability", Setting::DURABILITY),
     ("--unsealable", Setting::UNSEALABLE),
     ("--keep-age", Setting::MAX_AGE),
@@ -126,6 +127,7 @@ const OPTIONS: [(&str, Setting); 11] = [
     ("--least-size", Setting::KEEP_BYTES),
     ("--least-records", Setting::KEEP_RECORDS),
     ("--hold-cursors", Setting::HOLD_CURSORS),
+    ("--queue", Setting::HOLD_CURSORS),
     ("--ceiling", Setting::CEILING),
     ("--when-full", Setting::WHEN_FULL),
 ];

@@ -37,7 +37,10 @@ pub(crate) fn describe(retention: &Retention) -> String {
         keep_bytes.map(|size| format!("at least {}", bytes(size))),
         keep_records.map(|count| format!("at least {}", counted(count, "record"))),
         ceiling.map(|size| format!("never more than {}", bytes(size))),
-        hold_cursors.map(|size| format!("holds up to {} for cursors{}", bytes(size), above_ceiling(size))),
+        hold_cursors.map(|size| match retention.is_queue() {
+            true => "all unfinished jobs (a queue)".to_owned(),
+            false => format!("holds up to {} for cursors{}", bytes(size), above_ceiling(size)),
+        }),
         full,
     ];
     let parts: Vec<String> = parts.into_iter().flatten().collect();
@@ -54,7 +57,8 @@ pub(crate) fn json(retention: &Retention) -> Value {
         "least_bytes": retention.keep_bytes,
         "least_records": retention.keep_records,
         "ceiling": retention.ceiling,
-        "hold_cursors": retention.hold_cursors,
+        "hold_cursors": retention.hold_cursors.filter(|_| !retention.is_queue()),
+        "queue": retention.is_queue(),
         "when_full": match retention.when_full {
             WhenFull::Block => "block",
             WhenFull::TrimOldest => "trim-oldest",

@@ -253,7 +253,7 @@ impl fmt::Display for CommandExit {
 }
 
 /// The delay before the next run, after this many failures in a row.
-pub(crate) fn retry_delay(failures: u32) -> Duration {
+fn retry_delay(failures: u32) -> Duration {
     RETRY.0.saturating_mul(1 << failures.saturating_sub(1).min(16)).min(RETRY.1)
 }
 

@@ -1,6 +1,9 @@
 //! `netchan work` and `call`: several processes share the records of a channel, also when some of them are killed.
 
+#[cfg(target_os = "linux")]
+mod lost_jobs;
 mod one_name;
+mod queues;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -252,7 +255,8 @@ fn the_command_gets_the_job_and_its_environment() {
     let results = payloads(&dir, "a/jobs.results");
     let lines: Vec<&str> = results.first().unwrap().lines().collect();
     let names: Vec<&str> = lines[1..].iter().map(|line| line.split('=').next().unwrap()).collect();
-    let expected = ["ATTEMPT", "CHANNEL", "GROUP", "HEADERS", "KEY", "KEY_BASE64", "OFFSET", "TIME"];
+    let expected =
+        ["ATTEMPT", "CHANNEL", "GROUP", "HEADERS", "JOB_MARK", "KEY", "KEY_BASE64", "OFFSET", "TIME"];
     assert_eq!(names, expected.map(|name| format!("NETCHAN_{name}")), "{lines:?}");
     for line in
         ["the job", "NETCHAN_ATTEMPT=1", "NETCHAN_CHANNEL=a/jobs", "NETCHAN_GROUP=g", "NETCHAN_OFFSET=0"]

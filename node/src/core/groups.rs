@@ -5,25 +5,24 @@
 
 mod call_memory;
 mod callers;
+mod registry;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{
-    Answer, Assigned, Dead, Group, GroupCounts, RestoredAt, UNSTORED, WorkerId, WorkerOptions,
-};
-use netchan_proto::limits::{MAX_CURSORS, RETURN_TIME};
+use netchan_proto::groups::{Answer, Assigned, Dead, Group, GroupCounts, UNSTORED, WorkerId, WorkerOptions};
 use netchan_proto::partition::key_hash;
-use netchan_proto::wire::{Assign, CursorKey, Cursors as ListCursors, GroupInfo, GroupsReply};
+use netchan_proto::wire::{Assign, CursorKey};
 use netchan_proto::{Instant, Offset, Record, RecordRef, Timestamp};
-use netchan_store::{AppendError, CursorError, Cursors, GroupState, Log, Store};
+use netchan_store::{AppendError, CursorError, Cursors, GroupState, Log};
 
 pub(crate) use self::call_memory::{CallMemory, CallMemoryShare};
 use self::callers::{Callers, GONE};
 pub(crate) use self::callers::{Replies, size_of};
+pub(crate) use self::registry::Groups;
 use crate::core::job_records::JobRecords;
 use crate::sync::Mutex;
 use crate::wake::{DriverWaker, lock};
@@ -33,14 +32,6 @@ const BURY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The group of workers and callers that name none.
 pub(crate) const DEFAULT_GROUP: &str = "workers";
-
-/// The open groups of a node.
-#[derive(Debug, Default)]
-pub(crate) struct Groups {
-    open: Mutex<BTreeMap<CursorKey, Weak<JobGroup>>>,
-    lost: Arc<LostWorkers>,
-    call_memory: CallMemory,
-}
 
 /// When each group has lost a worker that had jobs, and may come back.
 type LostWorkers = Mutex<BTreeMap<CursorKey, Instant>>;
@@ -83,102 +74,6 @@ pub(crate) enum GroupEnd {
     Moved,
     /// The log has failed, or the group could not be stored.
     Failed,
-}
-
-impl Groups {
-    /// The group with this key, opened if it is not open yet. `may_take`: also if a receiver has its cursor. Blocks.
-    ///
-    /// # Errors
-    /// As [`Cursors::open_group`].
-    pub(crate) fn open(
-        &self,
-        store: &Store,
-        log: &Log,
-        key: &CursorKey,
-        at: RestoredAt,
-        may_take: bool,
-    ) -> Result<Arc<JobGroup>, CursorError> {
-        let mut open = lock(&self.open);
-        if let Some(group) = open.get(key).and_then(Weak::upgrade) {
-            let is_same = group.log.id() == log.id();
-            if is_same && group.log.poisoned().is_none() && group.ended().is_none() {
-                return Ok(group);
-            }
-            group.end(if is_same { GroupEnd::Failed } else { GroupEnd::Moved });
-        }
-        open.retain(|_, group| group.strong_count() > 0);
-        let cursors = store.cursors();
-        let stored = cursors.open_group(log, key, at.wall, may_take)?;
-        let lost = {
-            let mut lost = lock(&self.lost);
-            lost.retain(|_, since| at.now < since.plus(RETURN_TIME));
-            lost.get(key).copied()
-        };
-        let restored = Group::restore(Assign::Any, stored.position, &stored.state, RestoredAt { lost, ..at });
-        let mut group = restored.unwrap_or_else(|| Group::new(Assign::Any, stored.position));
-        group.roll_back(stored.end);
-        let state = State {
-            group,
-            version: 0,
-            saved: 0,
-            workers: BTreeMap::new(),
-            callers: Callers::new(&self.call_memory),
-            is_end_told: false,
-            bury_from: at.now,
-            ended: None,
-        };
-        let (key, generation) = (key.clone(), stored.generation);
-        let (log, records, results) = (log.clone(), JobRecords::default(), Mutex::default());
-        let state = Mutex::new(state);
-        let lost = Arc::clone(&self.lost);
-        let group = Arc::new(JobGroup { key, lost, log, cursors, generation, records, results, state });
-        open.insert(group.key.clone(), Arc::downgrade(&group));
-        Ok(group)
-    }
-
-    /// For the calls of all streams that are not stored.
-    pub(crate) fn call_memory(&self) -> &CallMemory {
-        &self.call_memory
-    }
-
-    /// The cursor with this key was moved, taken or deleted: the streams of its group begin again.
-    pub(crate) fn restart(&self, key: &CursorKey) {
-        let open = lock(&self.open).get(key).and_then(Weak::upgrade);
-        if let Some(group) = open {
-            group.end(GroupEnd::Moved);
-        }
-    }
-
-    /// A page of groups, also of those without workers. May wait for the disk.
-    pub(crate) fn list(&self, store: &Store, asked: &ListCursors) -> GroupsReply {
-        let stored = store.cursors().groups(asked.channel.as_ref(), asked.after.as_ref(), MAX_CURSORS + 1);
-        let more = stored.len() > MAX_CURSORS;
-        let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, position, state)| {
-            let log = store.open_existing(&key.channel).ok().flatten();
-            let open = lock(&self.open).get(&key).and_then(Weak::upgrade);
-            let open = open.filter(|group| log.as_ref().is_some_and(|log| log.id() == group.log.id()));
-            // All records are new to the group if the channel was deleted and created again.
-            let first = log.as_ref().filter(|log| log.id() != position.log).map(Log::first);
-            let (position, next, counts) = match (open, first) {
-                (Some(group), _) => group.look(),
-                (None, Some(first)) => (first, first, GroupCounts::default()),
-                (None, None) => Group::restore(Assign::Any, position.offset, &state, RestoredAt::default())
-                    .map_or((position.offset, position.offset, GroupCounts::default()), |group| look(&group)),
-            };
-            let end = log.as_ref().map_or(next, Log::visible);
-            GroupInfo {
-                key,
-                workers: counts.workers,
-                open: counts.held,
-                waiting: counts.waiting + end.0.saturating_sub(next.0),
-                done: counts.done,
-                failed: counts.failed,
-                position,
-                oldest: log.and_then(|log| log.lag(position).time).unwrap_or(Timestamp::MIN),
-            }
-        });
-        GroupsReply { more, groups: groups.collect() }
-    }
 }
 
 /// The first record that is not done, the end of what was looked at, and the numbers of a group.
@@ -290,8 +185,9 @@ impl JobGroup {
     pub(crate) fn leave(&self, worker: WorkerId, may_return: bool, now: Instant) {
         self.change(|state| {
             state.workers.remove(&worker);
-            if state.group.leave(worker, may_return, now) {
-                lock(&self.lost).insert(self.key.clone(), now);
+            state.group.leave(worker, may_return, now);
+            if let Some(at) = state.group.lost_at(now) {
+                lock(&self.lost).insert(self.key.clone(), at);
             }
             state.version += 1;
             state.tell_callers(self.log.visible());
@@ -406,6 +302,31 @@ impl JobGroup {
             state.version += 1;
             jobs.into_iter().for_each(|job| state.group.put_back(worker, job.number));
         });
+    }
+
+    /// A job that `worker` was to get is due later.
+    pub(crate) fn postpone(
+        &self,
+        worker: WorkerId,
+        number: u64,
+        due: Timestamp,
+        now: Instant,
+        wall: Timestamp,
+    ) {
+        self.change(|state| {
+            state.version += 1;
+            state.group.postpone(worker, number, due, now, wall);
+        });
+    }
+
+    /// Makes the jobs ready whose time has come.
+    pub(crate) fn release_due(&self, now: Instant, wall: Timestamp) {
+        self.change(|state| state.group.release_due(now, wall));
+    }
+
+    /// Makes this attempt the last one.
+    pub(crate) fn reject(&self, worker: WorkerId, number: u64, attempt: u32) {
+        lock(&self.state).group.reject(worker, number, attempt);
     }
 
     /// Encodes a job that is not stored.

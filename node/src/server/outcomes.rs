@@ -1,8 +1,8 @@
 //! The channels `NAME.results` and `NAME.dead`, with what has become of the jobs of the channel NAME.
 
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef};
-use netchan_store::{AppendError, Log, LogOptions};
+use netchan_proto::{AsRecord, ChannelName, NewRecord, Offset, Record, RecordRef, Timestamp};
+use netchan_store::{AppendError, Log, LogOptions, Retention};
 
 use super::error_frame::error_frame;
 use crate::core::channels::settings;
@@ -40,6 +40,13 @@ pub(super) fn job_of(group: &JobGroup, record: &Record) -> Option<Offset> {
     text(JOB)?.parse().ok().map(Offset).filter(|_| is_own)
 }
 
+/// The time at which a job is due, if it has a delay. A dead job has had its delay.
+pub(super) fn due(record: &Record) -> Option<Timestamp> {
+    let delay = i64::try_from(record.headers().delay()?.as_nanos()).unwrap_or(i64::MAX);
+    let is_dead = [JOB, ATTEMPTS, REASON].iter().all(|name| record.headers().get(name).is_some());
+    (!is_dead).then(|| record.timestamp.plus_nanos(delay))
+}
+
 /// `record` with these headers before its own, which are left out if there is no room for both.
 pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewRecord {
     let about = NewRecord::new(record.payload.clone());
@@ -58,10 +65,17 @@ pub(super) fn name_beside(log: &Log, kind: &str) -> Result<ChannelName, Error> {
     name.map_err(|error| Error::from(error).about(log.name()))
 }
 
-/// The channel of this kind, created with the settings of that with the jobs if it does not exist.
+/// The channel of this kind, created with the settings of that with the jobs if it does not exist. Dead jobs are all kept.
 pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, ErrorFrame> {
     let open = || -> Result<Log, Error> {
-        let options = LogOptions { partitions: None, ..settings(log)?.options };
+        let options = settings(log)?.options;
+        let retention = match options.retention {
+            _ if kind == DEAD => Retention::default(),
+            // The ceiling of a queue limits its backlog. Results would fill it for good.
+            jobs if jobs.is_queue() => Retention { hold_cursors: None, ceiling: None, ..jobs },
+            jobs => jobs,
+        };
+        let options = LogOptions { partitions: None, retention, ..options };
         let beside = node.open_log(&name_beside(log, kind)?, &options)?;
         if let Some(content) = log.content() {
             // Results are encoded like the jobs; what is not, a receiver finds out.

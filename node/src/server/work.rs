@@ -8,11 +8,11 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::groups::{Dead, UNSTORED, WorkerId};
 use netchan_proto::partition::key_hash;
 use netchan_proto::wire::ErrorFrame;
-use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record};
+use netchan_proto::{AsRecord, ErrorCode, Instant, Offset, Record, Timestamp};
 use netchan_store::{Log, LogError};
 
 use super::error_frame::error_frame;
-use super::outcomes::{ATTEMPTS, DEAD, REASON, RESULTS, append, beside, labels, with_labels};
+use super::outcomes::{ATTEMPTS, DEAD, REASON, RESULTS, append, beside, due, labels, with_labels};
 use crate::core::groups::JobGroup;
 use crate::core::node::NodeCore;
 
@@ -20,6 +20,8 @@ use crate::core::node::NodeCore;
 const JOBS_BYTES: usize = 256 << 10;
 /// Jobs that are taken at once. Those for which there is no room are put back.
 const JOBS_AT_ONCE: usize = 16;
+/// Jobs that are found to be due later, after which the worker gets no more this time.
+const MAX_POSTPONED: usize = 16 << 10;
 /// Reads that look for keys in one job.
 const KEY_READS: usize = 16;
 
@@ -61,10 +63,12 @@ impl WorkOrder {
     pub(super) fn carry_out(mut self, node: &NodeCore, group: &JobGroup) -> Result<Worked, ErrorFrame> {
         let mut worked = Worked { then: self.now, ..Worked::default() };
         self.store_results(node, group, &mut worked).inspect_err(|_| group.forget_results())?;
-        bury(node, group, self.now);
+        bury(node, group, self.now, &mut worked.messages);
         if self.wants_more {
+            let wall = node.clock();
+            group.release_due(self.now, wall);
             find_keys(group, &mut worked.messages).map_err(error_frame)?;
-            self.next_jobs(group, &mut worked.messages)?;
+            self.next_jobs(group, wall, &mut worked.messages)?;
             group.records().shrink();
         }
         group.save(self.now, node.clock()).map_err(error_frame)?;
@@ -108,9 +112,9 @@ impl WorkOrder {
 
     /// Encodes the jobs that the worker gets next. It holds no others, so that those for which its connection has no room can be done
     /// by others.
-    fn next_jobs(&self, group: &JobGroup, messages: &mut Vec<u8>) -> Result<(), ErrorFrame> {
-        let (mut jobs, mut part) = (VecDeque::new(), None);
-        while messages.len() < JOBS_BYTES {
+    fn next_jobs(&self, group: &JobGroup, wall: Timestamp, messages: &mut Vec<u8>) -> Result<(), ErrorFrame> {
+        let (mut jobs, mut part, mut postponed) = (VecDeque::new(), None, 0);
+        while messages.len() < JOBS_BYTES && postponed < MAX_POSTPONED {
             if jobs.is_empty() {
                 jobs.extend(group.take(self.worker, self.now, JOBS_AT_ONCE));
             }
@@ -124,6 +128,11 @@ impl WorkOrder {
             let (from, to) = match group.records().read(group.log(), offset, &mut part) {
                 Ok(Ok(record)) => {
                     jobs.pop_front();
+                    if let Some(due) = due(record).filter(|due| wall < *due) {
+                        group.postpone(self.worker, job.number, due, self.now, wall);
+                        postponed += 1;
+                        continue;
+                    }
                     let time = record.timestamp;
                     JobMessage::put_job(job.number, job.attempt, time, &record.as_ref(), messages);
                     continue;
@@ -173,11 +182,11 @@ fn are_all_finished(node: &NodeCore, log: &Log) -> bool {
 
 /// Moves jobs that have failed too often to the channel `NAME.dead`. If that fails, they stay open until it works: others can be
 /// done meanwhile.
-fn bury(node: &NodeCore, group: &JobGroup, now: Instant) {
+fn bury(node: &NodeCore, group: &JobGroup, now: Instant, messages: &mut Vec<u8>) {
     while group.has_dead(now)
         && let Some(dead) = group.take_dead()
     {
-        let stored = beside(node, group.log(), DEAD).and_then(|to| store_dead(group, &to, &dead));
+        let stored = beside(node, group.log(), DEAD).and_then(|to| store_dead(group, &to, &dead, messages));
         if let Err(error) = &stored {
             let (channel, why) = (group.log().name(), &error.text);
             tracing::error!(%channel, job = dead.number, why, "cannot store a job that has failed too often");
@@ -186,11 +195,14 @@ fn bury(node: &NodeCore, group: &JobGroup, now: Instant) {
     }
 }
 
-fn store_dead(group: &JobGroup, to: &Log, dead: &Dead) -> Result<(), ErrorFrame> {
+fn store_dead(group: &JobGroup, to: &Log, dead: &Dead, messages: &mut Vec<u8>) -> Result<(), ErrorFrame> {
     let (offset, mut part) = (Offset(dead.number), None);
     let record = match group.records().read(group.log(), offset, &mut part) {
         Ok(Ok(record)) => record,
-        Ok(Err(_)) | Err(LogError::Trimmed { .. } | LogError::Damaged { .. }) => return Ok(()),
+        Ok(Err(_)) | Err(LogError::Trimmed { .. } | LogError::Damaged { .. }) => {
+            JobMessage::Gone(dead.number, dead.number + 1).put(messages);
+            return Ok(());
+        }
         Err(error) => return Err(error_frame(error)),
     };
     let mut labels = labels(group, offset);

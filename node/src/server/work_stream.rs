@@ -417,6 +417,10 @@ impl Working {
                     None => self.answer(std::iter::once((job, Answer::Done)), flow, now),
                 }
             }
+            JobMessage::Rejected(number, attempt, why) => {
+                self.group.reject(self.worker, number, attempt);
+                self.answer(std::iter::once((Assigned { number, attempt }, Answer::Failed(why))), flow, now);
+            }
             JobMessage::Room(room) => self.group.set_room(self.worker, room),
             JobMessage::Drain => {
                 self.group.drain(self.worker);

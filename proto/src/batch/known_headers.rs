@@ -1,10 +1,11 @@
-//! Record headers with a common meaning: `event-time`, `content-type` (spec/16-values.md) and `deadline` and `call`
-//! (spec/23-workers.md).
+//! Record headers with a common meaning: `event-time`, `content-type` (spec/16-values.md) and `deadline`, `call` and
+//! `job-delay` (spec/23-workers.md).
 //!
 //! Nodes store and forward them like any other header.
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use super::record::{Headers, NewRecord, Record};
 use crate::types::Timestamp;
@@ -15,6 +16,8 @@ pub const EVENT_TIME: &str = "event-time";
 pub const DEADLINE: &str = "deadline";
 /// The header that tells apart the jobs of callers; see [`CallId`].
 pub const CALL: &str = "call";
+/// The header for the milliseconds after a record's timestamp at which its job is due.
+pub const JOB_DELAY: &str = "job-delay";
 /// The header for the payload's MIME type.
 pub const CONTENT_TYPE: &str = "content-type";
 
@@ -70,6 +73,12 @@ impl NewRecord {
         self.header(EVENT_TIME, time.to_rfc3339())
     }
 
+    /// Sets the header [`JOB_DELAY`]: workers get the job this long after the log has taken it. Receivers get it at once.
+    #[must_use]
+    pub fn delay(self, delay: Duration) -> NewRecord {
+        self.header(JOB_DELAY, u64::try_from(delay.as_millis()).unwrap_or(u64::MAX).to_string())
+    }
+
     /// Sets the header [`CONTENT_TYPE`], a MIME type such as `application/json`. It is not validated.
     #[must_use]
     pub fn content_type(self, content_type: &str) -> NewRecord {
@@ -82,6 +91,12 @@ impl<'a> Headers<'a> {
     #[must_use]
     pub fn deadline(&self) -> Option<Timestamp> {
         std::str::from_utf8(self.get(DEADLINE)?).ok().and_then(Timestamp::from_rfc3339)
+    }
+
+    /// The time in the first [`JOB_DELAY`] header. `None` if there is none or it is not a number.
+    #[must_use]
+    pub fn delay(&self) -> Option<Duration> {
+        std::str::from_utf8(self.get(JOB_DELAY)?).ok()?.parse().ok().map(Duration::from_millis)
     }
 
     /// The call in the first [`CALL`] header. `None` if there is none, or it has another meaning.

@@ -95,6 +95,9 @@ pub enum JobMessage {
     /// Worker: it has not begun the job, which gets a new lease. The attempt counts only from the next
     /// [`Working`](JobMessage::Working) on. Older nodes take it for that message.
     Waiting(u64),
+    /// Worker: this attempt at the job has failed, for this reason, and no other is to follow. Older nodes take it for
+    /// [`Failed`](JobMessage::Failed).
+    Rejected(u64, u32, String),
 }
 
 /// Why a message cannot be read.
@@ -143,6 +146,9 @@ impl JobMessage {
             JobMessage::Failed(number, attempt, why) => {
                 Fields { detail: *attempt, ..Fields::told(18, *number, why) }
             }
+            JobMessage::Rejected(number, attempt, why) => {
+                Fields { detail: *attempt, time: Timestamp(1), ..Fields::told(18, *number, why) }
+            }
             JobMessage::Later(number, attempt, delay) => {
                 let time = Timestamp(i64::from(*attempt));
                 Fields { detail: to_millis(*delay), time, ..Fields::new(19, *number) }
@@ -186,6 +192,7 @@ impl JobMessage {
         match self {
             JobMessage::Done(number)
             | JobMessage::Failed(number, ..)
+            | JobMessage::Rejected(number, ..)
             | JobMessage::Later(number, ..)
             | JobMessage::Returned(number, _) => Some(*number),
             JobMessage::Result(record) => Some(record.offset.0),
@@ -225,6 +232,7 @@ impl JobMessage {
             4 => JobMessage::Gone(number, time.0.cast_unsigned()),
             16 => JobMessage::Done(number),
             17 => JobMessage::Result(record),
+            18 if time.0 == 1 => JobMessage::Rejected(number, detail, text(&record.payload)),
             18 => JobMessage::Failed(number, detail, text(&record.payload)),
             19 => JobMessage::Later(number, u32::try_from(time.0).unwrap_or(0), delay),
             20 => JobMessage::Returned(number, detail),

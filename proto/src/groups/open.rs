@@ -8,13 +8,22 @@ use std::ops::Range;
 
 use crate::types::Instant;
 
+/// The circumstances in which a job has lost its worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// The worker had no other job, so this one may be the cause.
+    Alone,
+    /// Another job may be the cause.
+    Shared,
+}
+
 /// What is stored of a record that is not finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Open {
     /// How often it was handed out.
     pub(super) attempts: u32,
-    /// The last attempt has begun, and no other may follow.
-    pub(super) is_begun: bool,
+    /// Set if the last attempt has begun, and has no answer.
+    pub(super) loss: Option<Loss>,
     /// It is not to be handed out before this.
     pub(super) until: Option<Instant>,
 }
@@ -37,6 +46,10 @@ pub(super) struct OpenRecords {
 impl OpenRecords {
     pub(super) fn len(&self) -> u64 {
         self.len
+    }
+
+    pub(super) fn run_count(&self) -> usize {
+        self.runs.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -1,9 +1,18 @@
 //! How a group goes through the records of its channel: which it has looked at, and which are left.
 
+use std::ops::Range;
+
+use super::job::{Job, State};
+use super::keys::KeyQueues;
 use super::open::Open;
-use super::{Group, Job, State, UNSTORED};
+use super::schedule::Schedule;
+use super::{Group, UNSTORED};
+use crate::limits::{MAX_GROUP_JOBS, MAX_GROUP_MEMORY, MAX_GROUP_RUNS, MAX_GROUP_WAITING};
 use crate::types::{Instant, Offset};
 use crate::wire::Assign;
+
+/// Bytes for a job that is handed out or next in line, with its indexes.
+const JOB_BYTES: usize = 320;
 
 impl Group {
     /// The first record that is not finished. All before it are.
@@ -54,25 +63,53 @@ impl Group {
 
     /// The log was rolled back to `end`: the records from there on are new.
     pub fn roll_back(&mut self, end: Offset) {
-        self.jobs_in(end.0..UNSTORED).into_keys().for_each(|number| self.finish(number));
-        self.open.remove(end.0..UNSTORED);
+        self.forget(end.0..UNSTORED, &[]);
         (self.next, self.seen) = (self.next.min(end.0), self.seen.min(end.0));
     }
 
     /// The records before `first` are gone. Returns the first of them that nobody has finished, or works on.
     pub fn skip_to(&mut self, first: Offset) -> Option<Offset> {
         let is_held = |job: &Job| matches!(job.state, State::Held { .. });
-        let jobs = self.jobs_in(..first.0).into_iter().filter(|(_, job)| !is_held(job));
-        let gone: Vec<u64> = jobs.map(|(number, _)| number).collect();
-        let unseen = [self.open.first_from(self.next), Some(self.next().0)];
-        let unseen = unseen.into_iter().flatten().filter(|number| *number < first.0);
-        let from = gone.first().copied().into_iter().chain(unseen).min();
-        gone.into_iter().for_each(|number| self.finish(number));
-        if self.next < first.0 {
-            self.open.remove(self.next..first.0);
-            self.go_to(first.0);
+        let held = self.jobs_in(..first.0).into_iter().filter(|(_, job)| is_held(job));
+        let held: Vec<u64> = held.map(|(number, _)| number).collect();
+        let open =
+            self.open.runs().flat_map(|(range, _)| range).find(|number| held.binary_search(number).is_err());
+        let from = open.map_or(self.next(), Offset);
+        self.forget(0..first.0, &held);
+        self.go_to(self.next.max(first.0));
+        (from < first).then_some(from)
+    }
+
+    /// Counts these records as finished, but for the jobs that are `kept`, which are in ascending order.
+    fn forget(&mut self, records: Range<u64>, kept: &[u64]) {
+        self.keys.remove_behind(&records);
+        for (number, key) in self.schedule.remove(&records) {
+            self.advance_key(number, key);
         }
-        from.map(Offset)
+        let gone =
+            self.jobs_in(records.clone()).into_keys().filter(|number| kept.binary_search(number).is_err());
+        gone.for_each(|number| self.finish(number));
+        self.open.remove(records);
+        kept.iter().for_each(|number| self.note(*number));
+    }
+
+    /// Returns true if the group looks at no further records for now.
+    pub(super) fn is_full(&self) -> bool {
+        let memory =
+            (self.jobs.len() - self.unstored) * JOB_BYTES + self.keys.memory() + self.schedule.memory();
+        // Keys far ahead are read twice, so that is done only for a worker that would be idle.
+        let has_enough_keys =
+            || self.open.len() >= MAX_GROUP_WAITING as u64 && !self.workers.has_spare_room();
+        self.has_enough_jobs()
+            || memory >= MAX_GROUP_MEMORY
+            || (self.open.run_count() >= MAX_GROUP_RUNS && self.next >= self.seen)
+            || (self.assign == Assign::ByKey && has_enough_keys())
+    }
+
+    /// Returns true if as many jobs are ready or held as may be.
+    pub(super) fn has_enough_jobs(&self) -> bool {
+        let limit = if self.assign == Assign::Any { MAX_GROUP_JOBS } else { MAX_GROUP_WAITING };
+        self.jobs.len().saturating_sub(self.unstored + self.delayed.len()) >= limit
     }
 
     /// Looks at a record, and at none before it any more. It becomes a job if it is open.
@@ -83,7 +120,7 @@ impl Group {
             // Its worker came back before. Earlier jobs with its key are finished, or it would not have got it.
             job.key = key;
             if let Some(key) = key.filter(|_| self.assign == Assign::ByKey) {
-                self.keys.entry(key).or_default().push_back(offset);
+                self.keys.push(key, offset);
                 // Its attempt has failed meanwhile, and it was made ready for another worker than that of its key.
                 if job.state == State::Ready {
                     self.workers.remove_ready(offset);
@@ -112,7 +149,8 @@ impl Group {
     pub(super) fn look_again(&mut self) {
         self.seen = self.next().0;
         self.jobs.clear();
-        self.keys.clear();
+        (self.keys, self.schedule) = (KeyQueues::default(), Schedule::default());
+        self.fences.clear();
         self.delayed.clear();
         self.dead.clear();
         self.workers.take_all_ready();

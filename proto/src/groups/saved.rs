@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use super::open::Open;
+use super::open::{Loss, Open};
 use super::{Group, UNSTORED};
-use crate::limits::{BACKOFF_MAX, RETURN_TIME};
+use crate::limits::{BACKOFF_MAX, KEY_CONTACT_TIME, RETURN_TIME};
 use crate::types::{Instant, Offset, Timestamp};
 use crate::wire::Assign;
 
@@ -23,7 +23,7 @@ pub struct RestoredAt {
     pub wall: Timestamp,
     /// Since when the node runs. Workers could not come back before.
     pub uptime: Duration,
-    /// When the last of its workers was lost that had jobs, if that was since.
+    /// When the last of its workers was lost that had jobs, if that was since. See [`Group::lost_at`].
     pub lost: Option<Instant>,
 }
 
@@ -38,6 +38,8 @@ struct Run {
 
 /// The delay of records that are ready, and were handed out before.
 const READY: u64 = 1;
+/// The delay of records whose last attempt has begun beside other jobs.
+const SHARED: u64 = 2;
 
 impl Group {
     /// What has to survive a restart, besides the [position](Self::position). `wall` is the time by the clock.
@@ -50,9 +52,10 @@ impl Group {
             put(number, &mut out);
         }
         let mut last: Option<Run> = None;
-        for (range, Open { attempts, is_begun, until }) in self.open.runs() {
+        for (range, Open { attempts, loss, until }) in self.open.runs() {
             let delay = match until {
-                _ if is_begun || attempts == 0 => 0,
+                _ if loss == Some(Loss::Alone) || attempts == 0 => 0,
+                _ if loss == Some(Loss::Shared) => SHARED,
                 Some(until) => millis_until(until, now),
                 None => READY,
             };
@@ -94,6 +97,7 @@ impl Group {
         let back = at.now.plus((RETURN_TIME + away).saturating_sub(at.uptime));
         let back = at.lost.map_or(back, |lost| lost.plus(RETURN_TIME).max(back));
         let until = |delay: u64| at.now.plus(Duration::from_millis(delay.saturating_sub(passed))).max(back);
+        self.restart_fence = at.now.plus((KEY_CONTACT_TIME + RETURN_TIME).saturating_sub(at.uptime));
         let mut end = self.next;
         self.seen = end.checked_add(take(&mut bytes)?).filter(|seen| *seen < UNSTORED)?;
         (self.done, self.failed) = (take(&mut bytes)?, take(&mut bytes)?);
@@ -105,9 +109,13 @@ impl Group {
             if end > self.seen {
                 return None;
             }
-            let is_begun = attempts > 0 && delay == 0;
+            let loss = match (attempts, delay) {
+                (1.., 0) => Some(Loss::Alone),
+                (1.., SHARED) => Some(Loss::Shared),
+                _ => None,
+            };
             let until = (attempts > 0).then(|| until(delay));
-            self.open.set(from..end, Open { attempts, is_begun, until });
+            self.open.set(from..end, Open { attempts, loss, until });
         }
         Some(())
     }
@@ -123,7 +131,8 @@ fn put_run(run: Option<Run>, before: &mut u64, out: &mut Vec<u8>) {
 }
 
 fn millis_until(until: Instant, now: Instant) -> u64 {
-    u64::try_from(until.since(now).as_millis()).unwrap_or(u64::MAX).max(READY)
+    let millis = u64::try_from(until.since(now).as_millis()).unwrap_or(u64::MAX);
+    if millis <= SHARED { READY } else { millis }
 }
 
 fn millis(time: Timestamp) -> u64 {

@@ -1,7 +1,10 @@
+mod backlog;
+mod lost;
 mod random;
 mod returning;
 
 use super::*;
+use crate::limits::{MAX_GROUP_JOBS, RETURN_TIME};
 use crate::types::Timestamp;
 
 const NOW: Instant = Instant(0);
@@ -25,7 +28,15 @@ impl Group {
     fn check(&self) {
         let known = self.jobs_in(..self.next).into_iter().map(|(number, job)| (number, job.open()));
         let open = self.open.runs().flat_map(|(range, open)| range.map(move |number| (number, open)));
-        assert!(open.take_while(|(number, _)| *number < self.next).eq(known));
+        let behind: BTreeSet<u64> =
+            self.keys.behind().filter(|number| !self.jobs.contains_key(number)).collect();
+        assert!(behind.iter().all(|number| self.open.get(*number).is_some()));
+        let open =
+            open.take_while(|(number, _)| *number < self.next).filter(|(number, _)| !behind.contains(number));
+        let (open, postponed): (Vec<_>, Vec<_>) =
+            open.partition(|(number, _)| self.jobs.contains_key(number));
+        assert!(open.into_iter().eq(known));
+        assert_eq!(postponed.len(), self.schedule.len());
         assert!(self.next >= self.seen || self.open.get(self.next).is_some());
         assert_eq!(self.jobs_in(UNSTORED..).len(), self.unstored);
         let mut held = 0;
@@ -224,10 +235,11 @@ fn a_worker_that_hangs_gets_no_jobs_until_it_says_something() {
         group.handle_timeout(a, after(10));
         assert_eq!(take_at(&mut group, a, 8, after(10)), []);
         let mut done = BTreeSet::new();
+        let now = after(if assign == Assign::ByKey { 16 } else { 10 });
         while done.len() < 8 {
-            let jobs = take_at(&mut group, b, 8, after(10));
+            let jobs = take_at(&mut group, b, 8, now);
             assert!(!jobs.is_empty(), "{assign:?}: {done:?}");
-            jobs.iter().for_each(|(job, _)| assert!(group.answer(b, *job, 0, Answer::Done, after(10))));
+            jobs.iter().for_each(|(job, _)| assert!(group.answer(b, *job, 0, Answer::Done, now)));
             done.extend(jobs.iter().map(|(job, _)| *job));
         }
         assert!(done.contains(&held));
@@ -525,6 +537,10 @@ fn only_what_a_lost_worker_had_begun_has_failed() {
         } else {
             lose(&mut group, a, NOW);
         }
+        for begun in [2, 3] {
+            assert_eq!(take_at(&mut group, b, 6, after(10)), [(begun, 2)], "alone");
+            assert!(group.answer(b, begun, 0, Answer::Failed(String::new()), after(10)));
+        }
         assert_eq!(take_at(&mut group, b, 6, after(10)), [(4, 2), (5, 2)]);
         let dead: Vec<u64> = std::iter::from_fn(|| group.take_dead()).map(|dead| dead.number).collect();
         assert_eq!(dead, [2, 3]);
@@ -622,6 +638,9 @@ fn only_what_was_begun_when_the_node_stopped_has_failed() {
     let mut group = restart(&restart(&group));
     let b = group.join(WorkerOptions { max_attempts: 1, ..options("b", 10) });
     assert_eq!(take(&mut group, b, 7), [], "their worker may come back");
+    assert_eq!(take_at(&mut group, b, 7, after(1)), [(numbers[0], 2)], "alone");
+    let mut group = restart(&group);
+    let b = group.join(WorkerOptions { max_attempts: 1, ..options("b", 10) });
     assert_eq!(take_at(&mut group, b, 7, after(1)), [(4, 2), (5, 2), (6, 2)]);
     assert_eq!(group.take_dead().map(|dead| dead.number), Some(numbers[0]));
     assert_eq!(group.take_dead(), None);

@@ -59,6 +59,8 @@ pub(super) struct Worker {
     is_busy: bool,
     /// It has said that it wants no jobs for now. One that has not said anything yet may want some at once.
     is_idle: bool,
+    /// It holds one job at a time, since it has one that must run alone, or is about to get it.
+    is_single: bool,
 }
 
 impl Worker {
@@ -74,6 +76,11 @@ impl Worker {
 
     pub(super) fn holds_any(&self) -> bool {
         self.held() > 0
+    }
+
+    /// Its job, if it holds exactly one.
+    pub(super) fn only_job(&self) -> Option<u64> {
+        if self.held() == 1 { self.begun().chain(self.queued()).next() } else { None }
     }
 
     /// Whether it holds a job whose lease ends then, or has not begun.
@@ -104,7 +111,8 @@ impl Worker {
     /// Whether it may hold so many more jobs, and another one.
     fn has_room_beyond(&self, more: usize) -> bool {
         let is_free = !self.is_silent && !self.is_busy && !self.is_draining;
-        is_free && self.held() + more < self.options.room.saturating_add(self.ahead) as usize
+        let room = self.options.room.saturating_add(self.ahead) as usize;
+        is_free && self.held() + more < if self.is_single { room.min(1) } else { room }
     }
 }
 
@@ -157,6 +165,7 @@ impl Workers {
             is_silent: false,
             is_busy: false,
             is_idle: false,
+            is_single: false,
         };
         self.all.insert(id, worker);
         self.sort();
@@ -236,6 +245,34 @@ impl Workers {
 
     pub(super) fn has_room(&self, id: WorkerId) -> bool {
         self.all.get(&id).is_some_and(|worker| worker.has_room_beyond(0))
+    }
+
+    /// Returns true if a worker has time for more jobs than it holds and than are ready for it.
+    pub(super) fn has_spare_room(&self) -> bool {
+        let has_room =
+            |it: &Worker| it.has_room_beyond(0) && it.held() + it.ready.len() < it.options.room as usize;
+        self.all.values().any(has_room)
+    }
+
+    pub(super) fn set_single(&mut self, id: WorkerId, is_single: bool) {
+        if let Some(worker) = self.all.get_mut(&id) {
+            worker.is_single = is_single;
+        }
+    }
+
+    /// Makes a job ready for this worker alone. Others are woken for what any may get.
+    pub(super) fn reserve(&mut self, id: WorkerId, number: u64) {
+        self.all.get_mut(&id).map_or(&mut self.ready, |worker| &mut worker.ready).insert(number);
+        self.wake_free();
+    }
+
+    /// Lets any worker get the jobs that are ready for one.
+    pub(super) fn share_ready(&mut self) {
+        self.ready = self.take_all_ready();
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        self.woken.extend(self.all.keys());
     }
 
     /// The only worker that may get the job; `None` if any may, or there is none.

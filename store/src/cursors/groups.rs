@@ -38,8 +38,8 @@ pub struct GroupState {
 }
 
 impl Cursors {
-    /// Takes a group over, and creates it at the log's first record if there is none. A receiver's cursor becomes one only if
-    /// `may_take`. Durable when this returns. Blocks on the disk.
+    /// Takes a group over, and creates it if there is none: at the log's first record, or at offset 0 if it is the log's first group,
+    /// which so learns of jobs that were deleted. A receiver's cursor becomes one only if `may_take`. Durable when this returns. Blocks on the disk.
     ///
     /// # Errors
     /// [`CursorError::Taken`], [`CursorError::TooMany`], [`CursorError::Log`], [`CursorError::Store`].
@@ -50,13 +50,16 @@ impl Cursors {
         now: Timestamp,
         may_take: bool,
     ) -> Result<StoredGroup, CursorError> {
+        let has_group =
+            self.groups(Some(log.name()), None, usize::MAX).iter().any(|(_, at, _)| at.log == log.id());
+        let start = if has_group { log.first() } else { Offset::ZERO };
         self.state.change(|values| {
             let mut cursor = match find(values, key) {
                 Some(cursor) if cursor.group.is_empty() && !may_take => {
                     return Err(CursorError::Taken(key.clone()));
                 }
                 Some(cursor) => cursor,
-                None => new_cursor(values, key, &at(log, log.first()).into(), now)?,
+                None => new_cursor(values, key, &at(log, start).into(), now)?,
             };
             // A position in another log is that of a channel that was deleted: all records of this one are new to the group.
             let position = cursor.info.position.only().filter(|position| position.log == log.id());
@@ -64,7 +67,7 @@ impl Cursors {
                 Some(position) => seen(log, position)?,
                 None => {
                     cursor.group.clear();
-                    log.first()
+                    start
                 }
             };
             let (end, state) = match cursor.group.split_at_checked(PREFIX_LEN) {

@@ -165,7 +165,8 @@ impl Writer {
     /// Refuses records if an opened log has reached its size limit already. Otherwise each opening would let some more in.
     pub(super) fn refuse_if_full(&mut self, log: &LogCore) {
         let retention = self.options.retention;
-        let is_limited = retention.ceiling.is_some() && retention.when_full != WhenFull::TrimOldest;
+        let is_limited = retention.ceiling.is_some()
+            && (retention.when_full != WhenFull::TrimOldest || retention.is_queue());
         if let Some(limit) = is_limited.then(|| log.limit_reached(&retention, self.pos)).flatten() {
             self.refuse_for_space(log, limit);
         }

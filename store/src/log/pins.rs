@@ -45,6 +45,7 @@ struct Change {
     offset: Offset,
     /// `None` if the cursor was deleted.
     position: Option<Positions>,
+    is_group: bool,
 }
 
 /// A log with a segment that would have been trimmed.
@@ -52,6 +53,7 @@ struct WaitingLog<L> {
     log: Weak<L>,
     /// The end of that segment.
     before: Offset,
+    is_queue: bool,
 }
 
 impl Change {
@@ -66,16 +68,26 @@ impl Change {
 }
 
 impl<L: PinnedLog> Table<L> {
-    fn is_pinned(&self, log: &L, before: Offset) -> bool {
+    fn is_pinned(&self, log: &L, before: Offset, is_queue: bool) -> bool {
         let name = log.name();
         // A cursor of a partitioned channel may be stored under the channel's own name.
         let whole = name.partition().map(|_| name.base());
-        let mut prefixes = std::iter::once(name).chain(&whole).map(entry::prefix_of);
-        prefixes.any(|prefix| {
-            let cursors = self.cursors.range(Bytes::copy_from_slice(&prefix)..);
-            let mut cursors = cursors.take_while(|(key, _)| key.starts_with(&prefix));
-            cursors.any(|(_, changes)| changes.iter().any(|change| change.pins(log, before)))
-        })
+        let mut changes =
+            std::iter::once(name).chain(&whole).flat_map(|name| self.cursors_of(name)).flatten();
+        changes.any(|change| change.pins(log, before)) || (is_queue && !self.have_groups_begun(log))
+    }
+
+    /// Returns true if the log has a group, and none that is still in an earlier log of its name.
+    fn have_groups_begun(&self, log: &L) -> bool {
+        let is_here = |at: &Positions| at.only().is_some_and(|position| position.log == log.id());
+        let mut groups = self.cursors_of(log.name()).flatten().filter(|change| change.is_group).peekable();
+        groups.peek().is_some() && groups.all(|group| group.position.as_ref().is_some_and(is_here))
+    }
+
+    fn cursors_of(&self, name: &ChannelName) -> impl Iterator<Item = &Vec<Change>> {
+        let prefix = entry::prefix_of(name);
+        let cursors = self.cursors.range(Bytes::copy_from_slice(&prefix)..);
+        cursors.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, changes)| changes)
     }
 }
 
@@ -91,10 +103,12 @@ impl<L: PinnedLog> RetentionPins<L> {
         if !entry::is_key(key) {
             return;
         }
-        let position = value.and_then(|value| entry::position(key, value));
+        let cursor = value.and_then(|value| entry::decode(entry::parse_key(key)?, value));
+        let is_group = cursor.as_ref().is_some_and(|cursor| !cursor.group.is_empty());
+        let position = cursor.map(|cursor| cursor.info.position);
         let key = Bytes::copy_from_slice(key);
         let mut table = locked(&self.0);
-        table.cursors.entry(key.clone()).or_default().push(Change { offset, position });
+        table.cursors.entry(key.clone()).or_default().push(Change { offset, position, is_group });
         table.pending.push_back((offset, key));
     }
 
@@ -119,7 +133,7 @@ impl<L: PinnedLog> RetentionPins<L> {
             for (name, waits) in waiting {
                 let may_be_free = moved.iter().any(|channel| *channel == name || *channel == name.base());
                 let log = waits.log.upgrade().filter(|_| may_be_free);
-                match log.filter(|log| !table.is_pinned(log, waits.before)) {
+                match log.filter(|log| !table.is_pinned(log, waits.before, waits.is_queue)) {
                     Some(log) => unpinned.push(log),
                     None if waits.log.strong_count() > 0 => drop(table.waiting.insert(name, waits)),
                     None => {}
@@ -130,13 +144,16 @@ impl<L: PinnedLog> RetentionPins<L> {
         unpinned.iter().for_each(|log| log.trim_soon());
     }
 
-    /// Whether a cursor pins records of `log` before `before`. If so, the log is trimmed once none does.
-    pub(crate) fn is_pinned(&self, log: &Arc<L>, before: Offset) -> bool {
+    /// Whether a cursor pins records of `log` before `before`. If so, the log is trimmed once none does. All records of a queue
+    /// are pinned until it has a group.
+    pub(crate) fn is_pinned(&self, log: &Arc<L>, before: Offset, is_queue: bool) -> bool {
         let mut table = locked(&self.0);
-        let is_pinned = table.is_pinned(log, before);
+        let is_pinned = table.is_pinned(log, before, is_queue);
         if is_pinned {
             table.waiting.retain(|_, entry| entry.log.strong_count() > 0);
-            table.waiting.insert(log.name().clone(), WaitingLog { log: Arc::downgrade(log), before });
+            table
+                .waiting
+                .insert(log.name().clone(), WaitingLog { log: Arc::downgrade(log), before, is_queue });
         }
         is_pinned
     }
@@ -187,14 +204,14 @@ mod tests {
             }
             pins.note(Offset(1), &key, Some(&to));
             pins.settle(Offset(1));
-            assert!(pins.is_pinned(&log.0, Offset(5)), "the second change is not durable");
+            assert!(pins.is_pinned(&log.0, Offset(5), false), "the second change is not durable");
             pins.settle(Offset(2));
-            assert!(!pins.is_pinned(&log.0, Offset(5)) && pins.is_pinned(&log.0, Offset(11)));
+            assert!(!pins.is_pinned(&log.0, Offset(5), false) && pins.is_pinned(&log.0, Offset(11), false));
             pins.note(Offset(2), &key, None);
             pins.settle(Offset(2));
-            assert!(pins.is_pinned(&log.0, Offset(11)), "nor is the third");
+            assert!(pins.is_pinned(&log.0, Offset(11), false), "nor is the third");
             pins.settle(Offset(3));
-            assert!(!pins.is_pinned(&log.0, Offset(11)));
+            assert!(!pins.is_pinned(&log.0, Offset(11), false));
             assert!(locked(&pins.0).cursors.is_empty() && locked(&pins.0).pending.is_empty());
         }
     }
@@ -215,11 +232,11 @@ mod tests {
         }
         pins.settle(Offset(3));
         let waiting = || locked(&pins.0).waiting.keys().map(ToString::to_string).collect::<Vec<_>>();
-        assert!(pins.is_pinned(&log.0, Offset(5)) && pins.is_pinned(&other.0, Offset(1)));
+        assert!(pins.is_pinned(&log.0, Offset(5), false) && pins.is_pinned(&other.0, Offset(1), false));
         assert_eq!(waiting(), ["a", "b"]);
         store.delete(&ChannelName::new("b").unwrap()).unwrap();
         drop(other);
-        assert!(pins.is_pinned(&third.0, Offset(1)));
+        assert!(pins.is_pinned(&third.0, Offset(1), false));
         assert_eq!(waiting(), ["a", "c"], "registering a log removes deleted ones");
         store.delete(&ChannelName::new("c").unwrap()).unwrap();
         drop(third);

@@ -11,6 +11,7 @@
 //!
 //! Segments that cursors pin stay, up to a configured size. They do not stay where
 //! records are removed to make space for new ones ([`WhenFull::TrimOldest`](crate::WhenFull)), nor where they are truncated.
+//! A queue keeps its unfinished jobs in all cases but the last.
 
 use std::io;
 use std::sync::Arc;
@@ -48,7 +49,9 @@ impl LogCore {
     pub(super) fn trim(&self, options: &LogOptions, now: Timestamp) {
         let retention = &options.retention;
         let Retention { max_age, max_bytes, max_records, min_free, .. } = retention;
-        if max_age.is_none() && max_bytes.is_none() && max_records.is_none() && min_free.is_none() {
+        let has_limit =
+            max_age.is_some() || max_bytes.is_some() || max_records.is_some() || min_free.is_some();
+        if !has_limit && !retention.is_queue() {
             return;
         }
         // Before the segments, which wait for the cursors that are furthest behind.
@@ -65,7 +68,7 @@ impl LogCore {
             let newest =
                 expired.and_then(|time| self.newest_before(oldest.later).filter(|newest| *newest < time));
             first_expired = first_expired.or(newest);
-            newest.is_some()
+            !has_limit || newest.is_some()
                 || retention.max_bytes.is_some_and(|max| oldest.bytes_left >= max)
                 || retention.max_records.is_some_and(|max| oldest.records_left >= max)
                 // Not until the volume has that much free: others may take the space, and readers keep removed files open.
@@ -97,7 +100,7 @@ impl LogCore {
             (state.first(), Offset(state.durable.min(state.visible()).0.saturating_sub(keep)))
         };
         // A log that is too large for its cursors loses whole segments, and no more than it has to.
-        let is_held = retention.hold_cursors.is_some() && self.is_pinned(start);
+        let is_held = retention.hold_cursors.is_some() && self.is_pinned(retention, start);
         if start <= first || is_held {
             return;
         }
@@ -109,8 +112,9 @@ impl LogCore {
     /// Removes the oldest segments until `missing` bytes are free, as far as the settings allow. Says whether any was removed.
     pub(super) fn trim_for_space(&self, retention: &Retention, limit: SpaceLimit, missing: u64) -> bool {
         let helps = |oldest: &Candidate<'_>| !oldest.is_evicted || matches!(limit, SpaceLimit::Channel(_));
-        let count =
-            self.remove_while(retention, true, None, |oldest| oldest.removed < missing && helps(oldest));
+        let max_pinned = retention.hold_cursors.filter(|_| retention.is_queue());
+        let count = self
+            .remove_while(retention, true, max_pinned, |oldest| oldest.removed < missing && helps(oldest));
         if count > 0 {
             tracing::info!(channel = %self.name, segments = count, missing, "removed the oldest records to make space");
         }
@@ -153,7 +157,7 @@ impl LogCore {
                 return at;
             }
             if let (Some(max_pinned), Some(next)) = (max_pinned, later.first())
-                && self.is_pinned(next.base)
+                && self.is_pinned(retention, next.base)
             {
                 if bytes <= max_pinned {
                     tracing::debug!(channel = %self.name, before = next.base.0, bytes, "kept for cursors");
@@ -174,8 +178,8 @@ impl LogCore {
     }
 
     /// Whether cursors pin records before `before`. If so, the log is trimmed again once they do not.
-    fn is_pinned(&self, before: Offset) -> bool {
-        self.this.upgrade().is_some_and(|this| self.env.pins.is_pinned(&this, before))
+    fn is_pinned(&self, retention: &Retention, before: Offset) -> bool {
+        self.this.upgrade().is_some_and(|this| self.env.pins.is_pinned(&this, before, retention.is_queue()))
     }
 
     /// The time of the last record before the segments `later`.

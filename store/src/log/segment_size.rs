@@ -42,10 +42,14 @@ pub(super) fn max_record(disk: &dyn Disk) -> usize {
     usize::try_from(most).unwrap_or(usize::MAX)
 }
 
+/// The largest segment of a queue, whose finished jobs stay until their segment is closed.
+const QUEUE_SEGMENT: u64 = 16 << 20;
+
 /// The segment size that the options alone ask for.
 pub(super) fn part_of_limits(options: &LogOptions) -> u64 {
     let Retention { max_bytes, hold_cursors, ceiling, .. } = options.retention;
     let parts = [max_bytes, hold_cursors].into_iter().flatten().map(|bytes| (bytes / PARTS).max(MIN_PART));
+    let parts = parts.chain(options.retention.is_queue().then_some(QUEUE_SEGMENT));
     parts.chain(ceiling.map(|bytes| bytes / PARTS)).fold(options.segment_bytes, u64::min)
 }
 

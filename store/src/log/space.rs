@@ -129,6 +129,7 @@ pub(super) fn goes_on(retention: &Retention, limit: SpaceLimit) -> bool {
 /// Whether the log may remove any of its records to make space for others.
 fn may_remove_all(retention: &Retention) -> bool {
     retention.when_full == WhenFull::TrimOldest
+        && !retention.is_queue()
         && retention.keep_bytes.is_none()
         && retention.keep_records.is_none()
 }

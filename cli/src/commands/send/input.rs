@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use netchan::Target;
 use netchan_formats::{LineFormat, RecordBuilder, RecordDefaults};
+use netchan_proto::batch::known_headers::JOB_DELAY;
 use tokio::sync::oneshot;
 
 use super::continuing::{Begin, Continuing};
@@ -393,6 +394,8 @@ pub(super) fn record_builder(args: &args::Send) -> RecordBuilder {
     let mut defaults = RecordDefaults::default();
     defaults.key = args.key.clone();
     defaults.headers = args.headers.clone();
+    let millis = args.delay.map(|delay| u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+    defaults.headers.extend(millis.map(|millis| (JOB_DELAY.to_owned(), millis.to_string())));
     defaults.event_time = args.event_time.clone();
     defaults.allows_bad_time = args.allow_bad_time;
     defaults.content_type = args.content_type.clone().map(String::from);

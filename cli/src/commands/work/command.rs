@@ -2,6 +2,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Seek};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -9,23 +10,30 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use netchan::{ChannelName, CursorName, Job};
-use netchan_proto::groups::UNSTORED;
+use netchan_proto::groups::{UNSTORED, contact_time};
 use netchan_proto::limits::MAX_PAYLOAD;
+use netchan_proto::wire::Assign;
 use rustix::fs::{Access, access};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::Pid;
 use tokio::io::AsyncReadExt;
-use tokio::process::{Child, ChildStderr};
-use tokio::time::{interval, sleep, timeout};
+use tokio::process::{Child, ChildStderr, Command};
+use tokio::time::{sleep, timeout};
 
+use super::guard::Guard;
+use super::processes::{MARK, Processes, kill};
 use crate::output::exec::{CommandExit, environment, shell};
 use crate::terminal::status;
 use crate::terminal::units::{age, bytes};
 
 /// Time between SIGTERM and SIGKILL for a command that takes too long.
 const KILL_DELAY: Duration = Duration::from_secs(5);
+/// Time between two looks for processes that have got SIGTERM.
+const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// Renewals within a lease, or within the time that a job runs without contact.
+const RENEWALS: u32 = 5;
 /// Time for the last lines of stderr to arrive. A program that the command has left behind may keep it open for longer.
 const STDERR_DELAY: Duration = Duration::from_millis(200);
 /// Bytes of stderr without a newline that are passed on.
@@ -34,13 +42,16 @@ const MAX_LINE: usize = 64 << 10;
 const MAX_REASON: usize = 1000;
 
 /// The command that is run for each job.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct JobCommand {
     words: Vec<OsString>,
     group: CursorName,
     timeout: Option<Duration>,
-    /// A running command extends the job's lease three times within it.
-    lease: Duration,
+    /// Time between two renewals of a lease.
+    renewal: Duration,
+    /// The exit codes after which a job is not retried.
+    no_retry: Vec<u8>,
+    guard: Guard,
 }
 
 /// How an attempt ended.
@@ -49,6 +60,10 @@ pub(super) enum Attempt {
     Done(Option<Bytes>),
     /// The reason.
     Failed(String),
+    /// The same, and no retry would help.
+    Rejected(String),
+    /// The command was killed, since another worker may get the job.
+    Lost,
 }
 
 impl JobCommand {
@@ -65,82 +80,91 @@ impl JobCommand {
             }
         }
         let (words, group) = (args.command.clone(), args.group.clone());
-        Ok(JobCommand { words, group, timeout: args.timeout, lease: args.lease })
+        let contact = contact_time(if args.by_key { Assign::ByKey } else { Assign::Any }, args.lease);
+        let guard = Guard::start(contact).context("cannot start the process that guards the commands")?;
+        let (renewal, no_retry) = (contact.min(args.lease) / RENEWALS, args.no_retry_exit.clone());
+        Ok(JobCommand { words, group, timeout: args.timeout, renewal, no_retry, guard })
     }
 
-    /// Runs the command. Dropped, it is killed.
+    /// Runs the command. Unless it succeeds, all that it has started is killed, also if this is dropped.
     pub(super) async fn run(&self, channel: &ChannelName, job: &Job) -> Attempt {
         let last_line = Arc::new(Mutex::new(String::new()));
         let ended = self.run_with(channel, job, &last_line).await;
-        let reason = match ended {
-            Ok(Ok(result)) => return Attempt::Done(result),
-            Ok(Err(reason)) => reason,
-            Err(error) => format!("the command cannot be run: {error}"),
-        };
+        let mut ended =
+            ended.unwrap_or_else(|error| Attempt::Failed(format!("the command cannot be run: {error}")));
         let last_line = last_line.lock().unwrap_or_else(PoisonError::into_inner);
-        Attempt::Failed(if last_line.is_empty() { reason } else { format!("{reason}: {last_line}") })
+        if let Attempt::Failed(reason) | Attempt::Rejected(reason) = &mut ended
+            && !last_line.is_empty()
+        {
+            *reason = format!("{reason}: {last_line}");
+        }
+        ended
     }
 
-    /// The result, or why the command has failed.
     async fn run_with(
         &self,
         channel: &ChannelName,
         job: &Job,
         last_line: &Arc<Mutex<String>>,
-    ) -> io::Result<Result<Option<Bytes>, String>> {
+    ) -> io::Result<Attempt> {
         // A file, which ends where the command ends: a program that it leaves behind may keep a pipe open.
         let mut stdout = tempfile::tempfile()?;
         let mut command = shell("exec \"$@\"", &job.payload, self.environment(channel, job))?;
-        // Ctrl-C on a terminal goes to the group of this program: the command is to finish.
-        command.arg("sh").args(&self.words).process_group(0);
-        command.stdout(stdout.try_clone()?).stderr(Stdio::piped());
-        let mut running = Running(command.spawn()?);
-        let stderr = running.0.stderr.take();
-        let forwarding = stderr.map(|stderr| tokio::spawn(forward(stderr, Arc::clone(last_line))));
-        let exit = tokio::select! {
-            exit = running.0.wait() => Ok(CommandExit(exit?)),
-            limit = self.keep_lease(job) => Err(limit),
-        };
-        if exit.is_err() {
-            running.signal(Signal::TERM);
-            if timeout(KILL_DELAY, running.0.wait()).await.is_err() {
-                running.signal(Signal::KILL);
-                running.0.wait().await?;
+        command.arg("sh").args(&self.words).stdout(stdout.try_clone()?).stderr(Stdio::piped());
+        let (mut running, mut child) = Running::start(command, &self.guard)?;
+        let forwarding =
+            child.stderr.take().map(|stderr| tokio::spawn(forward(stderr, Arc::clone(last_line))));
+        let processes = running.processes;
+        let ended = async {
+            let ended = self.wait(&mut child, processes, &mut stdout).await?;
+            running.has_succeeded = matches!(ended, Attempt::Done(_));
+            if let Some(forwarding) = forwarding {
+                // It goes on without us.
+                let _ = timeout(STDERR_DELAY, forwarding).await;
             }
+            Ok(ended)
+        };
+        tokio::select! {
+            biased;
+            _ = job.lost() => Ok(Attempt::Lost),
+            ended = ended => ended,
+            error = self.keep_lease(job, processes) => Err(error),
         }
-        if let Some(forwarding) = forwarding {
-            // It goes on without us.
-            let _ = timeout(STDERR_DELAY, forwarding).await;
-        }
-        Ok(match exit {
-            Ok(exit) if exit.is_success() => result(&mut stdout)?,
-            Ok(exit) => Err(format!("the command {exit}")),
-            Err(limit) => Err(format!("the command took longer than {}", age(limit))),
+    }
+
+    /// Waits for the end of the command, or of its time.
+    async fn wait(&self, child: &mut Child, processes: Processes, stdout: &mut File) -> io::Result<Attempt> {
+        let limit = self.timeout.unwrap_or(Duration::MAX);
+        let Ok(exit) = timeout(limit, child.wait()).await else {
+            processes.terminate();
+            let ended = async {
+                let _ = child.wait().await;
+                while processes.are_running() {
+                    sleep(LOOK_PAUSE).await;
+                }
+            };
+            // The rest is killed.
+            let _ = timeout(KILL_DELAY, ended).await;
+            return Ok(Attempt::Failed(format!("the command took longer than {}", age(limit))));
+        };
+        let exit = CommandExit(exit?);
+        Ok(if exit.is_success() {
+            result(stdout)?.map_or_else(Attempt::Failed, Attempt::Done)
+        } else if self.no_retry.iter().any(|code| exit.0.code() == Some((*code).into())) {
+            Attempt::Rejected(format!("the command {exit}"))
+        } else {
+            Attempt::Failed(format!("the command {exit}"))
         })
     }
 
-    /// Says again and again that the job is worked on. Ready with the time limit when it is over.
-    async fn keep_lease(&self, job: &Job) -> Duration {
-        let mut working = interval((self.lease / 3).max(Duration::from_millis(1)));
-        let extending = async {
-            working.tick().await; // at once
-            loop {
-                working.tick().await;
-                job.still_working();
+    /// Tells the node and the guard again and again that the job is worked on.
+    async fn keep_lease(&self, job: &Job, processes: Processes) -> io::Error {
+        loop {
+            sleep(self.renewal).await;
+            job.still_working();
+            if let Err(error) = self.guard.watch(processes) {
+                return error;
             }
-        };
-        let over = async {
-            match self.timeout {
-                Some(limit) => {
-                    sleep(limit).await;
-                    limit
-                }
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            () = extending => Duration::ZERO,
-            limit = over => limit,
         }
     }
 
@@ -189,22 +213,33 @@ fn result(stdout: &mut File) -> io::Result<Result<Option<Bytes>, String>> {
     Ok(Ok(Some(result.into())))
 }
 
-/// A running command. Dropped, it is killed with the programs that it has started.
-struct Running(Child);
+/// The processes of a command, which the guard knows. Dropped, they are killed, unless the command has succeeded.
+struct Running<'a> {
+    processes: Processes,
+    guard: &'a Guard,
+    has_succeeded: bool,
+}
 
-impl Running {
-    fn signal(&self, signal: Signal) {
-        // A command that has ended has no id.
-        let id = self.0.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-        if let Some(id) = id {
-            let _ = kill_process_group(id, signal);
-        }
+impl Running<'_> {
+    fn start(mut command: Command, guard: &Guard) -> io::Result<(Running<'_>, Child)> {
+        let mark = RandomState::new().hash_one(std::process::id());
+        let mut running = Running { processes: Processes { mark, group: None }, guard, has_succeeded: false };
+        // The worker may die before it knows the group.
+        guard.watch(running.processes)?;
+        // Ctrl-C on a terminal goes to the group of this program: the command is to finish.
+        let child = command.env(MARK, mark.to_string()).process_group(0).spawn()?;
+        running.processes.group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        guard.watch(running.processes)?;
+        Ok((running, child))
     }
 }
 
-impl Drop for Running {
+impl Drop for Running<'_> {
     fn drop(&mut self) {
-        self.signal(Signal::KILL);
+        if !self.has_succeeded {
+            kill(&[self.processes]);
+        }
+        self.guard.forget(self.processes);
     }
 }
 

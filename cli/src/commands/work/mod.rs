@@ -1,9 +1,11 @@
 //! `netchan work`: runs a command for each job, which is a record of the channel that this worker alone gets.
 //!
-//! [`command`] runs it once, and [`advice`] explains surprises.
+//! [`command`] runs it once, [`processes`] and [`guard`] end what it has started, and [`advice`] explains surprises.
 
 mod advice;
 mod command;
+pub(crate) mod guard;
+mod processes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +21,6 @@ use crate::args;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
-use crate::output::exec::retry_delay;
 use crate::stop::Stop;
 use crate::terminal::events::{self, print_missing};
 use crate::terminal::status::Status;
@@ -29,6 +30,8 @@ use crate::terminal::units::counted;
 const SHUTDOWN: Duration = Duration::from_secs(2);
 /// How often to look for a missing channel.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// The default of `--max-retry-delay`, as a multiple of `--retry-delay`.
+const MAX_GROWTH: u32 = 60;
 
 pub(crate) async fn run(args: args::Work, status: Status) -> Result<Exit> {
     let command = JobCommand::new(&args)?;
@@ -132,6 +135,8 @@ async fn is_elsewhere(node: &Node, target: &Target, args: &args::Work) -> bool {
 async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
     let mut worker = node.worker(&args.target).group(args.group.as_str()).lease(args.lease);
     worker = worker.attempts(args.retries.saturating_add(1)).follow(!args.no_follow);
+    let max_delay = args.max_retry_delay.unwrap_or(args.retry_delay.saturating_mul(MAX_GROWTH));
+    worker = worker.retry_delay(args.retry_delay.min(max_delay), max_delay);
     if args.all {
         worker = worker.all();
     }
@@ -155,7 +160,7 @@ async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
 }
 
 /// What is done with each job.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct Working {
     command: JobCommand,
     /// As the user named it.
@@ -275,25 +280,33 @@ impl Working {
             offset if offset.0 < UNSTORED => format!("the job at offset {offset}"),
             _ => "a job that is not stored".to_owned(),
         };
+        let warn_of_failure = |reason: &str, delay: Option<Duration>| {
+            let attempts = self.retries.saturating_add(1).max(attempt);
+            let (kind, next) = match delay {
+                Some(delay) => ("attempt", format!("the next one begins in {delay:.1?}")),
+                None => ("failed", format!("the job is moved to {}.dead", name.base())),
+            };
+            let what = format!("attempt {attempt} of {attempts} has failed");
+            self.status.warn_often(kind, format_args!("{name}{place}: {which}: {what}: {reason}; {next}"));
+        };
         let (answered, is_done) = match self.command.run(name, &job).await {
             Attempt::Done(None) => (job.done().await, true),
             Attempt::Done(Some(result)) => (job.done_with(result).await, true),
             Attempt::Failed(reason) => {
-                let attempts = self.retries.saturating_add(1);
-                let what =
-                    format!("{name}{place}: {which}: attempt {attempt} of {attempts} has failed: {reason}");
-                let answered = if attempt < attempts {
-                    let delay = retry_delay(attempt);
-                    self.status
-                        .warn_often("attempt", format_args!("{what}; the next one begins in {delay:.1?}"));
-                    job.later(delay).await
-                } else {
-                    let channel = name.base();
-                    self.status
-                        .warn_often("failed", format_args!("{what}; the job is moved to {channel}.dead"));
-                    job.failed(reason).await
-                };
-                (answered, false)
+                warn_of_failure(&reason, job.retry_delay());
+                (job.failed(reason).await, false)
+            }
+            Attempt::Rejected(reason) => {
+                warn_of_failure(&reason, None);
+                job.reject(reason);
+                return false;
+            }
+            Attempt::Lost => {
+                let what = "the lease or the contact to the node was lost, and the command was killed";
+                self.status.warn_often("lost job", format_args!("{name}{place}: {which}: {what}"));
+                // The job is not at fault, and the node may be away for long.
+                drop(job.later(Duration::ZERO));
+                return false;
             }
         };
         if let Err(error) = &answered {

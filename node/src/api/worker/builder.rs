@@ -8,6 +8,7 @@ use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{Assign, Work};
 use netchan_proto::{ChannelName, CursorName, Pattern, Side};
 
+use super::retries::Retries;
 use super::{Intake, Worker};
 use crate::api::source::Source;
 use crate::client::GiveUp;
@@ -43,7 +44,7 @@ pub(super) struct WorkerChoices {
     assign: Assign,
     wait: bool,
     lease: Duration,
-    attempts: u32,
+    retries: Retries,
     give_up: Option<GiveUp>,
     content: Option<Wanted>,
 }
@@ -84,7 +85,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
                 assign: Assign::Any,
                 wait: true,
                 lease: DEFAULT_LEASE,
-                attempts: DEFAULT_ATTEMPTS,
+                retries: Retries { attempts: DEFAULT_ATTEMPTS, ..Retries::default() },
                 give_up: None,
                 content: None,
             };
@@ -144,15 +145,21 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         self.set(|choices| choices.assign = Assign::InTurn)
     }
 
-    /// The time within which a job is to be answered; [`Job::still_working`](super::Job::still_working) begins it anew.
-    /// After it, the job is given to another worker. Default: 30 seconds.
+    /// The time within which a job is to be answered; [`Job::still_working`](super::Job::still_working) begins it anew,
+    /// and so does [`Worker::run`]. After it, the job is given to another worker. Default: 30 seconds.
     pub fn lease(self, time: Duration) -> WorkerBuilder<Rt> {
         self.set(|choices| choices.lease = time)
     }
 
     /// The number of attempts after which a job that fails is moved to the channel `NAME.dead`. 0 means never. Default: 5.
     pub fn attempts(self, attempts: u32) -> WorkerBuilder<Rt> {
-        self.set(|choices| choices.attempts = attempts)
+        self.set(|choices| choices.retries.attempts = attempts)
+    }
+
+    /// The delay before a job that has failed is handed out again. It begins at `first`, doubles with each attempt up to `max`, and
+    /// varies by up to a quarter. It is never below `first`, nor above 49 days. By default there is none.
+    pub fn retry_delay(self, first: Duration, max: Duration) -> WorkerBuilder<Rt> {
+        self.set(|choices| (choices.retries.first_delay, choices.retries.max_delay) = (first, max))
     }
 
     /// Whether to wait for a channel that does not exist yet (the default).
@@ -192,7 +199,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<Worker<Rt>, Error>> {
-        Rt::run(self.opened())
+        Rt::try_run(self.opened())
     }
 
     pub(crate) async fn opened(self) -> Result<Worker<Rt>, Error> {
@@ -221,7 +228,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
                 (runtime, choices, Reach::One(Arc::new(Mutex::new(connector)), chosen))
             }
         };
-        let WorkerChoices { name, group, worker, assign, wait, lease, attempts, give_up, content, .. } =
+        let WorkerChoices { name, group, worker, assign, wait, lease, retries, give_up, content, .. } =
             choices;
         let WorkerChoices { selection, follow, events, .. } = choices;
         let node = runtime.node();
@@ -237,7 +244,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
             assign,
             wait,
             room: 0,
-            max_attempts: attempts,
+            max_attempts: retries.attempts,
             lease: lease.max(Duration::from_millis(1)),
             credit: CREDIT_WINDOW,
         };
@@ -245,7 +252,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let options = LogOptions { work, content, number: node.seed(), follows: follow, is_one_channel };
         let search = Search { runtime: Arc::clone(&runtime), reach, selection, waits: wait, give_up };
         let single = search.start(Logs::new(options, Arc::clone(&pool), events.clone()));
-        Ok(Worker { intake: Arc::new(Intake { single, pool }), name, events, _runtime: runtime })
+        Ok(Worker { intake: Arc::new(Intake { single, pool, retries }), name, events, _runtime: runtime })
     }
 
     pub(crate) fn wanting(self, wanted: Wanted) -> WorkerBuilder<Rt> {

@@ -17,7 +17,7 @@ impl<Rt: Runtime> Node<Rt> {
     /// Cancel safe.
     pub fn own_groups(&self) -> Rt::Output<Result<Vec<GroupInfo>, Error>> {
         let node = self.0.node();
-        Rt::run(async move {
+        Rt::try_run(async move {
             let list = move || {
                 let mut all: Vec<GroupInfo> = Vec::new();
                 loop {

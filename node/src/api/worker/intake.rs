@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use super::Job;
+use super::retries::Retries;
 use crate::client::jobs::Closing;
 use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::WorkQueue;
@@ -16,6 +17,7 @@ pub(crate) struct Intake {
     /// That of a single channel. If the channel turns out to have partitions, the pool takes over.
     pub(super) single: Option<Arc<WorkQueue>>,
     pub(super) pool: Arc<Pool>,
+    pub(super) retries: Retries,
 }
 
 impl Intake {
@@ -30,12 +32,12 @@ impl Intake {
                 }
             };
             if job.is_ok() || !queue.has_partitions() {
-                return Ok(job?.map(|job| Job::new(job, Arc::clone(queue), None)));
+                return Ok(job?.map(|job| Job::new(job, Arc::clone(queue), None, self.retries)));
             }
         }
         let mut asking = self.pool.asking();
         let job = poll_fn(|cx| asking.poll_take(cx.waker())).await?;
-        Ok(job.map(|(job, queue)| Job::new(job, queue, Some(Arc::clone(&self.pool)))))
+        Ok(job.map(|(job, queue)| Job::new(job, queue, Some(Arc::clone(&self.pool)), self.retries)))
     }
 
     /// Ready when the worker has ended. Only the last task that polled is woken.

@@ -9,32 +9,40 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use netchan_proto::groups::message::JobMessage;
+use netchan_proto::partition::key_hash;
 use netchan_proto::{AsRecord, ChannelName, Record, Timestamp};
 
+use super::retries::Retries;
 use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::driver::Runtime;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
 /// A job: a record of the channel that this worker alone has. It dereferences to the [`Record`].
 ///
 /// Answer it when the work is done. A job that is dropped without an answer has failed, and is given to another worker.
 /// Each answer is sent at once, and its result says whether it has taken effect: an answer that comes after the
 /// [lease](super::WorkerBuilder::lease) or over a lost connection does not
-/// ([`ErrorKind::JobLost`](crate::ErrorKind::JobLost)), since the job belongs to another worker then.
+/// ([`ErrorKind::JobLost`]), since the job belongs to another worker then.
 #[must_use = "a job that is dropped has failed"]
 pub struct Job<Rt> {
     job: TakenJob,
     queue: Arc<WorkQueue>,
     /// Set if the worker has many logs.
     pool: Option<Arc<Pool>>,
+    retries: Retries,
     is_answered: AtomicBool,
     runtime: PhantomData<fn() -> Rt>,
 }
 
 impl<Rt> Job<Rt> {
-    pub(super) fn new(job: TakenJob, queue: Arc<WorkQueue>, pool: Option<Arc<Pool>>) -> Job<Rt> {
-        Job { job, queue, pool, is_answered: AtomicBool::new(false), runtime: PhantomData }
+    pub(super) fn new(
+        job: TakenJob,
+        queue: Arc<WorkQueue>,
+        pool: Option<Arc<Pool>>,
+        retries: Retries,
+    ) -> Job<Rt> {
+        Job { job, queue, pool, retries, is_answered: AtomicBool::new(false), runtime: PhantomData }
     }
 
     /// How often the job was handed out, with this time: 1 for the first.
@@ -55,8 +63,43 @@ impl<Rt> Job<Rt> {
         self.queue.still_working(self.job.id);
     }
 
+    pub(super) fn renew_until_answered(&self) {
+        self.queue.renew_leases();
+    }
+
+    /// Returns true once the job is [lost](Self::lost). Blocking work can check it between its steps.
+    #[must_use]
+    pub fn is_lost(&self) -> bool {
+        self.queue.poll_lost(self.job.id, None).is_ready()
+    }
+
+    /// The [delay](super::WorkerBuilder::retry_delay) before the next attempt if this one fails; `None` if it is the last.
+    #[must_use]
+    pub fn retry_delay(&self) -> Option<Duration> {
+        let seed = [self.queue.number(), self.offset.0, self.attempt().into()].map(u64::to_le_bytes);
+        self.retries.delay(self.attempt(), key_hash(seed.as_flattened()))
+    }
+
+    /// The job has failed, and no retry would help: it is moved to the channel `NAME.dead`. This does not wait, and later answers have no
+    /// effect, so a function of [`run`](super::Worker::run) can call it and return anything.
+    pub fn reject(&self, reason: impl fmt::Display) {
+        self.answer(JobMessage::Rejected(self.offset.0, self.attempt(), reason.to_string()));
+    }
+
+    fn failure(&self, reason: impl fmt::Display) -> JobMessage {
+        match self.retry_delay().filter(|delay| !delay.is_zero()) {
+            Some(delay) => JobMessage::Later(self.offset.0, self.attempt(), delay),
+            None => JobMessage::Failed(self.offset.0, self.attempt(), reason.to_string()),
+        }
+    }
+
+    /// The job is done. Does not wait.
+    pub(crate) fn finish(&self, result: Option<impl AsRecord>) {
+        self.answer(result.map_or(JobMessage::Done(self.offset.0), |result| self.result(&result)));
+    }
+
     /// Sends an answer without waiting for its effect.
-    pub(super) fn answer(&self, answer: JobMessage) {
+    fn answer(&self, answer: JobMessage) {
         if self.is_first_answer() {
             self.queue.push_answer(self.job.id, answer, None);
             self.release();
@@ -84,11 +127,11 @@ impl<Rt> Job<Rt> {
 
     /// The job has failed. Does not wait.
     pub(crate) fn fail(&self, reason: impl fmt::Display) {
-        self.answer(JobMessage::Failed(self.job.record.offset.0, self.job.attempt, reason.to_string()));
+        self.answer(self.failure(reason));
     }
 
     /// The message for a result. It has the job's key if it has none of its own.
-    pub(super) fn result(&self, result: &impl AsRecord) -> JobMessage {
+    fn result(&self, result: &impl AsRecord) -> JobMessage {
         let mut result = result.as_record();
         let key = self.job.record.key();
         result.key = result.key.or(key.map(|key| &**key));
@@ -97,10 +140,27 @@ impl<Rt> Job<Rt> {
 }
 
 impl<Rt: Runtime> Job<Rt> {
+    /// Waits until another worker may get the job: its lease is over, or the node has not answered for a lease,
+    /// [by key](super::WorkerBuilder::by_key) for at most 5 s. Stop the work then. By key, no job with its key is handed out for another
+    /// second. The wait also ends when the job is answered.
+    ///
+    /// Returns an error of the kind [`JobLost`](ErrorKind::JobLost), which a function of [`run`](super::Worker::run) can pass on.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn lost(&self) -> Rt::Output<Error> {
+        let (queue, id) = (Arc::clone(&self.queue), self.job.id);
+        Rt::run_or(std::convert::identity, async move {
+            poll_fn(|cx| queue.poll_lost(id, Some(cx.waker()))).await;
+            Error::new(ErrorKind::JobLost, "the worker has lost the job, or its contact to the node")
+                .about(queue.name())
+        })
+    }
+
     /// The job is done, and nobody gets it again.
     ///
     /// # Errors
-    /// [`ErrorKind::JobLost`](crate::ErrorKind::JobLost)
+    /// [`ErrorKind::JobLost`]
     ///
     /// # Cancel safety
     /// The answer is sent even if this is dropped.
@@ -112,7 +172,7 @@ impl<Rt: Runtime> Job<Rt> {
     /// channel `NAME.results`, as a record with the job's offset in its header `job`.
     ///
     /// # Errors
-    /// [`ErrorKind::JobLost`](crate::ErrorKind::JobLost)
+    /// [`ErrorKind::JobLost`]
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).
@@ -124,18 +184,18 @@ impl<Rt: Runtime> Job<Rt> {
     /// [attempts](super::WorkerBuilder::attempts).
     ///
     /// # Errors
-    /// [`ErrorKind::JobLost`](crate::ErrorKind::JobLost)
+    /// [`ErrorKind::JobLost`]
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).
     pub fn failed(self, reason: impl fmt::Display) -> Rt::Output<Result<(), Error>> {
-        self.settled(JobMessage::Failed(self.job.record.offset.0, self.job.attempt, reason.to_string()))
+        self.settled(self.failure(reason))
     }
 
     /// Has the job handed out again after this time, however often it was handed out.
     ///
     /// # Errors
-    /// [`ErrorKind::JobLost`](crate::ErrorKind::JobLost)
+    /// [`ErrorKind::JobLost`]
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).
@@ -148,7 +208,7 @@ impl<Rt: Runtime> Job<Rt> {
             .is_first_answer()
             .then(|| self.queue.answer(self.job.id, answer))
             .inspect(|_| self.release());
-        Rt::run(async move {
+        Rt::try_run(async move {
             match settled {
                 Some(settled) => poll_fn(|cx| settled.poll(cx.waker())).await,
                 None => Ok(()),

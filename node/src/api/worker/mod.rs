@@ -4,7 +4,8 @@ mod builder;
 mod groups;
 mod intake;
 mod job;
-mod run;
+mod retries;
+pub(super) mod run;
 
 use std::fmt;
 use std::future::poll_fn;
@@ -15,7 +16,7 @@ use netchan_proto::ChannelName;
 pub use self::builder::WorkerBuilder;
 use self::intake::Intake;
 pub use self::job::Job;
-pub use self::run::Outcome;
+pub use self::run::{Handling, Outcome};
 use crate::client::jobs::Closing;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::Error;
@@ -60,7 +61,7 @@ impl<Rt: Runtime> Worker<Rt> {
     /// Cancel safe: no job is lost.
     pub fn next(&self) -> Rt::Output<Result<Option<Job<Rt>>, Error>> {
         let intake = Arc::clone(&self.intake);
-        Rt::run(async move { intake.next().await })
+        Rt::try_run(async move { intake.next().await })
     }
 
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if the worker has ended. Jobs come meanwhile.
@@ -73,7 +74,7 @@ impl<Rt: Runtime> Worker<Rt> {
     #[must_use = "the event is in the result"]
     pub fn next_event(&self) -> Rt::Output<Option<Event>> {
         let events = self.events.clone();
-        Rt::run(async move { poll_fn(|cx| events.poll_next(cx)).await })
+        Rt::run_or(|_| None, async move { poll_fn(|cx| events.poll_next(cx)).await })
     }
 
     /// Takes no more jobs. Ready when all that the program has are answered, and the answers have taken effect.
@@ -86,7 +87,7 @@ impl<Rt: Runtime> Worker<Rt> {
     pub fn drain(self) -> Rt::Output<Result<(), Error>> {
         self.intake.begin_close();
         let intake = Arc::clone(&self.intake);
-        Rt::run(async move { poll_fn(|cx| intake.poll_ended(cx.waker())).await })
+        Rt::try_run(async move { poll_fn(|cx| intake.poll_ended(cx.waker())).await })
     }
 }
 

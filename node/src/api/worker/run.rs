@@ -2,18 +2,19 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
+use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use netchan_proto::groups::message::JobMessage;
 use netchan_proto::{NewRecord, Record};
 
 use super::{Intake, Job, Worker};
+use crate::api::blocking::BlockingRuntime;
 use crate::client::jobs::Closing;
-use crate::driver::{BoxFuture, Runtime};
+use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
 
 /// What a function for jobs returns: nothing, or a result.
@@ -51,9 +52,36 @@ macro_rules! results {
 }
 results!(Bytes, Vec<u8>, String, &'static str);
 
+/// The value of a function for jobs: a future of its result, or with threads the result itself.
+#[diagnostic::on_unimplemented(
+    note = "return a future of a `Result`, or with `netchan::blocking` the `Result` itself"
+)]
+pub trait Handling<Rt, R, E>: Send {
+    #[doc(hidden)]
+    fn outcome(self) -> impl Future<Output = Result<Option<NewRecord>, E>> + Send;
+}
+
+/// Tells the result of a plain function from that of a future, for the compiler.
+#[derive(Debug)]
+pub struct Plain<R>(PhantomData<R>);
+
+impl<Rt, W: Future<Output = Result<R, E>> + Send, R: Outcome, E> Handling<Rt, R, E> for W {
+    async fn outcome(self) -> Result<Option<NewRecord>, E> {
+        self.await.map(Outcome::result)
+    }
+}
+
+impl<Rt: BlockingRuntime, R: Outcome, E: Send> Handling<Rt, Plain<R>, E> for Result<R, E> {
+    async fn outcome(self) -> Result<Option<NewRecord>, E> {
+        self.map(Outcome::result)
+    }
+}
+
 impl<Rt: Runtime> Worker<Rt> {
     /// Calls `work` for each job, for `at_once` jobs at a time, until the channel is sealed and every job is done. What it
-    /// returns is the job's result; if it returns an error or panics, the job has failed.
+    /// returns is the job's result; if it returns an error or panics, the job has failed. With threads, `work` can be a plain closure.
+    ///
+    /// The lease of a job is renewed however long `work` takes. Work that must not outlast it checks [`Job::lost`].
     ///
     /// # Errors
     /// The error that has ended the worker.
@@ -63,19 +91,31 @@ impl<Rt: Runtime> Worker<Rt> {
     pub fn run<F, W, R, E>(self, at_once: usize, work: F) -> Rt::Output<Result<(), Error>>
     where
         F: Fn(Arc<Job<Rt>>) -> W + Send + Sync + 'static,
-        W: Future<Output = Result<R, E>> + Send + 'static,
-        R: Outcome + 'static,
+        W: Handling<Rt, R, E> + 'static,
+        R: 'static,
         E: fmt::Display + Send + 'static,
     {
         let work = Arc::new(work);
-        Rt::run(async move {
-            let tasks: Vec<Rt::TaskHandle> = (0..at_once.max(1))
-                .map(|_| {
-                    let (intake, work) = (Arc::clone(&self.intake), Arc::clone(&work));
-                    let task: BoxFuture<()> =
-                        Box::pin(async move { work_on::<Rt, _, _, _, _>(&intake, &*work).await });
-                    Rt::spawn(task)
-                })
+        self.for_each(at_once, move |job| {
+            let (job, work) = (Arc::new(job), Arc::clone(&work));
+            async move {
+                match attempt(|| work(Arc::clone(&job)).outcome()).await {
+                    Ok(result) => job.finish(result),
+                    Err(reason) => job.fail(reason),
+                }
+            }
+        })
+    }
+
+    /// Has `answer` answer all jobs, `at_once` at a time.
+    pub(crate) fn for_each<A: Future<Output = ()> + Send + 'static>(
+        self,
+        at_once: usize,
+        answer: impl Fn(Job<Rt>) -> A + Clone + Send + 'static,
+    ) -> Rt::Output<Result<(), Error>> {
+        Rt::try_run(async move {
+            let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
+                .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer))))
                 .collect();
             for task in tasks {
                 task.await;
@@ -86,43 +126,33 @@ impl<Rt: Runtime> Worker<Rt> {
     }
 }
 
-async fn work_on<Rt, F, W, R, E>(intake: &Intake, work: &F)
-where
-    Rt: Runtime,
-    F: Fn(Arc<Job<Rt>>) -> W,
-    W: Future<Output = Result<R, E>> + Send,
-    R: Outcome,
-    E: fmt::Display,
-{
+async fn work_on<Rt, A: Future<Output = ()>>(intake: Arc<Intake>, answer: impl Fn(Job<Rt>) -> A) {
     loop {
-        let job = match intake.next::<Rt>().await {
-            Ok(Some(job)) => Arc::new(job),
+        match intake.next::<Rt>().await {
+            Ok(Some(job)) => {
+                job.renew_until_answered();
+                answer(job).await;
+            }
             Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => {
                 tracing::error!(%error, "records are gone before anybody has worked on them");
-                continue;
             }
             Ok(None) | Err(_) => return,
-        };
-        let (number, attempt) = (job.offset.0, job.attempt());
-        let answer = match caught(|| work(Arc::clone(&job))).await {
-            Some(Ok(outcome)) => match outcome.result() {
-                Some(result) => job.result(&result),
-                None => JobMessage::Done(number),
-            },
-            Some(Err(error)) => JobMessage::Failed(number, attempt, error.to_string()),
-            None => JobMessage::Failed(number, attempt, "the worker has panicked".to_owned()),
-        };
-        job.answer(answer);
+        }
     }
 }
 
-/// What the future returns; `None` if it panics.
-async fn caught<W: Future>(work: impl FnOnce() -> W) -> Option<W::Output> {
+/// The result of `work`, or why it has failed, which may be a panic.
+pub(crate) async fn attempt<W, R, E>(work: impl FnOnce() -> W) -> Result<R, String>
+where
+    W: Future<Output = Result<R, E>>,
+    E: fmt::Display,
+{
+    let panicked = || "the worker has panicked".to_owned();
     // Nothing that the work has left inconsistent is used here after a panic.
-    let mut work = pin!(catch_unwind(AssertUnwindSafe(work)).ok()?);
+    let mut work = pin!(catch_unwind(AssertUnwindSafe(work)).map_err(|_| panicked())?);
     poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
-        Ok(polled) => polled.map(Some),
-        Err(_) => Poll::Ready(None),
+        Ok(polled) => polled.map_err(|error| error.to_string()),
+        Err(_) => Poll::Ready(Err(panicked())),
     })
     .await
 }

@@ -3,11 +3,13 @@
 //! If the connection is lost, the program goes on with its jobs. On the next one the worker says which those are, and sends the answers
 //! again that were not settled.
 
+mod leases;
 mod role;
 pub(super) mod share;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::{ChannelName, Holder, Instant, LogId, Record};
 
+use self::leases::{Contact, Lease};
 pub use self::role::WorkerRole;
 use self::share::Share;
 use super::Closing;
@@ -66,6 +69,8 @@ pub struct WorkQueue {
     name: ChannelName,
     /// A random number, by which the node knows the worker after a lost connection.
     number: u64,
+    /// The driver renews the leases of the jobs that the program has.
+    renews: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -79,7 +84,8 @@ struct State {
     ending: Option<Waker>,
     last_taker: u64,
     /// Jobs that were taken and not answered, by their ids.
-    taken: BTreeMap<u64, Attempt>,
+    taken: BTreeMap<u64, Lease>,
+    contact: Contact,
     last_taken: u64,
     /// Tasks that wait for a job.
     asking: usize,
@@ -160,10 +166,16 @@ impl State {
         // The node handed the job out again before the answer came, which counts for that attempt too.
         let job = record.offset.0;
         // A lease has ended although the job waited here.
-        if let Some(index) =
-            self.jobs.iter().take_while(|it| it.is_told).position(|it| it.record.offset.0 == job)
+        if let Some(index) = self
+            .jobs
+            .iter()
+            .take_while(|it| it.is_told || attempt > 1)
+            .position(|it| it.record.offset.0 == job)
         {
             self.remove_job(index);
+        }
+        if attempt > 1 {
+            self.taken.values_mut().filter(|lease| lease.job.number == job).for_each(Lease::set_lost);
         }
         if attempt == 1 || !self.unsettled.iter().chain(&self.answers).any(|answer| answer.is_done(job)) {
             self.repeated += usize::from(attempt > 1);
@@ -186,12 +198,15 @@ impl State {
     }
 
     fn take_job(&mut self, index: usize) -> Option<TakenJob> {
+        if !self.contact.may_begin() {
+            return None;
+        }
         let WaitingJob { record, attempt, is_told, .. } = self.remove_job(index)?;
         if is_told {
             self.answers.push_back(Answer::new(JobMessage::Working(record.offset.0, 0), None, None));
         }
         self.last_taken += 1;
-        self.taken.insert(self.last_taken, Attempt { number: record.offset.0, attempt });
+        self.taken.insert(self.last_taken, Lease::new(Attempt { number: record.offset.0, attempt }));
         self.idle_since = None;
         Some(TakenJob { record, attempt, id: self.last_taken })
     }
@@ -231,7 +246,7 @@ impl State {
     fn say_what_it_has(&self, flow: &mut MessageFlow) {
         let answered = self.answers.iter().filter_map(|answer| answer.of);
         let mut jobs = BTreeMap::new();
-        for Attempt { number, attempt } in self.taken.values().copied().chain(answered) {
+        for Attempt { number, attempt } in self.taken.values().map(|lease| lease.job).chain(answered) {
             let last = jobs.entry(number).or_insert(attempt);
             *last = attempt.max(*last);
         }
@@ -240,11 +255,11 @@ impl State {
 
     /// Forgets the jobs that are not `kept`, and returns the program's answers to them, but for those known to be late.
     fn forget(&mut self, kept: impl Fn(Attempt) -> bool) -> Vec<Answer> {
-        self.taken.retain(|_, job| kept(*job));
-        let is_kept = |answer: &&Answer| answer.of.is_some_and(&kept);
-        self.again = self.answers.iter().take(self.again).filter(is_kept).count();
+        self.taken.retain(|_, lease| kept(lease.job));
+        let is_kept = |answer: &Answer| answer.of.map_or(self.is_connected, &kept);
+        self.again = self.answers.iter().take(self.again).filter(|answer| is_kept(answer)).count();
         let (kept, gone): (VecDeque<_>, VecDeque<_>) =
-            std::mem::take(&mut self.answers).into_iter().partition(|answer| answer.of.is_some_and(&kept));
+            std::mem::take(&mut self.answers).into_iter().partition(is_kept);
         self.answers = kept;
         gone.into_iter().filter(|answer| answer.of.is_some() && !answer.is_late).collect()
     }
@@ -290,13 +305,18 @@ impl WorkQueue {
     /// The queue of a worker of the channel `name`, with a random number.
     #[must_use]
     pub fn new(name: ChannelName, number: u64) -> Arc<WorkQueue> {
-        Arc::new(WorkQueue { name, number, state: Mutex::default() })
+        Arc::new(WorkQueue { name, number, renews: AtomicBool::new(false), state: Mutex::default() })
     }
 
     /// The channel.
     #[must_use]
     pub fn name(&self) -> &ChannelName {
         &self.name
+    }
+
+    /// The worker's random number.
+    pub(crate) fn number(&self) -> u64 {
+        self.number
     }
 
     pub(super) fn set_holder(&self, holder: Option<Holder>) {
@@ -351,9 +371,9 @@ impl WorkQueue {
     /// As [`answer`](Self::answer), with a reply only if somebody waits for it.
     pub(crate) fn push_answer(&self, id: u64, message: JobMessage, settled: Option<Arc<Settled>>) {
         let mut state = lock(&self.state);
-        let Some(job) = state.taken.remove(&id) else {
+        let Some(job) = state.taken.remove(&id).map(|lease| lease.job) else {
             drop(state);
-            return self.say_lost(settled, "the connection was lost since");
+            return self.say_lost(settled, "the lease or the connection was lost since");
         };
         if matches!(message, JobMessage::Done(_) | JobMessage::Result(_)) {
             state.forget_repeated(message.answers());
@@ -362,16 +382,6 @@ impl WorkQueue {
         let driver = state.driver.take();
         drop(state);
         wake(driver);
-    }
-
-    /// Tells the node that the worker still works on the job that was taken with this `id`.
-    pub fn still_working(&self, id: u64) {
-        let mut state = lock(&self.state);
-        if let Some(job) = state.taken.get(&id).filter(|_| state.is_connected) {
-            let message = JobMessage::Working(job.number, 0);
-            state.answers.push_back(Answer::new(message, None, None));
-            wake(state.driver.take());
-        }
     }
 
     /// Ready when the worker has ended. Only the last task that polled is woken.

@@ -243,13 +243,13 @@ fn the_last_attempt_of_a_worker_that_reads_nothing_ends_in_the_channel_with_dead
     let node = large_jobs(5);
     let mut link = Link::new(&node);
     work_with(&mut link, "a", |work| {
-        (work.room, work.max_attempts, work.lease) = (64, 1, Duration::from_secs(1));
+        (work.room, work.max_attempts, work.lease) = (1, 1, Duration::from_secs(1));
     });
     link.now = link.now.plus(Duration::from_secs(2));
     link.machine.handle_timeout(link.now);
     link.turn_anyway();
     link.pump();
-    assert_eq!(node.log("jobs.dead").visible(), Offset(5));
+    assert_eq!(node.log("jobs.dead").visible(), Offset(1));
     assert!(link.machine.deadline().is_none_or(|at| at > link.now), "{:?}", link.machine.deadline());
 }
 

@@ -117,9 +117,15 @@ proptest! {
                     let index = if let Step::Take(index) = step { index } else { 0 };
                     let worker = workers[index % workers.len()];
                     group.set_room(worker, 7); // so it is not silent
-                    let mut jobs = Vec::new();
+                    let (mut jobs, wall) = (Vec::new(), Timestamp(now.0.cast_signed()));
+                    group.release_due(now, wall);
                     group.take(worker, Offset(RECORDS), now, usize::MAX, &mut jobs);
                     for Assigned { number, attempt } in jobs {
+                        let due = Timestamp(after(number % 50).0.cast_signed());
+                        if number % 7 == 6 && number < UNSTORED && wall < due {
+                            group.postpone(worker, number, due, now, wall);
+                            continue;
+                        }
                         prop_assert!(!done.contains(&number), "{number} was done");
                         prop_assert!(held.iter().all(|(_, other, _)| *other != number), "{number} is held");
                         let before = attempts.insert(number, attempt).unwrap_or(0);

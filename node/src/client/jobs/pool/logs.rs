@@ -238,7 +238,8 @@ impl Logs {
                 self.known.remove(&worker.log);
                 return false;
             }
-            deadline = times.into_iter().filter(|at| *at > now).chain(deadline).min();
+            let leases = role.queue.check_leases(&role.work, now);
+            deadline = times.into_iter().filter(|at| *at > now).chain(leases).chain(deadline).min();
             true
         });
         deadline

@@ -1,11 +1,12 @@
 //! What a worker says to its node, and what it does with the node's messages.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 
 use netchan_proto::conn::{Connection, Full};
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{MessageFlow, UNSTORED};
+use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED};
 use netchan_proto::wire::{End, GapReason, Opened, Roles, StreamId, Work};
 use netchan_proto::{Instant, Offset};
 
@@ -49,6 +50,7 @@ impl Role for WorkerRole {
     fn work(&mut self, flow: Option<&mut MessageFlow>, now: Instant) {
         let mut state = lock(&self.queue.state);
         let Some(flow) = flow else {
+            state.keep_leases(None, &self.work, false, now);
             let has_answers_only = state.is_closing && state.taken.is_empty() && state.ended.is_none();
             state.away_since = has_answers_only.then(|| state.away_since.unwrap_or(now));
             if state.gives_up_at(self.work.lease).is_some_and(|at| at <= now) {
@@ -67,7 +69,9 @@ impl Role for WorkerRole {
         }
         let again = state.again;
         state.send_answers(flow, again);
+        let renews = self.queue.renews.load(Ordering::Relaxed);
         if state.again > 0 {
+            state.keep_leases(Some(flow), &self.work, renews, now);
             state.said = now;
             return;
         }
@@ -87,6 +91,7 @@ impl Role for WorkerRole {
             state.return_jobs();
         }
         state.send_answers(flow, usize::MAX);
+        state.keep_leases(Some(flow), &self.work, renews, now);
         if flow.queued() > queued {
             state.said = now;
         }
@@ -104,6 +109,7 @@ impl Role for WorkerRole {
                 ));
             }
             JobMessage::Job { attempt, record } => {
+                state.contact.on_job(&self.work, now);
                 state.push_job(record, attempt, now);
                 let taker = state.takers.pop().map(|(_, waker)| waker);
                 drop(state);
@@ -119,6 +125,13 @@ impl Role for WorkerRole {
                 drop(state);
                 done.iter().for_each(|settled| settled.send(Ok(())));
             }
+            JobMessage::Late(PROBE, _) => {
+                if state.contact.on_reply(&self.work, now) {
+                    let takers = std::mem::take(&mut state.takers);
+                    drop(state);
+                    takers.into_iter().for_each(|(_, waker)| waker.wake());
+                }
+            }
             JobMessage::Late(job, 0) => {
                 if let Some(index) = state.jobs.iter().position(|waiting| waiting.record.offset.0 == job) {
                     state.remove_job(index);
@@ -129,7 +142,10 @@ impl Role for WorkerRole {
                 let sent = state.unsettled.iter_mut().filter(|answer| answer.message.answers() == Some(job));
                 gone.extend(sent.filter_map(Answer::set_late));
                 drop(state);
-                self.queue.say_lost(gone, "the connection was lost before it was known to have taken effect");
+                self.queue.say_lost(
+                    gone,
+                    "the lease or the connection was lost before it was known to have taken effect",
+                );
             }
             JobMessage::Late(_, answer) => {
                 let index = answer.checked_sub(state.settled + 1).and_then(|it| usize::try_from(it).ok());
@@ -166,6 +182,7 @@ impl Role for WorkerRole {
         if let Some(share) = &mut state.share {
             share.lost(jobs, may_return);
         }
+        state.contact.on_stream_lost();
         (state.repeated, state.room, state.settled) = (0, None, 0);
         (state.is_connected, state.has_drained, state.idle_since) = (false, false, None);
         // Those that are not settled are sent again, before the others.
@@ -210,10 +227,10 @@ impl Role for WorkerRole {
     fn deadline(&self) -> Option<Instant> {
         let state = lock(&self.queue.state);
         if let Some(share) = &state.share {
-            return share.deadline;
+            return share.deadline.into_iter().chain(state.contact.deadline).min();
         }
         let times =
             [state.gives_back_at(), state.speaks_at(self.work.lease), state.gives_up_at(self.work.lease)];
-        times.into_iter().flatten().min()
+        times.into_iter().flatten().chain(state.contact.deadline).min()
     }
 }

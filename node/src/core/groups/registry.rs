@@ -1,0 +1,119 @@
+//! Opens and lists the groups of a node.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use netchan_proto::Timestamp;
+use netchan_proto::groups::{Group, GroupCounts, RestoredAt};
+use netchan_proto::limits::{MAX_CURSORS, RETURN_TIME};
+use netchan_proto::wire::{Assign, CursorKey, Cursors as ListCursors, GroupInfo, GroupsReply};
+use netchan_store::{CursorError, Log, Store};
+
+use super::{CallMemory, Callers, GroupEnd, JobGroup, LostWorkers, State, look};
+use crate::core::job_records::JobRecords;
+use crate::sync::Mutex;
+use crate::wake::lock;
+
+/// The open groups of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    open: Mutex<BTreeMap<CursorKey, Weak<JobGroup>>>,
+    lost: Arc<LostWorkers>,
+    call_memory: CallMemory,
+}
+
+impl Groups {
+    /// The group with this key, opened if it is not open yet. `may_take`: also if a receiver has its cursor. Blocks.
+    ///
+    /// # Errors
+    /// As [`Cursors::open_group`].
+    pub(crate) fn open(
+        &self,
+        store: &Store,
+        log: &Log,
+        key: &CursorKey,
+        at: RestoredAt,
+        may_take: bool,
+    ) -> Result<Arc<JobGroup>, CursorError> {
+        let mut open = lock(&self.open);
+        if let Some(group) = open.get(key).and_then(Weak::upgrade) {
+            let is_same = group.log.id() == log.id();
+            if is_same && group.log.poisoned().is_none() && group.ended().is_none() {
+                return Ok(group);
+            }
+            group.end(if is_same { GroupEnd::Failed } else { GroupEnd::Moved });
+        }
+        open.retain(|_, group| group.strong_count() > 0);
+        let cursors = store.cursors();
+        let stored = cursors.open_group(log, key, at.wall, may_take)?;
+        let lost = {
+            let mut lost = lock(&self.lost);
+            lost.retain(|_, since| at.now < since.plus(RETURN_TIME));
+            lost.get(key).copied()
+        };
+        let restored = Group::restore(Assign::Any, stored.position, &stored.state, RestoredAt { lost, ..at });
+        let mut group = restored.unwrap_or_else(|| Group::new(Assign::Any, stored.position));
+        group.roll_back(stored.end);
+        let state = State {
+            group,
+            version: 0,
+            saved: 0,
+            workers: BTreeMap::new(),
+            callers: Callers::new(&self.call_memory),
+            is_end_told: false,
+            bury_from: at.now,
+            ended: None,
+        };
+        let (key, generation) = (key.clone(), stored.generation);
+        let (log, records, results) = (log.clone(), JobRecords::default(), Mutex::default());
+        let state = Mutex::new(state);
+        let lost = Arc::clone(&self.lost);
+        let group = Arc::new(JobGroup { key, lost, log, cursors, generation, records, results, state });
+        open.insert(group.key.clone(), Arc::downgrade(&group));
+        Ok(group)
+    }
+
+    /// For the calls of all streams that are not stored.
+    pub(crate) fn call_memory(&self) -> &CallMemory {
+        &self.call_memory
+    }
+
+    /// The cursor with this key was moved, taken or deleted: the streams of its group begin again.
+    pub(crate) fn restart(&self, key: &CursorKey) {
+        let open = lock(&self.open).get(key).and_then(Weak::upgrade);
+        if let Some(group) = open {
+            group.end(GroupEnd::Moved);
+        }
+    }
+
+    /// A page of groups, also of those without workers. May wait for the disk.
+    pub(crate) fn list(&self, store: &Store, asked: &ListCursors) -> GroupsReply {
+        let stored = store.cursors().groups(asked.channel.as_ref(), asked.after.as_ref(), MAX_CURSORS + 1);
+        let more = stored.len() > MAX_CURSORS;
+        let groups = stored.into_iter().take(MAX_CURSORS).map(|(key, position, state)| {
+            let log = store.open_existing(&key.channel).ok().flatten();
+            let open = lock(&self.open).get(&key).and_then(Weak::upgrade);
+            let open = open.filter(|group| log.as_ref().is_some_and(|log| log.id() == group.log.id()));
+            // All records are new to the group if the channel was deleted and created again.
+            let first = log.as_ref().filter(|log| log.id() != position.log).map(Log::first);
+            let (position, next, counts) = match (open, first) {
+                (Some(group), _) => group.look(),
+                (None, Some(first)) => (first, first, GroupCounts::default()),
+                (None, None) => Group::restore(Assign::Any, position.offset, &state, RestoredAt::default())
+                    .map_or((position.offset, position.offset, GroupCounts::default()), |group| look(&group)),
+            };
+            let end = log.as_ref().map_or(next, Log::visible);
+            GroupInfo {
+                key,
+                workers: counts.workers,
+                open: counts.held,
+                waiting: counts.waiting + end.0.saturating_sub(next.0),
+                done: counts.done,
+                failed: counts.failed,
+                position,
+                oldest: log.and_then(|log| log.lag(position).time).unwrap_or(Timestamp::MIN),
+            }
+        });
+        GroupsReply { more, groups: groups.collect() }
+    }
+}
