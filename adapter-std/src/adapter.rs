@@ -48,13 +48,6 @@ impl Runtime for Std {
         Std::block_on(work)
     }
 
-    fn run_or<T: Send + 'static>(
-        timed_out: fn(Error) -> T,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> T {
-        Std::try_block_on(async { Ok(work.await) }).unwrap_or_else(timed_out)
-    }
-
     fn timer(&self) -> Clock {
         Clock(self.0)
     }
@@ -135,10 +128,6 @@ impl Handles for Std {
 }
 
 impl BlockingRuntime for Std {
-    fn time_left() -> Option<Duration> {
-        crate::time_limit::time_left()
-    }
-
     #[inline]
     fn block_for<F: Future>(time: Option<Duration>, work: F) -> Option<F::Output> {
         wait::block_until(time.map(|time| Moment::now() + time.min(FAR_FUTURE)), work)

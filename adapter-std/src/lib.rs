@@ -9,10 +9,8 @@ mod adapter;
 mod os;
 mod sockets;
 mod threads;
-mod time_limit;
 mod wait;
 
-pub use crate::time_limit::timeout;
 pub use adapter::Std;
 pub use netchan_node::api::prelude::*;
 
@@ -91,6 +89,7 @@ pub type Sent = netchan_node::api::blocking::Sent<Std>;
 /// ```
 pub type Receiver = netchan_node::api::blocking::Receiver<Std>;
 
+netchan_node::blocking_timeout!(Std);
 netchan_node::common_handles!(Std);
 
 /// Never called. An unoptimised build reuses the generic code that its dependencies have instantiated, so a node is compiled

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use netchan::blocking::{self, timeout};
-use netchan::{ErrorKind, NewRecord, Node, Start};
+use netchan::{EncryptionKey, ErrorKind, NewRecord, Node, Start};
 use tempfile::TempDir;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -98,4 +98,23 @@ async fn jobs_wait_for_their_delay_and_their_retry_unless_they_are_rejected() {
         ["attempts", "reason"].map(|name| dead.headers().get(name).unwrap()),
         [&b"2"[..], b"for good"]
     );
+}
+
+#[test]
+fn typed_workers_run_closures_and_futures_and_drain() {
+    let ((_dir, node), key) = (node_with(&[]), EncryptionKey::new([7; 32]));
+    let sender = node.sender("numbers").typed::<u32>().encrypt(&key).open().unwrap();
+    let open = |group| node.worker("numbers").typed::<u32>().group(group).encrypt(&key).open().unwrap();
+    let (squares, quiet) = (open("workers"), open("quiet"));
+    let running = [
+        thread::spawn(|| squares.run(2, |job| Ok::<_, String>(job.value * job.value))),
+        thread::spawn(|| quiet.run(1, |_| async { Ok::<_, String>(()) })),
+    ];
+    assert_eq!(sender.call::<u32>(&12).wait().unwrap(), 144);
+    sender.call::<()>(&3).group("quiet").wait().unwrap();
+    open("workers").drain().unwrap();
+    sender.seal().unwrap();
+    running.into_iter().for_each(|thread| thread.join().unwrap().unwrap());
+    let results = node.receiver("numbers.results").from(Start::Earliest).typed::<u32>().encrypt(&key);
+    assert_eq!(results.open().unwrap().map(|result| result.unwrap().value).collect::<Vec<_>>(), [9]);
 }

@@ -13,6 +13,7 @@ use netchan_proto::{AsRecord, ChannelName, LogInfo, Offset, Position, Positions,
 use crate::api;
 use crate::api::handles::Handles;
 use crate::api::sender;
+use crate::api::time_limit::{time_left, timed_out};
 use crate::client::publisher::Producer;
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
@@ -22,24 +23,6 @@ use crate::event::Event;
 pub trait BlockingRuntime: Handles {
     /// Blocks until the future is ready, or returns `None` after `time`. The future is polled at least once.
     fn block_for<F: Future>(time: Option<Duration>, work: F) -> Option<F::Output>;
-
-    /// The rest of the calling thread's time limit, if it has one.
-    #[must_use]
-    fn time_left() -> Option<Duration> {
-        None
-    }
-
-    /// Blocks until the future is ready.
-    ///
-    /// # Errors
-    /// Its own, and [`ErrorKind::TimedOut`] at the calling thread's time limit.
-    #[inline]
-    fn try_block_on<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        match Self::time_left() {
-            Some(time) => in_time::<Self, T>(time, work),
-            None => Self::block_on(work),
-        }
-    }
 
     /// Blocks until the future is ready.
     #[inline]
@@ -88,7 +71,7 @@ impl<Rt: BlockingRuntime, T> Call<Rt, T> {
     /// # Errors
     /// Like [`sender::Sender::call`].
     pub fn wait(self) -> Result<T, Error> {
-        Rt::try_block_on(self.call)
+        wait::<Rt, _>(self.call)
     }
 }
 
@@ -142,7 +125,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     pub fn send(&self, record: impl AsRecord) -> Result<Sent<Rt>, Error> {
         match self.sender.try_send_waiting(&record) {
             Err(error) if error.kind() == ErrorKind::Full => {
-                Rt::try_block_on(self.sender.send(record)).map(Sent::from)
+                wait::<Rt, _>(self.sender.send(record)).map(Sent::from)
             }
             sent => sent.map(Sent::from),
         }
@@ -198,7 +181,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// Like [`receivers`](Self::receivers); [`ErrorKind::Closed`] if the node shuts down; errors of the
     /// channel.
     pub fn wait_until_ready(&self, receivers: usize) -> Result<(), Error> {
-        Rt::try_block_on(self.sender.wait_until_ready(receivers))
+        wait::<Rt, _>(self.sender.wait_until_ready(receivers))
     }
 
     /// Like [`wait_until_ready`](Self::wait_until_ready), for at most `time`.
@@ -215,7 +198,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Like [`receivers`](Self::receivers), and why records could not be acknowledged.
     pub fn done(&self) -> Result<usize, Error> {
-        Rt::try_block_on(self.sender.done())
+        wait::<Rt, _>(self.sender.done())
     }
 
     /// Like [`done`](Self::done), for at most `time`.
@@ -235,7 +218,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// After [`ErrorKind::Closed`], when the node shuts down, and other errors of the channel, the record was
     /// sent.
     pub fn send_to(&self, receivers: usize, record: impl AsRecord) -> Result<Sent<Rt>, Error> {
-        Rt::try_block_on(self.sender.send_to(receivers, record)).map(Sent::from)
+        wait::<Rt, _>(self.sender.send_to(receivers, record)).map(Sent::from)
     }
 
     /// Sends a job to the [workers](crate::api::worker) of the channel. [`Call::wait`] waits for the result.
@@ -248,7 +231,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Errors of the channel's node.
     pub fn workers(&self, group: impl AsRef<str>, count: usize) -> Result<usize, Error> {
-        Rt::try_block_on(self.sender.workers(group, count))
+        wait::<Rt, _>(self.sender.workers(group, count))
     }
 
     /// Waits until everything sent so far is durable, whatever the channel's
@@ -257,7 +240,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Why it could not become durable.
     pub fn flush(&self) -> Result<(), Error> {
-        Rt::try_block_on(self.sender.flush())
+        wait::<Rt, _>(self.sender.flush())
     }
 
     /// Why nothing can be written at the moment, usually a full disk. `None` if all is well, and for a
@@ -274,7 +257,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// If the disk or the connection failed, the channel may be sealed all the same.
     pub fn seal(&self) -> Result<Offset, Error> {
-        Rt::try_block_on(self.sender.seal())
+        wait::<Rt, _>(self.sender.seal())
     }
 
     /// Returns the channel's size, offsets, times and durability.
@@ -282,7 +265,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Errors of the disk or of the other node.
     pub fn info(&self) -> Result<LogInfo, Error> {
-        Rt::try_block_on(self.sender.info())
+        wait::<Rt, _>(self.sender.info())
     }
 
     /// Returns the state of this sender's producer ID: the next sequence number, and the last note. Waits for
@@ -291,7 +274,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// [`ErrorKind::Config`] if the sender has no [producer](crate::SenderBuilder::producer); errors of the other node.
     pub fn producer(&self) -> Result<Producer, Error> {
-        Rt::try_block_on(self.sender.producer())
+        wait::<Rt, _>(self.sender.producer())
     }
 
     /// Stores a note before the next record, whose sequence number is `next_sequence`; for instance how far
@@ -302,7 +285,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// [`ErrorKind::Config`] if `next_sequence` is not the next one, or the sender has no producer; otherwise
     /// like [`send`](Self::send).
     pub fn note(&self, next_sequence: u64, note: Note) -> Result<(), Error> {
-        Rt::try_block_on(self.sender.note(next_sequence, note))
+        wait::<Rt, _>(self.sender.note(next_sequence, note))
     }
 
     /// Whether it accepts no more records: the sender was closed or has failed, or the channel is sealed or
@@ -318,14 +301,14 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// # Errors
     /// Why records could not be acknowledged.
     pub fn close(&self) -> Result<(), Error> {
-        Rt::try_block_on(self.sender.close())
+        wait::<Rt, _>(self.sender.close())
     }
 
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if there will be no more,
     /// and for a channel of this node, which needs no connection.
     #[must_use]
     pub fn next_event(&self) -> Option<Event> {
-        Rt::block_for(Rt::time_left(), self.sender.next_event()).flatten()
+        Rt::block_for(time_left(), self.sender.next_event()).flatten()
     }
 }
 
@@ -334,7 +317,13 @@ pub(super) fn in_time<Rt: BlockingRuntime, T>(
     time: Duration,
     work: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    Rt::block_for(Some(time), work).unwrap_or_else(|| Err(Error::new(ErrorKind::TimedOut, "timed out")))
+    Rt::block_for(Some(time), work).unwrap_or_else(|| Err(timed_out()))
+}
+
+/// Waits for `work`, within the time limit of the calling thread.
+#[inline]
+pub(super) fn wait<Rt: BlockingRuntime, T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    Rt::block_for(time_left(), work).unwrap_or_else(|| Err(timed_out()))
 }
 
 /// A record that was sent. Cheap to clone.
@@ -375,7 +364,7 @@ impl<Rt: BlockingRuntime> Sent<Rt> {
     /// # Errors
     /// Why it could not be written.
     pub fn written(&self) -> Result<(), Error> {
-        Rt::try_block_on(self.sent.written())
+        wait::<Rt, _>(self.sent.written())
     }
 
     /// Waits until the record survives a power failure, whatever the channel's
@@ -384,7 +373,7 @@ impl<Rt: BlockingRuntime> Sent<Rt> {
     /// # Errors
     /// Why it could not become durable.
     pub fn durable(&self) -> Result<(), Error> {
-        Rt::try_block_on(self.sent.durable())
+        wait::<Rt, _>(self.sent.durable())
     }
 }
 
@@ -423,7 +412,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     pub fn recv(&mut self) -> Result<Option<Record>, Error> {
         match self.0.next_view() {
             Some(view) => Ok(Some(view.to_record())),
-            None => Rt::try_block_on(poll_fn(|cx| self.0.poll_recv(cx))),
+            None => wait::<Rt, _>(poll_fn(|cx| self.0.poll_recv(cx))),
         }
     }
 
@@ -433,7 +422,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`recv`](Self::recv). Records before the error are returned first.
     pub fn recv_batch(&mut self, most: usize) -> Result<Vec<Record>, Error> {
-        Rt::try_block_on(poll_fn(|cx| self.0.poll_recv_batch(cx, most)))
+        wait::<Rt, _>(poll_fn(|cx| self.0.poll_recv_batch(cx, most)))
     }
 
     /// Like [`recv_batch`](Self::recv_batch), but appends the records to `records`, and returns how many: 0
@@ -442,7 +431,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`recv_batch`](Self::recv_batch).
     pub fn recv_many(&mut self, records: &mut Vec<Record>, most: usize) -> Result<usize, Error> {
-        Rt::try_block_on(poll_fn(|cx| self.0.poll_recv_many(cx, records, most)))
+        wait::<Rt, _>(poll_fn(|cx| self.0.poll_recv_many(cx, records, most)))
     }
 
     /// Like [`recv`](Self::recv), for at most `time`.
@@ -475,7 +464,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`Receiver::commit`](api::Receiver::commit).
     pub fn commit(&mut self, position: impl Into<Positions>) -> Result<(), Error> {
-        Rt::try_block_on(self.0.commit(position))
+        wait::<Rt, _>(self.0.commit(position))
     }
 
     /// Moves the cursor past the last record that was returned: all records so far are processed. See
@@ -484,7 +473,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// # Errors
     /// Like [`commit`](Self::commit).
     pub fn commit_received(&mut self) -> Result<(), Error> {
-        Rt::try_block_on(self.0.commit_received())
+        wait::<Rt, _>(self.0.commit_received())
     }
 
     /// Whether the receiver has ended: [`recv`](Self::recv) has returned `None`, or an error that it will
@@ -502,7 +491,7 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if the receiver has
     /// ended. Meanwhile the receiver keeps receiving, up to its window.
     pub fn next_event(&mut self) -> Option<Event> {
-        Rt::block_for(Rt::time_left(), poll_fn(|cx| self.0.poll_event(cx))).flatten()
+        Rt::block_for(time_left(), poll_fn(|cx| self.0.poll_event(cx))).flatten()
     }
 }
 

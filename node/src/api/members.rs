@@ -12,6 +12,7 @@ use netchan_proto::NodeId;
 use netchan_proto::members::{Member, Message, Standing};
 
 use crate::api::blocking::{BlockingRuntime, in_time};
+use crate::api::time_limit::RunInTime;
 use crate::core::cluster::{Cluster, refused};
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};

@@ -19,6 +19,7 @@ pub mod sender;
 mod sender_builder;
 mod settings;
 mod source;
+mod time_limit;
 mod typed;
 pub mod worker;
 
@@ -32,6 +33,7 @@ pub use self::pattern_receiver::PatternReceiver;
 pub use self::receiver::Receiver;
 pub use self::receiver_builder::ReceiverBuilder;
 pub use self::sender_builder::SenderBuilder;
+pub use self::time_limit::with_time_limit;
 #[cfg(feature = "sink")]
 pub use self::typed::ValueSink;
 pub use self::typed::{Typed, TypedBuilder, TypedJob, TypedPatternReceiver};

@@ -14,6 +14,7 @@ use netchan_proto::wire::{
 };
 use netchan_proto::{CursorName, LogInfo, NodeId, Offset, Settings, Side, Start};
 
+use crate::api::time_limit::RunInTime;
 use crate::api::{Members, PatternBuilder, ReceiverBuilder, SenderBuilder, WorkerBuilder};
 use crate::client::request::MAX_READERS;
 use crate::core::tokens::Tokens;

@@ -10,6 +10,7 @@ use netchan_store::bucket::BucketOptions;
 use netchan_store::{LogOptions, StoreOptions};
 
 use crate::api::Node;
+use crate::api::time_limit::RunInTime;
 use crate::core::tokens::Tokens;
 use crate::driver::node_runtime::Settings;
 use crate::driver::{Keepalive, NodeRuntime, Runtime, TlsMode};

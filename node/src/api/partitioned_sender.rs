@@ -13,6 +13,7 @@ use netchan_proto::{AsRecord, ChannelName, Offset, Partitions, Record};
 use crate::api::SenderBuilder;
 use crate::api::handles::Handles;
 use crate::api::sender::{Call, PartitionSenders, Sender, Sent};
+use crate::api::time_limit::RunInTime;
 use crate::api::{blocking, blocking::BlockingRuntime};
 use crate::client::receiver::Wanted;
 use crate::driver::{Connector, Runtime};
@@ -263,7 +264,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one.
     pub fn flush(&self) -> Result<(), Error> {
-        Rt::try_block_on(flushed(&self.of))
+        blocking::wait::<Rt, _>(flushed(&self.of))
     }
 
     /// Seals all partitions, and returns the number of records that each has had. See
@@ -272,7 +273,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one. The others may or may not be sealed.
     pub fn seal(&self) -> Result<Vec<Offset>, Error> {
-        Rt::try_block_on(sealed(&self.of))
+        blocking::wait::<Rt, _>(sealed(&self.of))
     }
 
     /// Stops accepting records, and waits until everything sent is acknowledged. See
@@ -281,7 +282,7 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// # Errors
     /// The error of the first partition that has one.
     pub fn close(&self) -> Result<(), Error> {
-        Rt::try_block_on(closed(&self.of))
+        blocking::wait::<Rt, _>(closed(&self.of))
     }
 
     /// Calls the workers of the job's partition, which is chosen as for [`send`](Self::send). See [`blocking::Sender::call`].

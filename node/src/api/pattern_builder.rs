@@ -9,6 +9,7 @@ use netchan_proto::{ChannelName, CursorName, Filter, Side, Start, Timestamp};
 use crate::api::PatternReceiver;
 use crate::api::handles::Handles;
 use crate::api::source::Source;
+use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, PatternOptions};

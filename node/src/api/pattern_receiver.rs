@@ -17,6 +17,7 @@ use crate::api::blocking::BlockingRuntime;
 use crate::api::failure::Failure;
 use crate::api::handles::Handles;
 use crate::api::receiver::{at_once, take_arrived};
+use crate::api::time_limit::time_left;
 use crate::api::{Receiver, blocking};
 use crate::client::pattern::{ChannelPositions, Received};
 use crate::client::receiver::Next;
@@ -330,7 +331,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     pub fn recv(&mut self) -> Result<Option<Received>, Error> {
         match self.try_next() {
             Some(next) => next,
-            None => Rt::try_block_on(poll_fn(|cx| self.poll_recv(cx))),
+            None => blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv(cx))),
         }
     }
 
@@ -357,7 +358,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// # Errors
     /// Like [`recv`](Self::recv). Records before the error are returned first.
     pub fn recv_batch(&mut self, most: usize) -> Result<Vec<Received>, Error> {
-        Rt::try_block_on(poll_fn(|cx| self.poll_recv_batch(cx, most)))
+        blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv_batch(cx, most)))
     }
 
     /// Like [`recv_batch`](Self::recv_batch), but appends the records to `records`, and returns how many: 0
@@ -366,7 +367,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// # Errors
     /// Like [`recv_batch`](Self::recv_batch).
     pub fn recv_many(&mut self, records: &mut Vec<Received>, most: usize) -> Result<usize, Error> {
-        Rt::try_block_on(poll_fn(|cx| self.poll_recv_many(cx, records, most)))
+        blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv_many(cx, records, most)))
     }
 
     /// Moves the [cursor](PatternBuilder::cursor) of one channel to `position`, and waits until that is
@@ -377,7 +378,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// Like [`Receiver::commit`]. After [`ErrorKind::CursorTaken`] no channel is received any more.
     pub fn commit(&mut self, position: Position) -> Result<(), Error> {
         let positions = self.in_channel(position)?;
-        Rt::try_block_on(self.committed(&positions))
+        blocking::wait::<Rt, _>(self.committed(&positions))
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of several channels to these positions, which say that all
@@ -389,7 +390,7 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// The first error of a channel, as [`Receiver::commit`] returns it; the other channels are committed all
     /// the same, except after [`ErrorKind::CursorTaken`], which ends the receiver.
     pub fn commit_all(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
-        Rt::try_block_on(self.committed(positions))
+        blocking::wait::<Rt, _>(self.committed(positions))
     }
 
     /// Moves the [cursors](PatternBuilder::cursor) of all channels past the last record that was returned: all
@@ -398,13 +399,13 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// # Errors
     /// Like [`commit_all`](Self::commit_all).
     pub fn commit_received(&mut self) -> Result<(), Error> {
-        Rt::try_block_on(self.committed(&self.positions()))
+        blocking::wait::<Rt, _>(self.committed(&self.positions()))
     }
 
     /// Waits for the next event: connected, lost, a channel joined or left. `None` if the receiver has ended.
     /// Meanwhile the receiver keeps receiving, up to its windows.
     pub fn next_event(&mut self) -> Option<Event> {
-        Rt::block_for(Rt::time_left(), poll_fn(|cx| self.poll_event(cx))).flatten()
+        Rt::block_for(time_left(), poll_fn(|cx| self.poll_event(cx))).flatten()
     }
 }
 

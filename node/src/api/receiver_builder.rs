@@ -9,6 +9,7 @@ use netchan_proto::{CursorName, Filter, Side, Start, Timestamp};
 use crate::api::Receiver;
 use crate::api::handles::Handles;
 use crate::api::source::Source;
+use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::receiver::{ReceiverCore, ReceiverOptions, Wanted};

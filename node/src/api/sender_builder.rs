@@ -13,6 +13,7 @@ use netchan_store::{LogOptions, Retention};
 
 use crate::api::handles::Handles;
 use crate::api::sender::{Callers, Sender};
+use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::publisher::{PublisherCore, PublisherOptions};

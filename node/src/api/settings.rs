@@ -4,7 +4,9 @@ use netchan_proto::{Compression, Durability, ProducerId, Settings, Side, Start, 
 use netchan_store::Retention;
 use std::time::Duration;
 
-use crate::api::{PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, TypedBuilder};
+use crate::api::{
+    PartitionedBuilder, PatternBuilder, ReceiverBuilder, SenderBuilder, TypedBuilder, WorkerBuilder,
+};
 use crate::client::pattern::ChannelPositions;
 use crate::driver::{ConnectWith, FromStream, Runtime};
 
@@ -81,5 +83,23 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
         over<S: FromStream>(stream: S, side: Side);
         connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
         accept_on(listener: Rt::TcpListener);
+    }
+}
+
+impl<Rt: Runtime, T: 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
+    settings! { WorkerBuilder:
+        all();
+        follow(follow: bool);
+        group(name: impl AsRef<str>);
+        name(name: impl Into<String>);
+        by_key();
+        in_turn();
+        lease(time: Duration);
+        attempts(attempts: u32);
+        retry_delay(first: Duration, max: Duration);
+        wait(wait: bool);
+        give_up_after(time: Duration);
+        over<S: FromStream>(stream: S, side: Side);
+        connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
     }
 }

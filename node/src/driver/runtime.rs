@@ -220,22 +220,6 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     /// Runs `work` for the program that called a method: returns it as a future, or blocks until it is done.
     fn run<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Self::Output<T>;
 
-    /// Like [`run`](Self::run). If the calling thread has a time limit and that passes, `timed_out` makes the result.
-    fn run_or<T: Send + 'static>(
-        timed_out: fn(Error) -> T,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Self::Output<T> {
-        let _ = timed_out;
-        Self::run(work)
-    }
-
-    /// Like [`run_or`](Self::run_or), for work that can fail.
-    fn try_run<T: Send + 'static>(
-        work: impl Future<Output = Result<T, Error>> + Send + 'static,
-    ) -> Self::Output<Result<T, Error>> {
-        Self::run_or(Err, work)
-    }
-
     /// A timer on the node's clock.
     fn timer(&self) -> Self::Timer;
 

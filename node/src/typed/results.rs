@@ -38,6 +38,12 @@ impl<T: 'static> Form<T> {
         is_stored: bool,
         channel: &ChannelName,
     ) -> Result<T, Error> {
+        // A job that is done without a result has an empty answer, whatever the codec.
+        if answer.payload.is_empty()
+            && let Ok(nothing) = (Box::new(()) as Box<dyn std::any::Any>).downcast()
+        {
+            return Ok(*nothing);
+        }
         let Steps { codec, transforms, .. } = &*self.0;
         let failed = |failure| decode_error(answer, channel, failure);
         if transforms.iter().any(|transform| transform.name() == ENCRYPTION) && answer.payload == job.payload

@@ -203,7 +203,7 @@ impl Cell {
     async fn send(&self) -> Result<(), Error> {
         let bare = NewRecord::default;
         // A sender's headers may have the names of labels.
-        let labels = bare().key("k").header("job", "1").header("group", "g").header("not-before", "now");
+        let labels = bare().key("k").header("job", "1").header("group", "g").delay(Duration::ZERO);
         let records =
             jobs().into_iter().zip([bare(), bare().header("deadline", "May"), bare().key(""), labels]);
         if self.has(Partitions) {

@@ -6,6 +6,7 @@ use netchan_proto::wire::{FrameType, Reply, Request};
 use netchan_store::bucket::BucketStatus;
 
 use super::{Node, first, unexpected};
+use crate::api::time_limit::RunInTime;
 use crate::driver::Runtime;
 use crate::error::Error;
 use crate::target::parse_node;

@@ -6,6 +6,7 @@ use netchan_proto::Pattern;
 
 use super::Typed;
 use crate::api::handles::Handles;
+use crate::api::time_limit::RunInTime;
 use crate::api::{PartitionedBuilder, PartitionedSender, ReceiverBuilder, SenderBuilder};
 use crate::client::receiver::Wanted;
 use crate::driver::Runtime;
@@ -133,7 +134,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<SenderBuilder<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe, except that the channel may have been created.
     pub fn open(self) -> Rt::Output<Result<Typed<Rt::Sender, T>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let sender = builder.sending(wanted).opened().await?;
             Ok(Typed { handle: sender.into(), form })
@@ -179,7 +180,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<PartitionedBuilder<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe, except that the channel may have been created.
     pub fn open(self) -> Rt::Output<Result<Typed<PartitionedSender<Rt>, T>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             Ok(Typed { handle: builder.sending(wanted).opened().await?, form })
         })
@@ -197,7 +198,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<ReceiverBuilder<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<Typed<Rt::Receiver, T>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let receiver = builder.wanting(wanted).opened().await?;
             Ok(Typed { handle: receiver.into(), form })

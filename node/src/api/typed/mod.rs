@@ -3,6 +3,8 @@
 mod builder;
 mod pattern;
 mod receive;
+#[cfg(feature = "serde")]
+mod run;
 mod send;
 mod work;
 

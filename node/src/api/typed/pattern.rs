@@ -8,6 +8,7 @@ use futures_core::Stream;
 
 use super::{Typed, TypedBuilder};
 use crate::api::handles::Handles;
+use crate::api::time_limit::RunInTime;
 use crate::api::{PatternBuilder, PatternReceiver, Receiver};
 use crate::api::{blocking, blocking::BlockingRuntime};
 use crate::client::pattern::Received;
@@ -44,7 +45,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<Typed<PatternReceiver<Rt>, T>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let receiver = builder.wanting(wanted).opened().await?;
             Ok(Typed { handle: receiver, form })

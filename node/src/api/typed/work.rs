@@ -6,6 +6,7 @@ use std::ops::Deref;
 use super::{Typed, TypedBuilder};
 #[cfg(feature = "serde")]
 use crate::api::sender::{Call, Sender};
+use crate::api::time_limit::RunInTime;
 use crate::api::worker::{Job, Worker, WorkerBuilder};
 #[cfg(feature = "serde")]
 use crate::api::{PartitionedSender, blocking, blocking::BlockingRuntime, handles::Handles};
@@ -41,7 +42,7 @@ impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
     /// # Cancel safety
     /// Cancel safe.
     pub fn open(self) -> Rt::Output<Result<Typed<Worker<Rt>, T>, Error>> {
-        Rt::run(async move {
+        Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             Ok(Typed { handle: builder.wanting(wanted).opened().await?, form })
         })
@@ -70,20 +71,39 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
     /// Cancel safe: no job is lost.
     pub fn next(&self) -> Rt::Output<Result<Option<TypedJob<Rt, T>>, Error>> {
         let (intake, form) = (self.handle.intake(), self.form.clone());
-        Rt::run(async move {
+        Rt::try_run(async move {
             let Some(job) = intake.next::<Rt>().await? else { return Ok(None) };
-            match form.decode(&job, job.channel()) {
-                Ok(value) => Ok(Some(TypedJob { value, job, form })),
-                Err(error) => {
-                    job.fail(&error);
-                    Err(error)
-                }
-            }
+            TypedJob::decode(job, form).map(Some)
         })
+    }
+
+    /// Takes no more jobs. See [`Worker::drain`].
+    ///
+    /// # Errors
+    /// The error that has ended the worker.
+    ///
+    /// # Cancel safety
+    /// The worker takes no more jobs even if this is dropped.
+    pub fn drain(self) -> Rt::Output<Result<(), Error>> {
+        self.handle.drain()
     }
 }
 
 impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
+    /// The job has failed if its value cannot be decoded.
+    pub(super) fn decode(job: Job<Rt>, form: Form<T>) -> Result<TypedJob<Rt, T>, Error> {
+        let value = form.decode(&job, job.channel()).inspect_err(|error| job.fail(error))?;
+        Ok(TypedJob { value, job, form })
+    }
+
+    #[cfg(feature = "serde")]
+    pub(super) fn encode<U>(&self, result: &U) -> Result<impl netchan_proto::AsRecord + use<Rt, T, U>, Error>
+    where
+        U: serde::Serialize + serde::de::DeserializeOwned + 'static,
+    {
+        self.form.of_other::<U>()?.encode_result(result, &self.job, self.job.channel())
+    }
+
     /// Returns the value and the job, for its other answers.
     pub fn into_parts(self) -> (T, Job<Rt>) {
         (self.value, self.job)
@@ -124,13 +144,11 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
     where
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
-        let form = self.form.of_other::<U>();
-        let encoded = form.and_then(|form| form.encode_result(result, &self.job, self.job.channel()));
-        match encoded {
+        match self.encode(result) {
             Ok(encoded) => self.job.done_with(encoded),
             Err(error) => {
                 self.job.fail(&error);
-                Rt::run(async move { Err(error) })
+                Rt::try_run(async move { Err(error) })
             }
         }
     }

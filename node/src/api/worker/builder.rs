@@ -11,6 +11,7 @@ use netchan_proto::{ChannelName, CursorName, Pattern, Side};
 use super::retries::Retries;
 use super::{Intake, Worker};
 use crate::api::source::Source;
+use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
 use crate::client::chosen_log::ChosenLog;
 use crate::client::jobs::pool::Pool;

@@ -3,6 +3,7 @@
 use netchan_proto::wire::{Cursors, GroupInfo};
 
 use crate::api::Node;
+use crate::api::time_limit::RunInTime;
 use crate::driver::Runtime;
 use crate::error::Error;
 

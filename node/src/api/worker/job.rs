@@ -13,6 +13,7 @@ use netchan_proto::partition::key_hash;
 use netchan_proto::{AsRecord, ChannelName, Record, Timestamp};
 
 use super::retries::Retries;
+use crate::api::time_limit::RunInTime;
 use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::driver::Runtime;

@@ -17,6 +17,7 @@ pub use self::builder::WorkerBuilder;
 use self::intake::Intake;
 pub use self::job::Job;
 pub use self::run::{Handling, Outcome};
+use crate::api::time_limit::RunInTime;
 use crate::client::jobs::Closing;
 use crate::driver::{NodeRuntime, Runtime};
 use crate::error::Error;

@@ -13,6 +13,7 @@ use netchan_proto::{NewRecord, Record};
 
 use super::{Intake, Job, Worker};
 use crate::api::blocking::BlockingRuntime;
+use crate::api::time_limit::RunInTime;
 use crate::client::jobs::Closing;
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};

@@ -242,14 +242,16 @@ fn a_job_goes_to_another_worker_although_an_answer_of_the_first_waits() {
 fn the_last_attempt_of_a_worker_that_reads_nothing_ends_in_the_channel_with_dead_jobs() {
     let node = large_jobs(5);
     let mut link = Link::new(&node);
-    work_with(&mut link, "a", |work| {
-        (work.room, work.max_attempts, work.lease) = (1, 1, Duration::from_secs(1));
-    });
+    for name in ["a", "b", "c", "d", "e"] {
+        work_with(&mut link, name, |work| {
+            (work.room, work.max_attempts, work.lease) = (1, 1, Duration::from_secs(1));
+        });
+    }
     link.now = link.now.plus(Duration::from_secs(2));
     link.machine.handle_timeout(link.now);
     link.turn_anyway();
     link.pump();
-    assert_eq!(node.log("jobs.dead").visible(), Offset(1));
+    assert_eq!(node.log("jobs.dead").visible(), Offset(5));
     assert!(link.machine.deadline().is_none_or(|at| at > link.now), "{:?}", link.machine.deadline());
 }
 
