@@ -121,6 +121,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Send(args) => commands::send::run(*args, status).await,
             Command::Recv(args) => commands::recv::run(*args, status).await,
             Command::Copy(args) => commands::copy::run(args, status).await,
+            Command::Bridge(args) => Box::pin(commands::bridge::run(args, status)).await,
             Command::Load(args) => commands::load::run(args, status).await,
             Command::Work(args) => commands::work::run(args, status).await,
             Command::Call(args) => commands::call::run(args, status).await,

@@ -61,7 +61,7 @@ impl Stop {
 
     /// Ready with the exit code when a stop is asked for. Cancel safe.
     pub(crate) async fn wait(&mut self) -> Exit {
-        match self.0.wait_for(Option::is_some).await {
+        match self.0.wait_for(Option::is_some).await.map(|exit| *exit) {
             Ok(exit) => exit.unwrap_or(Exit::Interrupted),
             // The task above is gone: there will be no signal.
             Err(_) => std::future::pending().await,

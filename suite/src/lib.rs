@@ -13,7 +13,7 @@
 //! | `pair` | two connected nodes, each on its runtime, and helpers to send and receive |
 //! | `scenarios` | the tests, and the table of those that run between two runtimes |
 //! | `network` | a network namespace for a test that listens beyond loopback |
-//! | `minio` | an S3 server on loopback |
+//! | `minio`, `nats` | an S3 server and a NATS server on loopback |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
@@ -24,6 +24,7 @@ use std::thread;
 use std::time::Duration;
 
 mod minio;
+mod nats;
 mod network;
 mod pair;
 mod proxy;
@@ -32,6 +33,7 @@ mod runtimes;
 pub mod scenarios;
 
 pub use minio::{Minio, s3_env};
+pub use nats::NatsServer;
 pub use network::is_in_own_network;
 pub use pair::{Pair, payload};
 pub use runtime::{Output, TestRuntime};

@@ -18,7 +18,10 @@ pub(super) const MAX_WIDTH: usize = 110;
 
 /// The commands in `netchan --help`, those that are needed first at the top.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Send and receive", &["send", "recv", "work", "call", "copy", "load", "serve", "token", "demo"]),
+    (
+        "Send and receive",
+        &["send", "recv", "work", "call", "copy", "bridge", "load", "serve", "token", "demo"],
+    ),
     ("Manage channels", &["ls", "info", "create", "set", "seal", "truncate", "rm", "cursor"]),
     ("Monitor and repair", &["top", "members", "find", "doctor", "verify", "repair", "restore", "bench"]),
     ("Help and settings", &["examples", "config", "completions", "man"]),

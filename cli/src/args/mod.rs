@@ -4,6 +4,7 @@
 
 #[cfg(feature = "bench")]
 mod bench;
+mod bridge;
 mod bucket;
 mod channel_settings;
 mod channels;
@@ -37,6 +38,7 @@ use clap::{ArgAction, Parser, Subcommand, ValueEnum};
 
 #[cfg(feature = "bench")]
 pub(crate) use self::bench::{Bench, Case, Mode, Runtime, Soak};
+pub(crate) use self::bridge::Bridge;
 pub(crate) use self::bucket::{Bucket, Restore};
 pub(crate) use self::channel_settings::{Before, Create, Set, Truncate};
 pub(crate) use self::channels::{Info, Ls, Rm, Seal};
@@ -83,10 +85,10 @@ Exit codes:
      or the reader of stdout has left, as `head` does
   1  an error, described on stderr; also an invalid channel name or address
   2  an option, a NETCHAN_ variable or the configuration file is invalid
-  3  recv, copy, load, work: done, but some records had been deleted before they were received (a gap)
+  3  recv, copy, bridge, load, work: done, but records had been deleted before they were read (a gap)
      recv --current --filter --no-follow: a channel has no value to check
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
-  4  recv, copy, load: done, but the node no longer has some records that you received earlier,
+  4  recv, copy, bridge, load: done, but the node no longer has records that you received earlier,
      for example because it was restored from a backup (a roll-back)
   5  recv --exec: a command failed; call: a job failed
   130, 143  stopped by Ctrl-C or SIGTERM; `serve`, `work` and `send --serve` end with 0
@@ -139,6 +141,7 @@ pub(crate) enum Command {
     Send(Box<Send>),
     Recv(Box<Recv>),
     Copy(Copy),
+    Bridge(Bridge),
     Load(Load),
     Work(Work),
     Call(Call),
@@ -175,6 +178,7 @@ impl Command {
             Command::Send(args) => Some(&args.home),
             Command::Recv(args) => Some(&args.home),
             Command::Copy(args) => Some(&args.home),
+            Command::Bridge(args) => Some(&args.home),
             Command::Load(args) => Some(&args.home),
             Command::Work(args) => Some(&args.home),
             Command::Serve(args) => Some(&args.home),
@@ -221,6 +225,7 @@ impl Command {
                     &mut args.from
                 }
             }
+            Command::Bridge(args) => return args.channel(),
             Command::Load(args) => &mut args.target,
             Command::Work(args) => &mut args.target,
             Command::Call(args) => &mut args.target,

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "bench")]
 pub(crate) mod bench;
+pub(crate) mod bridge;
 mod bucket;
 pub(crate) mod call;
 pub(crate) mod channel_settings;

@@ -27,6 +27,10 @@ pub(crate) async fn check(command: &Command, config: &Config) -> Result<()> {
             check_target(&args.from, &args.home, config).await?;
             check_target(&args.to, &args.home, config).await
         }
+        Command::Bridge(args) => match args.clone().channel() {
+            Some(channel) => check_target(channel, &args.home, config).await,
+            None => Ok(()),
+        },
         Command::Load(args) => check_target(&args.target, &args.home, config).await,
         Command::Work(args) => check_target(&args.target, &args.home, config).await,
         Command::Call(args) => check_target(&args.target, &args.home, config).await,

@@ -7,6 +7,7 @@ mod advice;
 mod all_holders;
 mod batches;
 mod bench;
+mod bridge;
 mod bucket_commands;
 mod bucket_s3;
 mod channel_names;

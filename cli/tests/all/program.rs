@@ -46,7 +46,7 @@ impl TestDir {
     fn isolated(&self, mut command: Command) -> Command {
         command.current_dir(self.dir.path());
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("NETCHAN_") {
+            if ["NETCHAN_", "NATS_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 command.env_remove(name);
             }
         }

@@ -25,7 +25,8 @@ impl Filter {
             (false, 2) => LevelFilter::DEBUG,
             (false, _) => LevelFilter::TRACE,
         };
-        let mut targets = Targets::new().with_default(level);
+        // `bridge` reports the errors of NATS itself.
+        let mut targets = Targets::new().with_default(level).with_target("async_nats", LevelFilter::OFF);
         if level == LevelFilter::INFO {
             // The program prints these events itself: see `terminal::events`.
             targets = targets.with_target("netchan_node::event", LevelFilter::WARN);
@@ -47,7 +48,8 @@ impl Filter {
                 None => targets.with_default(level),
             };
         }
-        Ok(Filter(targets))
+        // This module logs credentials and payloads.
+        Ok(Filter(targets.with_target("async_nats::connection", LevelFilter::OFF)))
     }
 }
 

@@ -9,6 +9,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
+use crate::bridge::{EXAMPLE_URL, Shop};
 use crate::program::{TestDir, needs_missing_tool, wait_until};
 use crate::sigkill::free_port;
 
@@ -89,6 +90,12 @@ fn the_examples_of_the_page_about_workers_print_what_it_shows() {
     run_examples("docs/workers.md", 12);
 }
 
+#[test]
+fn the_examples_of_the_page_about_nats_print_what_it_shows() {
+    let Some(shop) = Shop::open() else { return };
+    run_text("docs/nats.md", &read_page("docs/nats.md").replace(EXAMPLE_URL, &shop.server.url()), 4);
+}
+
 /// systemd stops a service with SIGTERM, and takes only 0 and `SuccessExitStatus` for a success.
 #[test]
 fn the_commands_of_the_systemd_units_stop_with_success() {
@@ -121,7 +128,11 @@ fn the_commands_of_the_systemd_units_stop_with_success() {
 
 /// Runs the examples of a page, which has at least `least`, in an empty directory.
 fn run_examples(page: &str, least: usize) {
-    let steps = steps(&read_page(page));
+    run_text(page, &read_page(page), least);
+}
+
+fn run_text(page: &str, text: &str, least: usize) {
+    let steps = steps(text);
     assert!(steps.len() >= least, "{page} has only {} examples", steps.len());
     if steps.iter().any(|step| needs_missing_tool(&step.command)) {
         return;

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
+use crate::bridge::{EXAMPLE_URL, Shop};
 use crate::program::{Output, Process, TestDir, wait_until};
 use crate::sigkill::free_port;
 
@@ -17,6 +18,7 @@ pub(crate) const ENDLESS: &[(&str, &str)] = &[
     ("netchan copy app build7", "connected"),
     ("--table users --follow", "receiving from"),
     ("--follow", "sending to"),
+    ("netchan bridge", "bridging"),
     ("netchan top", "Channels"),
     ("--watch", "STATE"),
     ("--serve", "others can read"),
@@ -26,7 +28,8 @@ pub(crate) const ENDLESS: &[(&str, &str)] = &[
 
 fn endless(example: &str) -> Option<&'static (&'static str, &'static str)> {
     ENDLESS.iter().find(|(words, _)| {
-        example.contains(words) && !["--stdio", "--once"].iter().any(|ends| example.contains(ends))
+        example.contains(words)
+            && !["--stdio", "--once", "SHOP --no-follow"].iter().any(|ends| example.contains(ends))
     })
 }
 
@@ -86,7 +89,11 @@ impl ExampleHost {
     /// # Errors
     /// The example failed.
     pub(crate) fn run(&mut self, example: &str) -> Result<(), String> {
-        let running = self.start(example);
+        let (running, _nats) = match example.contains(EXAMPLE_URL).then(Shop::open) {
+            Some(Some(shop)) => (self.start(&example.replace(EXAMPLE_URL, &shop.server.url())), Some(shop)),
+            Some(None) => return Ok(()),
+            None => (self.start(example), None),
+        };
         let endless = endless(example);
         let done = match endless {
             Some((_, says)) => interrupted(running, says)?,
@@ -170,7 +177,7 @@ impl ExampleHost {
             for port in ports {
                 let free = *self.ports.entry(port).or_insert_with(free_port);
                 let (said, meant) = (format!("{host}{port}"), format!("127.0.0.1:{free}"));
-                if said != build7 {
+                if said != build7 && !example.contains(&format!("nats://{said}")) {
                     line = line.replace(&said, &meant);
                 }
             }

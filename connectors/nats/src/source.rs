@@ -1,0 +1,166 @@
+//! The receiver of a bridge out of a channel: records as messages, and the cursor.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use netchan::{ErrorKind, Offset, Position, Receiver, Start};
+use tokio::time::{Instant, sleep_until};
+
+use crate::bridge::{Bridge, Event, identity};
+use crate::error::{Error, Result};
+use crate::message::Message;
+use crate::subject::Template;
+
+/// A batch ends at so many records, or bytes.
+const BATCH: usize = 1024;
+const BATCH_BYTES: usize = 1 << 20;
+const COMMIT_EVERY: Duration = Duration::from_millis(200);
+
+/// A record as a message.
+pub(crate) struct Outgoing {
+    pub(crate) message: Message,
+    pub(crate) offset: Offset,
+    /// The position after the record.
+    pub(crate) end: Position,
+}
+
+pub(crate) struct Source<'a> {
+    bridge: &'a Bridge,
+    receiver: Receiver,
+    pub(crate) template: Template<'a>,
+    /// The server has the records before this position.
+    pub(crate) confirmed: Position,
+    committed: Position,
+    next_commit: Instant,
+    /// The reason why no more records come. An error waits here until those before it are published.
+    end: Option<Result<()>>,
+}
+
+impl<'a> Source<'a> {
+    /// Opens the channel at the cursor. `stream` is empty for core NATS. Returns `None` after a stop.
+    pub(crate) async fn open(bridge: &'a Bridge, stream: &str) -> Result<Option<Source<'a>>> {
+        let template = Template::parse(&bridge.subject)?;
+        let cursor = format!("nats-{:016x}", identity(&[stream, &bridge.subject]) >> 64);
+        let (receiver, confirmed) = tokio::select! {
+            opened = open_at(bridge, bridge.cursor.as_ref().unwrap_or(&cursor)) => opened?,
+            () = bridge.stopped() => return Ok(None),
+        };
+        let (committed, next_commit) = (confirmed, Instant::now());
+        Ok(Some(Source { bridge, receiver, template, confirmed, committed, next_commit, end: None }))
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.end.is_some()
+    }
+
+    pub(crate) fn seek(&mut self, to: Position) {
+        self.receiver.seek(if to.offset == Offset::ZERO { Start::Earliest } else { Start::Resume(to) });
+        (self.confirmed, self.end) = (to, None);
+    }
+
+    /// Returns the next records, or none at the end or when a commit is due. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Vec<Outgoing> {
+        let (stopped, commit) = (self.bridge.stopped(), sleep_until(self.next_commit));
+        let has_progress = self.confirmed != self.committed;
+        tokio::select! {
+            biased;
+            () = stopped => self.end = Some(Ok(())),
+            batch = poll_fn(|cx| self.poll_batch(cx)) => return batch,
+            () = commit, if has_progress => {}
+        }
+        Vec::new()
+    }
+
+    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Outgoing>> {
+        report_events(self.bridge, &mut self.receiver, cx);
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while !self.has_ended() && batch.len() < BATCH && bytes < BATCH_BYTES {
+            match self.poll_record(cx) {
+                Poll::Pending if batch.is_empty() => return Poll::Pending,
+                Poll::Pending => break,
+                Poll::Ready(Ok(Some(outgoing))) => {
+                    bytes += outgoing.message.size();
+                    batch.push(outgoing);
+                }
+                Poll::Ready(end) => self.end = Some(end.map(drop)),
+            }
+        }
+        Poll::Ready(batch)
+    }
+
+    fn poll_record(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Outgoing>>> {
+        loop {
+            match ready!(self.receiver.poll_recv(cx)) {
+                Ok(Some(record)) if self.bridge.skipped.contains(&record.offset.0) => {}
+                Ok(Some(record)) => {
+                    let (offset, at) = (record.offset, self.receiver.position().unwrap_or(self.confirmed));
+                    let message =
+                        self.template.subject_of(&record).and_then(|to| Message::from_record(to, &record));
+                    let message = message.map_err(|why| Error::Record { offset, why: why.to_string() })?;
+                    let end = Position { offset: offset.plus(1), ..at };
+                    return Poll::Ready(Ok(Some(Outgoing { message, offset, end })));
+                }
+                Ok(None) => return Poll::Ready(Ok(None)),
+                Err(error) if matches!(error.kind(), ErrorKind::Gap { .. } | ErrorKind::Truncated { .. }) => {
+                    self.bridge.report(Event::Missing(error));
+                }
+                Err(error) => return Poll::Ready(Err(error.into())),
+            }
+        }
+    }
+
+    pub(crate) async fn commit_if_due(&mut self) -> Result<()> {
+        if Instant::now() < self.next_commit { Ok(()) } else { self.commit().await }
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        if self.confirmed != self.committed {
+            match self.receiver.commit(self.confirmed).await {
+                // One side was rolled back, which has an event of its own.
+                Err(error) if matches!(error.kind(), ErrorKind::CursorBack | ErrorKind::BeyondEnd) => {}
+                result => result?,
+            }
+            (self.committed, self.next_commit) = (self.confirmed, Instant::now() + COMMIT_EVERY);
+        }
+        Ok(())
+    }
+
+    /// Commits, and returns the first error of the run.
+    pub(crate) async fn close(mut self, result: Result<()>) -> Result<()> {
+        let result = result.and(self.end.take().unwrap_or(Ok(())));
+        if matches!(result, Err(Error::Channel(_))) { result } else { result.and(self.commit().await) }
+    }
+}
+
+/// Waits for the channel, and returns a receiver that has not moved from its cursor.
+async fn open_at(bridge: &Bridge, cursor: &str) -> Result<(Receiver, Position)> {
+    loop {
+        let mut builder = bridge.node.receiver(&bridge.channel).cursor(cursor).from(Start::Earliest);
+        if let Some(time) = bridge.patience {
+            builder = builder.give_up_after(time);
+        }
+        let mut receiver = builder.follow(bridge.follows).wait(bridge.follows).open().await?;
+        if let Some(position) = receiver.position() {
+            return Ok((receiver, position));
+        }
+        // Only receiving returns errors. It can move the receiver, so another one follows.
+        poll_fn(|cx| {
+            report_events(bridge, &mut receiver, cx);
+            let next = receiver.poll_recv(cx);
+            if receiver.position().is_some() {
+                return Poll::Ready(Ok(()));
+            }
+            ready!(next)?;
+            let text = format!("{}: there is no such channel", bridge.channel);
+            Poll::Ready(Err(netchan::Error::new(ErrorKind::NoChannel, text)))
+        })
+        .await?;
+    }
+}
+
+fn report_events(bridge: &Bridge, receiver: &mut Receiver, cx: &mut Context<'_>) {
+    while let Poll::Ready(Some(event)) = receiver.poll_event(cx) {
+        bridge.report(Event::Connection(event));
+    }
+}
