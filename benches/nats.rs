@@ -86,7 +86,7 @@ async fn measure(case: Case) -> Outcome<f64> {
                 client.publish("plain", PAYLOAD).await?;
             }
             // The answer shows that the server has read them all.
-            context.query_account().await.map(|_| RECORDS)?
+            client.request("$JS.API.INFO", Bytes::new()).await.map(|_| RECORDS)?
         }
     };
     assert_eq!(passed, RECORDS);

@@ -13,6 +13,8 @@ use crate::pubsub::{PubSub, Subscription};
 use crate::source::{Outgoing, Source};
 use crate::subject;
 
+/// Records between two flushes.
+const BATCH: usize = 16_384;
 /// Requests that wait for workers. Further ones wait in the subscription.
 const MAX_CALLS: usize = 1024;
 
@@ -40,7 +42,7 @@ impl Bridge {
 
     async fn publish_all(&self, pubsub: &impl PubSub, source: &mut Source<'_>) -> Result<()> {
         while !source.has_ended() {
-            let (batch, mut outage) = (source.next().await, Outage::default());
+            let (batch, mut outage) = (source.next(BATCH).await, Outage::default());
             loop {
                 match self.publish_batch(pubsub, &batch, source).await {
                     Err(error @ Error::Unavailable(_)) => {

@@ -12,8 +12,7 @@ use crate::error::{Error, Result};
 use crate::message::Message;
 use crate::subject::Template;
 
-/// A batch ends at so many records, or bytes.
-const BATCH: usize = 1024;
+/// A batch ends at so many bytes.
 const BATCH_BYTES: usize = 1 << 20;
 const COMMIT_EVERY: Duration = Duration::from_millis(200);
 
@@ -60,22 +59,22 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the next records, or none at the end or when a commit is due. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Vec<Outgoing> {
+    pub(crate) async fn next(&mut self, most: usize) -> Vec<Outgoing> {
         let (stopped, commit) = (self.bridge.stopped(), sleep_until(self.next_commit));
         let has_progress = self.confirmed != self.committed;
         tokio::select! {
             biased;
             () = stopped => self.end = Some(Ok(())),
-            batch = poll_fn(|cx| self.poll_batch(cx)) => return batch,
+            batch = poll_fn(|cx| self.poll_batch(cx, most)) => return batch,
             () = commit, if has_progress => {}
         }
         Vec::new()
     }
 
-    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Vec<Outgoing>> {
+    fn poll_batch(&mut self, cx: &mut Context<'_>, most: usize) -> Poll<Vec<Outgoing>> {
         report_events(self.bridge, &mut self.receiver, cx);
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while !self.has_ended() && batch.len() < BATCH && bytes < BATCH_BYTES {
+        while !self.has_ended() && batch.len() < most && bytes < BATCH_BYTES {
             match self.poll_record(cx) {
                 Poll::Pending if batch.is_empty() => return Poll::Pending,
                 Poll::Pending => break,

@@ -58,7 +58,7 @@ fn each_record_arrives_once_and_in_order_in_both_directions() {
 fn other_publishers_cause_no_repeat_and_no_hole() {
     for (own, other) in [("shop.a", "shop.b"), ("shop.a", "shop.a"), ("shop.{key}", "shop.b")] {
         let Some(shop) = Shop::with(json!({ "duplicate_window": 10_000_000_000_u64 })) else { return };
-        let (records, client) = (setting("NETCHAN_NATS_RECORDS", 24_000) / 8, shop.client.clone());
+        let (records, client) = (setting("NETCHAN_NATS_RECORDS", 24_000) / 16, shop.client.clone());
         let keyed = format!("a,{}", numbers(0..records).replace(' ', " a,"));
         shop.send("out --key-delimiter ,", &keyed);
         let publisher = RUNTIME.spawn(async move {

@@ -19,6 +19,7 @@ const NO_MESSAGE: u32 = 10037;
 const NO_STREAM: u32 = 10059;
 const WRONG_LAST_SEQUENCE: [u32; 2] = [10071, 10164];
 const DUPLICATE_IN_PROCESS: u32 = 10158;
+const SUBJECT_IN_PROCESS: u32 = 10163;
 const TOO_MANY_REQUESTS: u32 = 10167;
 
 /// The acknowledgement of a message. Every other answer has its `error` too.
@@ -38,9 +39,16 @@ pub(super) struct ApiError {
     pub(super) description: String,
 }
 
+impl Ack {
+    /// Returns true if the stream knows the message's ID, and has not stored it.
+    pub(super) fn is_id_reserved(&self) -> bool {
+        self.error.as_ref().map_or(self.seq == 0, |error| error.err_code == DUPLICATE_IN_PROCESS)
+    }
+}
+
 impl ApiError {
     pub(super) fn is_temporary(&self) -> bool {
-        matches!(self.err_code, TEMPORARILY_UNAVAILABLE | DUPLICATE_IN_PROCESS | TOO_MANY_REQUESTS)
+        matches!(self.err_code, TEMPORARILY_UNAVAILABLE | SUBJECT_IN_PROCESS | TOO_MANY_REQUESTS)
     }
 
     pub(super) fn is_conflict(&self) -> bool {

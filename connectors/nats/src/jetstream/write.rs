@@ -63,6 +63,8 @@ impl Bridge {
                 unconfirmed: VecDeque::new(),
                 bytes: 0,
                 absent_at: Instant::now(),
+                max_window: MAX_WINDOW,
+                was_interrupted: false,
                 is_ready: false,
                 outage: Outage::default(),
             };
@@ -95,6 +97,9 @@ struct Writer<'a> {
     bytes: usize,
     /// At this time the stream had none of them.
     absent_at: Instant,
+    max_window: usize,
+    /// The last answer was a refusal.
+    was_interrupted: bool,
     is_ready: bool,
     outage: Outage,
 }
@@ -217,7 +222,7 @@ impl Writer<'_> {
             if sent == acked {
                 idle_at = Instant::now();
             }
-            let (mut messages, window) = (Vec::new(), (MIN_WINDOW + acked).min(MAX_WINDOW));
+            let (mut messages, window) = (Vec::new(), (MIN_WINDOW + acked).min(self.max_window));
             // Bursts need fewer acknowledgements, and other publishers get between their messages less often.
             let room = if sent - acked <= window / 2 { window } else { 0 };
             for index in sent - acked..self.unconfirmed.len().min(room) {
@@ -248,7 +253,7 @@ impl Writer<'_> {
                 biased;
                 answer = session.next(&mut acks), if sent > acked => answer?,
                 error = session.ended() => return Err(error),
-                batch = self.source.next(), if has_room && !self.source.has_ended() => {
+                batch = self.source.next(MAX_WINDOW / 4), if has_room && !self.source.has_ended() => {
                     self.bytes += batch.iter().map(|record| record.message.size()).sum::<usize>();
                     self.unconfirmed.extend(batch);
                     continue;
@@ -262,12 +267,19 @@ impl Writer<'_> {
             // A plain subscriber of the subject may answer too.
             let ack =
                 serde_json::from_slice(&answer.payload).ok().filter(|ack: &Ack| ack.stream == stream.name);
-            let Some(Ack { error, seq, duplicate, .. }) = ack else { continue };
-            match error {
-                None if seq > 0 => self.confirm(number + 1 - acked),
-                None => {
-                    return Err(session.unavailable("the stream has not stored a message whose ID it knows"));
+            if ack.as_ref().is_some_and(Ack::is_id_reserved) {
+                // Replicated streams of newer servers keep the IDs after a break for the duplicate window. Single messages avoid that.
+                if self.was_interrupted {
+                    self.max_window = 1;
                 }
+                return Err(session.unavailable(
+                    "the stream has reserved the next message's ID, at most for its duplicate window",
+                ));
+            }
+            let Some(Ack { error, seq, duplicate, .. }) = ack else { continue };
+            self.was_interrupted = error.is_some();
+            match error {
+                None => self.confirm(number + 1 - acked),
                 // The cause may lie in an earlier message, which then begins the next chain.
                 Some(_) if number > acked => return Ok(End::Broken),
                 Some(_) if number > 0 => return Ok(last.map_or(End::Broken, End::Interrupted)),
