@@ -69,10 +69,15 @@ pub(super) fn name_beside(log: &Log, kind: &str) -> Result<ChannelName, Error> {
 pub(super) fn beside(node: &NodeCore, log: &Log, kind: &str) -> Result<Log, ErrorFrame> {
     let open = || -> Result<Log, Error> {
         let options = settings(log)?.options;
+        let ceiling = node.defaults().retention.ceiling;
         let retention = match options.retention {
-            _ if kind == DEAD => Retention::default(),
-            // The ceiling of a queue limits its backlog. Results would fill it for good.
-            jobs if jobs.is_queue() => Retention { hold_cursors: None, ceiling: None, ..jobs },
+            _ if kind == DEAD => Retention { ceiling, ..Retention::default() },
+            // The ceiling of a queue limits its backlog. Results would fill it for good, so they have one only if the node sets one.
+            jobs if jobs.is_queue() => Retention {
+                hold_cursors: None,
+                ceiling: ceiling.zip(jobs.ceiling).map(|(node, own)| node.max(own)),
+                ..jobs
+            },
             jobs => jobs,
         };
         let options = LogOptions { partitions: None, retention, ..options };

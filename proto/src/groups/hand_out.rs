@@ -32,6 +32,9 @@ impl Group {
         jobs: &mut Vec<Assigned>,
     ) {
         self.wake_delayed(now);
+        if self.can_relieve(worker) {
+            self.workers.share_reserved();
+        }
         if self.assign == Assign::InTurn && !self.workers.is_empty() {
             while self.next < end.0 && !self.is_full() {
                 self.look_at(self.next, None);
@@ -51,6 +54,10 @@ impl Group {
         }
     }
 
+    fn can_relieve(&self, worker: WorkerId) -> bool {
+        self.assign == Assign::Any && self.workers.can_relieve(worker)
+    }
+
     /// Gives a job to a worker. `None` if it was lost in its last attempt, or waits until the worker has no other job.
     fn hold(&mut self, worker: WorkerId, number: u64, now: Instant) -> Option<Assigned> {
         let (max_attempts, holds_any) = (self.workers.max_attempts(worker), self.holds_any(worker));
@@ -62,7 +69,7 @@ impl Group {
         }
         // If a job kills its worker, this tells it from its neighbours.
         let runs_alone = job.loss.is_some() && matches!(attempts_left, Some(0 | 1));
-        self.workers.set_single(worker, runs_alone);
+        self.workers.set_single(worker, runs_alone.then_some(number));
         if runs_alone && holds_any {
             job.state = State::Ready;
             self.workers.reserve(worker, number);
@@ -130,6 +137,7 @@ impl Group {
     #[must_use]
     pub fn has_jobs(&self, worker: WorkerId, end: Offset) -> bool {
         self.workers.has_ready(worker)
+            || self.can_relieve(worker)
             || (self.schedule.is_due && !self.has_enough_jobs())
             || (self.next < end.0 && !self.is_full())
     }

@@ -80,7 +80,7 @@ impl Group {
     /// Distributes what is ready anew, since the workers have changed.
     pub(super) fn distribute(&mut self) {
         if self.assign == Assign::Any {
-            self.workers.share_ready();
+            self.workers.share_reserved();
             self.workers.wake_free();
         } else {
             self.workers.take_all_ready().into_iter().for_each(|number| self.set_ready(number));
@@ -89,7 +89,7 @@ impl Group {
         if let Some((_, number)) = self.delayed.first() {
             self.workers.wake_for(self.assign, *number, self.jobs.get(number).and_then(|job| job.key));
         }
-        if self.schedule.len() > 0 {
+        if self.schedule.len() > 0 || self.workers.has_single() {
             self.workers.wake_all();
         }
     }

@@ -59,8 +59,8 @@ pub(super) struct Worker {
     is_busy: bool,
     /// It has said that it wants no jobs for now. One that has not said anything yet may want some at once.
     is_idle: bool,
-    /// It holds one job at a time, since it has one that must run alone, or is about to get it.
-    is_single: bool,
+    /// A job that must run alone. While that is its own, it holds one job at a time.
+    single: Option<u64>,
 }
 
 impl Worker {
@@ -111,8 +111,10 @@ impl Worker {
     /// Whether it may hold so many more jobs, and another one.
     fn has_room_beyond(&self, more: usize) -> bool {
         let is_free = !self.is_silent && !self.is_busy && !self.is_draining;
+        let is_single =
+            self.single.is_some_and(|job| self.ready.contains(&job) || self.only_job() == Some(job));
         let room = self.options.room.saturating_add(self.ahead) as usize;
-        is_free && self.held() + more < if self.is_single { room.min(1) } else { room }
+        is_free && self.held() + more < if is_single { room.min(1) } else { room }
     }
 }
 
@@ -123,6 +125,8 @@ pub(super) struct Workers {
     in_turn: Vec<WorkerId>,
     /// The jobs that any worker may get, or that there is no worker for.
     ready: BTreeSet<u64>,
+    /// A job may be [reserved](Self::reserve).
+    has_reserved: bool,
     /// Workers to wake.
     woken: VecDeque<WorkerId>,
     /// The worker that was woken last for a job that any may get.
@@ -165,7 +169,7 @@ impl Workers {
             is_silent: false,
             is_busy: false,
             is_idle: false,
-            is_single: false,
+            single: None,
         };
         self.all.insert(id, worker);
         self.sort();
@@ -254,21 +258,35 @@ impl Workers {
         self.all.values().any(has_room)
     }
 
-    pub(super) fn set_single(&mut self, id: WorkerId, is_single: bool) {
+    /// Returns true if a worker may have stopped taking jobs for one that must run alone.
+    pub(super) fn has_single(&self) -> bool {
+        self.all.values().any(|worker| worker.single.is_some())
+    }
+
+    pub(super) fn set_single(&mut self, id: WorkerId, job: Option<u64>) {
         if let Some(worker) = self.all.get_mut(&id) {
-            worker.is_single = is_single;
+            worker.single = job;
         }
     }
 
-    /// Makes a job ready for this worker alone. Others are woken for what any may get.
+    /// Makes a job ready for this worker alone, so that no other stops taking jobs for it.
     pub(super) fn reserve(&mut self, id: WorkerId, number: u64) {
         self.all.get_mut(&id).map_or(&mut self.ready, |worker| &mut worker.ready).insert(number);
-        self.wake_free();
+        self.has_reserved = true;
+        self.wake_all();
     }
 
-    /// Lets any worker get the jobs that are ready for one.
-    pub(super) fn share_ready(&mut self) {
-        self.ready = self.take_all_ready();
+    /// Returns true if a job may be reserved, and this worker could run it alone at once.
+    pub(super) fn can_relieve(&self, id: WorkerId) -> bool {
+        self.has_reserved && self.all.get(&id).is_some_and(|it| !it.holds_any() && it.has_room_beyond(0))
+    }
+
+    /// Lets any worker get the jobs that are reserved.
+    pub(super) fn share_reserved(&mut self) {
+        if std::mem::take(&mut self.has_reserved) {
+            self.ready = self.take_all_ready();
+            self.wake_all();
+        }
     }
 
     pub(super) fn wake_all(&mut self) {

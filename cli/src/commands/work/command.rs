@@ -23,7 +23,8 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::time::{sleep, timeout};
 
 use super::guard::Guard;
-use super::processes::{MARK, Processes, kill};
+use super::processes::{Killer, MARK, Processes, kill};
+use super::serial::STDERR;
 use crate::output::exec::{CommandExit, environment, shell};
 use crate::terminal::status;
 use crate::terminal::units::{age, bytes};
@@ -52,6 +53,7 @@ pub(super) struct JobCommand {
     /// The exit codes after which a job is not retried.
     no_retry: Vec<u8>,
     guard: Guard,
+    killer: Arc<Killer>,
 }
 
 /// How an attempt ended.
@@ -83,7 +85,15 @@ impl JobCommand {
         let contact = contact_time(if args.by_key { Assign::ByKey } else { Assign::Any }, args.lease);
         let guard = Guard::start(contact).context("cannot start the process that guards the commands")?;
         let (renewal, no_retry) = (contact.min(args.lease) / RENEWALS, args.no_retry_exit.clone());
-        Ok(JobCommand { words, group, timeout: args.timeout, renewal, no_retry, guard })
+        Ok(JobCommand {
+            words,
+            group,
+            timeout: args.timeout,
+            renewal,
+            no_retry,
+            guard,
+            killer: Arc::default(),
+        })
     }
 
     /// Runs the command. Unless it succeeds, all that it has started is killed, also if this is dropped.
@@ -116,8 +126,15 @@ impl JobCommand {
             child.stderr.take().map(|stderr| tokio::spawn(forward(stderr, Arc::clone(last_line))));
         let processes = running.processes;
         let ended = async {
-            let ended = self.wait(&mut child, processes, &mut stdout).await?;
-            running.has_succeeded = matches!(ended, Attempt::Done(_));
+            let ended = tokio::select! {
+                biased;
+                _ = job.lost() => Attempt::Lost,
+                ended = self.wait(&mut child, processes, &mut stdout) => ended?,
+            };
+            if !matches!(ended, Attempt::Done(_)) {
+                self.killer.kill(processes).await;
+            }
+            running.is_over = true;
             if let Some(forwarding) = forwarding {
                 // It goes on without us.
                 let _ = timeout(STDERR_DELAY, forwarding).await;
@@ -125,8 +142,6 @@ impl JobCommand {
             Ok(ended)
         };
         tokio::select! {
-            biased;
-            _ = job.lost() => Ok(Attempt::Lost),
             ended = ended => ended,
             error = self.keep_lease(job, processes) => Err(error),
         }
@@ -136,10 +151,10 @@ impl JobCommand {
     async fn wait(&self, child: &mut Child, processes: Processes, stdout: &mut File) -> io::Result<Attempt> {
         let limit = self.timeout.unwrap_or(Duration::MAX);
         let Ok(exit) = timeout(limit, child.wait()).await else {
-            processes.terminate();
+            self.killer.terminate(processes).await;
             let ended = async {
                 let _ = child.wait().await;
-                while processes.are_running() {
+                while self.killer.is_running(processes).await {
                     sleep(LOOK_PAUSE).await;
                 }
             };
@@ -213,17 +228,17 @@ fn result(stdout: &mut File) -> io::Result<Result<Option<Bytes>, String>> {
     Ok(Ok(Some(result.into())))
 }
 
-/// The processes of a command, which the guard knows. Dropped, they are killed, unless the command has succeeded.
+/// The processes of a command, which the guard knows. Dropped, they are killed, unless the attempt is over.
 struct Running<'a> {
     processes: Processes,
     guard: &'a Guard,
-    has_succeeded: bool,
+    is_over: bool,
 }
 
 impl Running<'_> {
     fn start(mut command: Command, guard: &Guard) -> io::Result<(Running<'_>, Child)> {
         let mark = RandomState::new().hash_one(std::process::id());
-        let mut running = Running { processes: Processes { mark, group: None }, guard, has_succeeded: false };
+        let mut running = Running { processes: Processes { mark, group: None }, guard, is_over: false };
         // The worker may die before it knows the group.
         guard.watch(running.processes)?;
         // Ctrl-C on a terminal goes to the group of this program: the command is to finish.
@@ -236,7 +251,7 @@ impl Running<'_> {
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
-        if !self.has_succeeded {
+        if !self.is_over {
             kill(&[self.processes]);
         }
         self.guard.forget(self.processes);
@@ -258,9 +273,9 @@ async fn forward(mut stderr: ChildStderr, last_line: Arc<Mutex<String>>) {
             *last_line.lock().unwrap_or_else(PoisonError::into_inner) = line;
         }
         if whole > 0 {
-            status::forward(&buffer[..whole]);
+            let lines: Vec<u8> = buffer.drain(..whole).collect();
+            STDERR.run(move || status::forward(&lines)).await;
         }
-        buffer.drain(..whole);
         if is_over {
             return;
         }

@@ -6,6 +6,7 @@ mod advice;
 mod command;
 pub(crate) mod guard;
 mod processes;
+mod serial;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use self::command::{Attempt, JobCommand};
+use self::serial::STDERR;
 use crate::args;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
@@ -280,39 +282,49 @@ impl Working {
             offset if offset.0 < UNSTORED => format!("the job at offset {offset}"),
             _ => "a job that is not stored".to_owned(),
         };
-        let warn_of_failure = |reason: &str, delay: Option<Duration>| {
+        let failure = |reason: &str, next: String| {
             let attempts = self.retries.saturating_add(1).max(attempt);
-            let (kind, next) = match delay {
-                Some(delay) => ("attempt", format!("the next one begins in {delay:.1?}")),
-                None => ("failed", format!("the job is moved to {}.dead", name.base())),
-            };
-            let what = format!("attempt {attempt} of {attempts} has failed");
-            self.status.warn_often(kind, format_args!("{name}{place}: {which}: {what}: {reason}; {next}"));
+            format!("{name}{place}: {which}: attempt {attempt} of {attempts} has failed: {reason}; {next}")
         };
+        let death =
+            |reason: &str| ("failed", failure(reason, format!("the job is moved to {}.dead", name.base())));
+        // Each answer is sent before its warning, which may have to wait.
         let (answered, is_done) = match self.command.run(name, &job).await {
             Attempt::Done(None) => (job.done().await, true),
             Attempt::Done(Some(result)) => (job.done_with(result).await, true),
             Attempt::Failed(reason) => {
-                warn_of_failure(&reason, job.retry_delay());
-                (job.failed(reason).await, false)
+                let warning = match job.retry_delay() {
+                    Some(delay) => {
+                        ("attempt", failure(&reason, format!("the next one begins in {delay:.1?}")))
+                    }
+                    None => death(&reason),
+                };
+                let answered = job.failed(reason);
+                self.warn(warning).await;
+                (answered.await, false)
             }
             Attempt::Rejected(reason) => {
-                warn_of_failure(&reason, None);
-                job.reject(reason);
+                job.reject(&reason);
+                self.warn(death(&reason)).await;
                 return false;
             }
             Attempt::Lost => {
-                let what = "the lease or the contact to the node was lost, and the command was killed";
-                self.status.warn_often("lost job", format_args!("{name}{place}: {which}: {what}"));
                 // The job is not at fault, and the node may be away for long.
                 drop(job.later(Duration::ZERO));
+                let what = "the lease or the contact to the node was lost, and the command was killed";
+                self.warn(("lost job", format!("{name}{place}: {which}: {what}"))).await;
                 return false;
             }
         };
         if let Err(error) = &answered {
-            self.status.warn_often("lost job", format_args!("{which}: {error}"));
+            self.warn(("lost job", format!("{which}: {error}"))).await;
         }
         is_done && answered.is_ok()
+    }
+
+    async fn warn(&self, (kind, text): (&'static str, String)) {
+        let status = self.status;
+        STDERR.run(move || status.warn_often(kind, text)).await;
     }
 }
 

@@ -4,8 +4,11 @@
 //! both. So `setsid`, `timeout` and daemons do not escape. Without `/proc` only the group is found.
 
 use std::fs;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+
+use super::serial::Serial;
 
 /// The environment variable with the mark of one attempt.
 pub(super) const MARK: &str = "NETCHAN_JOB_MARK";
@@ -71,6 +74,9 @@ fn signal(jobs: &[Processes], others: impl IntoIterator<Item = Pid>, signal: Sig
 
 /// Kills the processes of these jobs. All are stopped first: a shell would take the end of its child for the cue to go on.
 pub(super) fn kill(jobs: &[Processes]) {
+    if jobs.is_empty() {
+        return;
+    }
     signal(jobs, [], Signal::STOP);
     let mut stopped = Vec::new();
     for _ in 0..MAX_SEARCHES {
@@ -85,15 +91,38 @@ pub(super) fn kill(jobs: &[Processes]) {
     signal(jobs, stopped, Signal::KILL);
 }
 
-impl Processes {
-    /// Sends SIGTERM to each of them, once.
-    pub(super) fn terminate(self) {
-        let others = find(&[self]).into_iter().flatten().filter(|it| it.group != self.group);
-        signal(&[self], others.map(|it| it.id), Signal::TERM);
+/// Searches and kills for a worker. A search reads all of `/proc`, so it runs where it holds up no lease, and jobs that are lost together
+/// share one.
+#[derive(Debug, Default)]
+pub(super) struct Killer {
+    waiting: Mutex<Vec<Processes>>,
+    kills: Serial,
+    /// The searches that can wait.
+    searches: Serial,
+}
+
+impl Killer {
+    pub(super) async fn kill(self: &Arc<Self>, job: Processes) {
+        signal(&[job], [], Signal::STOP);
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).push(job);
+        let killer = Arc::clone(self);
+        let take_all =
+            move || std::mem::take(&mut *killer.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        self.kills.run(move || kill(&take_all())).await;
     }
 
-    pub(super) fn are_running(self) -> bool {
-        let has_group = || self.group.is_some_and(|group| test_kill_process_group(group).is_ok());
-        find(&[self]).map_or_else(has_group, |found| !found.is_empty())
+    /// Sends SIGTERM to each process of the job, once.
+    pub(super) async fn terminate(&self, job: Processes) {
+        let found = self.searches.run(move || find(&[job])).await;
+        signal(
+            &[job],
+            found.iter().flatten().filter(|it| it.group != job.group).map(|it| it.id),
+            Signal::TERM,
+        );
+    }
+
+    pub(super) async fn is_running(&self, job: Processes) -> bool {
+        let has_group = || job.group.is_some_and(|group| test_kill_process_group(group).is_ok());
+        self.searches.run(move || find(&[job])).await.map_or_else(has_group, |found| !found.is_empty())
     }
 }

@@ -153,3 +153,12 @@ fn a_job_that_kills_its_worker_dies_without_its_neighbours() {
     assert_eq!(header(&records(&dir, "jobs.dead")[0], "attempts"), "2");
     assert_eq!(payloads(&dir, "jobs.results"), ["a", "b", "c"].map(String::from).into());
 }
+
+#[test]
+fn a_stalled_reader_of_stderr_costs_no_job() {
+    let dir = TestDir::new();
+    send(&dir, "jobs --seal", &["a", "b", "c"]);
+    let stalled = "netchan work jobs -j 3 --by-key -- sh -c 'seq 90000 >&2; echo $NETCHAN_ATTEMPT' 2>&1 | (sleep 8; wc)";
+    dir.spawn_command(dir.shell(stalled)).wait().success();
+    assert_eq!(payloads(&dir, "jobs.results"), ["1".to_owned()].into());
+}

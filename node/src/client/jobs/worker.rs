@@ -276,7 +276,7 @@ impl State {
 
     /// When to give jobs back, since others may have time for them.
     fn gives_back_at(&self) -> Option<Instant> {
-        let waits_since = self.jobs.front().map(|waiting| waiting.came);
+        let waits_since = self.jobs.front().map(|waiting| waiting.came).filter(|_| self.contact.may_begin());
         waits_since.into_iter().chain(self.idle_since).min().map(|since| since.plus(IDLE_TIME))
     }
 

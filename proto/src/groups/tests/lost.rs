@@ -70,3 +70,18 @@ fn only_the_job_that_kills_its_workers_is_dead() {
         assert_eq!((dead, group.counts().done), (vec![(2, max_attempts.max(2))], 8));
     }
 }
+
+// NC-WRK-084
+#[test]
+fn a_job_that_must_run_alone_goes_to_the_first_worker_without_others() {
+    let mut group = Group::new(Assign::Any, Offset(0));
+    let [lost, busy, idle] =
+        ["a", "b", "c"].map(|name| group.join(WorkerOptions { max_attempts: 2, ..options(name, 4) }));
+    take(&mut group, lost, 1);
+    take(&mut group, busy, 2);
+    lose(&mut group, lost, NOW);
+    assert_eq!(take(&mut group, busy, 3), []);
+    assert!(group.has_jobs(idle, Offset(2)));
+    assert_eq!(take(&mut group, idle, 3), [(0, 2)]);
+    assert_eq!(take(&mut group, busy, 3), [(2, 1)]);
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use netchan_proto::Instant;
 use netchan_proto::groups::message::JobMessage;
-use netchan_proto::groups::{MessageFlow, PROBE, contact_time};
+use netchan_proto::groups::{MessageFlow, PROBE, UNSTORED, contact_time};
 use netchan_proto::limits::RETURN_TIME;
 use netchan_proto::wire::{Assign, Work};
 
@@ -42,7 +42,8 @@ impl Lease {
 
     fn renew(&mut self) -> JobMessage {
         self.since = None;
-        JobMessage::Working(self.job.number, self.job.attempt)
+        // A call in memory is forgotten when its caller gives up, which is no reason to stop half way.
+        JobMessage::Working(self.job.number, if self.job.number < UNSTORED { self.job.attempt } else { 0 })
     }
 
     fn age(&self, now: Instant) -> Duration {

@@ -127,6 +127,7 @@ impl Role for WorkerRole {
             }
             JobMessage::Late(PROBE, _) => {
                 if state.contact.on_reply(&self.work, now) {
+                    state.jobs.iter_mut().for_each(|job| job.came = now);
                     let takers = std::mem::take(&mut state.takers);
                     drop(state);
                     takers.into_iter().for_each(|(_, waker)| waker.wake());
