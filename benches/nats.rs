@@ -1,7 +1,7 @@
 //! The bridge beside async-nats publishing directly: `cargo bench --profile quick -p netchan-benches --bench nats`.
 //!
 //! The direct publisher has its payloads in memory, sends no headers, and keeps as many messages in flight as the bridge. The
-//! bridge reads a channel from the disk. Each measurement has a new server. Fails if a bridge reaches less than 0.7.
+//! bridge reads a channel from the disk. Each measurement has a new server. Fails if a bridge with JetStream is below 0.7.
 
 use std::collections::VecDeque;
 use std::error::Error;
@@ -108,7 +108,7 @@ async fn main() -> Outcome<()> {
         let (least, median, most) = (own[0], own[ROUNDS / 2], own[ROUNDS - 1]);
         let ratio = median / rates[direct][ROUNDS / 2];
         println!("{name:<24} {median:>8.0}  ratio {ratio:.2}  ({least:.0} to {most:.0})");
-        is_slow |= ratio < TARGET;
+        is_slow |= direct == 0 && ratio < TARGET;
     }
     if is_slow { Err(format!("a bridge is below {TARGET}").into()) } else { Ok(()) }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use netchan::Target;
+use netchan::{ErrorKind, Target};
 use netchan_nats::{Bridge, Error, Event, Nats, NatsBuilder};
 use tokio::sync::watch;
 
@@ -147,6 +147,9 @@ fn credentials() -> Result<NatsBuilder> {
 /// Adds the option that avoids an error.
 fn with_options(error: Error) -> anyhow::Error {
     match error {
+        Error::Channel(error) if error.kind() == ErrorKind::OtherLog => anyhow!(
+            "the channel was deleted and created again: run the bridge again, and if it reads the channel, with a new --cursor"
+        ),
         Error::Channel(error) => error.into(),
         Error::Record { offset, .. } => anyhow!("{error}; --skip {offset} leaves it out"),
         Error::Message { sequence, .. } => anyhow!("{error}; --skip {sequence} leaves it out"),

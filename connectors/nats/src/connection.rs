@@ -10,7 +10,7 @@ use async_nats::{
     Client, ConnectErrorKind, ConnectOptions, Event, HeaderMap, ServerAddr, ServerError, Subscriber,
 };
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 
 use crate::error::{Error, Result};
@@ -225,11 +225,16 @@ impl Session<'_> {
 
     /// Waits for a call of the client, with a time limit.
     pub(crate) async fn ask<T>(self, call: impl Future<Output = Result<T, impl Display>>) -> Result<T> {
+        // A publish is usually ready at once, and the other futures cost as much as it does.
+        let mut call = std::pin::pin!(call);
+        if let Some(result) = (&mut call).now_or_never() {
+            return result.map_err(|why| self.unavailable(why));
+        }
         tokio::select! {
             biased;
             result = call => result.map_err(|why| self.unavailable(why)),
             error = self.ended() => Err(error),
-            () = async { tokio::time::sleep(TIMEOUT).await } => Err(self.unavailable("no answer")),
+            () = tokio::time::sleep(TIMEOUT) => Err(self.unavailable("no answer")),
         }
     }
 
@@ -246,6 +251,7 @@ impl Session<'_> {
             Some(reply) => {
                 self.ask(client.publish_with_reply_and_headers(subject, reply, headers, payload)).await
             }
+            None if headers.is_empty() => self.ask(client.publish(subject, payload)).await,
             None => self.ask(client.publish_with_headers(subject, headers, payload)).await,
         }
     }
@@ -265,7 +271,9 @@ impl PubSub for Nats {
     async fn publish(&self, message: Message) -> Result<()> {
         message.check(self.client.max_payload())?;
         let session = self.session()?;
-        self.unflushed.fetch_min(self.connects(), Relaxed);
+        if self.unflushed.load(Relaxed) == u64::MAX {
+            self.unflushed.fetch_min(self.connects(), Relaxed);
+        }
         session.send(message).await
     }
 

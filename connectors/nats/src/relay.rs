@@ -1,6 +1,6 @@
 //! The bridges for any [`PubSub`]. Such a system stores nothing, so they cannot be exact.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -13,8 +13,9 @@ use crate::pubsub::{PubSub, Subscription};
 use crate::source::{Outgoing, Source};
 use crate::subject;
 
-/// Records between two flushes.
-const BATCH: usize = 16_384;
+/// Records that are read at a time.
+const BATCH: usize = 256;
+const FLUSH_EVERY: Duration = Duration::from_millis(50);
 /// Requests that wait for workers. Further ones wait in the subscription.
 const MAX_CALLS: usize = 1024;
 
@@ -41,45 +42,49 @@ impl Bridge {
     }
 
     async fn publish_all(&self, pubsub: &impl PubSub, source: &mut Source<'_>) -> Result<()> {
+        let mut outage = Outage::default();
         while !source.has_ended() {
-            let (batch, mut outage) = (source.next(BATCH).await, Outage::default());
-            loop {
-                match self.publish_batch(pubsub, &batch, source).await {
-                    Err(error @ Error::Unavailable(_)) => {
-                        if !outage.retries(self, error).await? {
-                            return Ok(());
-                        }
+            let before = source.confirmed;
+            match self.publish_arrived(pubsub, source).await {
+                Ok(()) if source.confirmed == before => {}
+                Ok(()) => outage = Outage::default(),
+                Err(error @ Error::Unavailable(_)) => {
+                    source.seek(source.confirmed);
+                    if !outage.retries(self, error).await? {
+                        break;
                     }
-                    result => break result?,
                 }
+                Err(error) => return Err(error),
             }
             source.commit_if_due().await?;
         }
         Ok(())
     }
 
-    async fn publish_batch(
-        &self,
-        pubsub: &impl PubSub,
-        batch: &[Outgoing],
-        source: &mut Source<'_>,
-    ) -> Result<()> {
-        let (mut count, mut end, mut result) = (0, source.confirmed, Ok(()));
-        for record in batch {
-            result = pubsub.publish(record.message.clone()).await.map_err(|error| match error {
-                Error::Invalid(why) => Error::Record { offset: record.offset, why },
-                error => error,
-            });
-            if result.is_err() {
-                break;
+    /// Waits for records, publishes those that arrive without a pause, and flushes.
+    async fn publish_arrived(&self, pubsub: &impl PubSub, source: &mut Source<'_>) -> Result<()> {
+        let (mut count, mut end) = (0, source.confirmed);
+        let publishing = async {
+            let mut batch = source.next(BATCH).await;
+            let began = Instant::now();
+            while !batch.is_empty() {
+                for Outgoing { message, offset, end: next } in std::mem::take(&mut batch) {
+                    pubsub.publish(message).await.map_err(|error| match error {
+                        Error::Invalid(why) => Error::Record { offset, why },
+                        error => error,
+                    })?;
+                    (count, end) = (count + 1, next);
+                }
+                if !source.has_ended() && began.elapsed() < FLUSH_EVERY {
+                    batch = source.next(BATCH).now_or_never().unwrap_or_default();
+                }
             }
-            (count, end) = (count + 1, record.end);
-        }
+            Ok(())
+        };
+        let result = publishing.await;
         pubsub.flush().await?;
-        if !matches!(result, Err(Error::Unavailable(_))) {
-            source.confirmed = end;
-            self.count(count);
-        }
+        source.confirmed = end;
+        self.count(count);
         result
     }
 

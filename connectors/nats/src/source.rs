@@ -54,7 +54,8 @@ impl<'a> Source<'a> {
     }
 
     pub(crate) fn seek(&mut self, to: Position) {
-        self.receiver.seek(if to.offset == Offset::ZERO { Start::Earliest } else { Start::Resume(to) });
+        let begins_anew = to.offset == Offset::ZERO && to != self.confirmed;
+        self.receiver.seek(if begins_anew { Start::Earliest } else { Start::Resume(to) });
         (self.confirmed, self.end) = (to, None);
     }
 
@@ -94,6 +95,11 @@ impl<'a> Source<'a> {
                 Ok(Some(record)) if self.bridge.skipped.contains(&record.offset.0) => {}
                 Ok(Some(record)) => {
                     let (offset, at) = (record.offset, self.receiver.position().unwrap_or(self.confirmed));
+                    if at.log != self.confirmed.log {
+                        let text =
+                            format!("{}: the cursor is that of a deleted channel", self.bridge.channel);
+                        return Poll::Ready(Err(netchan::Error::new(ErrorKind::OtherLog, text).into()));
+                    }
                     let message =
                         self.template.subject_of(&record).and_then(|to| Message::from_record(to, &record));
                     let message = message.map_err(|why| Error::Record { offset, why: why.to_string() })?;

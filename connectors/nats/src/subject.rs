@@ -26,6 +26,12 @@ pub(crate) fn check_pattern(subject: &str) -> Result<()> {
 
 /// Checks a subject to publish to.
 pub(crate) fn check(subject: &str) -> Result<()> {
+    // Every message passes here, and most subjects are plain.
+    let is_plain = |byte: &u8| byte.is_ascii_graphic() && !matches!(byte, b'*' | b'>');
+    let mut parts = subject.as_bytes().split(|byte| *byte == b'.');
+    if subject.len() <= MAX_SUBJECT && parts.all(|part| !part.is_empty() && part.iter().all(is_plain)) {
+        return Ok(());
+    }
     check_pattern(subject)?;
     if has_wildcard(subject) {
         return Err(Error::Invalid(format!("cannot publish to the subject {subject:?}: it has a wildcard")));

@@ -181,6 +181,20 @@ fn a_restored_stream_gets_its_records_again_and_its_reader_is_told() {
 }
 
 #[test]
+fn a_channel_that_was_created_again_needs_a_new_cursor() {
+    let Some(shop) = Shop::open() else { return };
+    shop.send("out", "old");
+    shop.sync("out NATS/shop.a").success();
+    shop.dir.run("rm out --yes").success();
+    shop.send("out", "0 1");
+    shop.api("DELETE", Value::Null);
+    shop.create(json!({}));
+    assert_says(shop.sync("out NATS/shop.a"), 1, "new --cursor");
+    shop.sync("out NATS/shop.a --cursor new").success();
+    assert_eq!(shop.payloads(), ["0", "1"]);
+}
+
+#[test]
 fn a_work_queue_can_be_written_and_not_read() {
     let Some(shop) = Shop::with(json!({ "retention": "workqueue" })) else { return };
     shop.send("out", "0 1");
