@@ -90,7 +90,10 @@ impl NatsBuilder {
             .connection_timeout(TIMEOUT)
             .ping_interval(TIMEOUT)
             .subscription_capacity(CAPACITY)
-            .event_callback(move |event| std::future::ready(changes.send_modify(|health| health.see(event))));
+            .event_callback(move |event| {
+                changes.send_modify(|health| health.see(event));
+                std::future::ready(())
+            });
         let server = format!("{}:{}", address.host(), address.port());
         let client = options.connect(address).await.map_err(|error| {
             use ConnectErrorKind::{Dns, Io, TimedOut};
