@@ -316,7 +316,9 @@ mod tests {
             Some("grant") => "read=a",
             Some("header") => "a=b",
             Some("advertise" | "join" | "listen" | "metrics") => "a:1",
-            Some("since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay") => "1s",
+            Some(
+                "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
+            ) => "1s",
             Some("peer-timeout") => "9s",
             _ => "1",
         };

@@ -147,7 +147,7 @@ pub(crate) struct Limits {
     pub(crate) hold_cursors: Option<Limit<u64>>,
     /// Delete only jobs that all groups of workers have finished
     ///
-    /// With a --keep option, finished jobs stay up to that limit. `--hold-cursors none` turns it off. See docs/workers.md.
+    /// With a --keep option, finished jobs stay up to that limit. It holds all cursors too; any --hold-cursors turns it off. See docs/workers.md.
     #[arg(long)]
     pub(crate) queue: bool,
     /// Maximum disk space that the channel may take, or `none`; see --when-full

@@ -89,6 +89,9 @@ fn split(url: &str) -> Result<(&str, &str)> {
 fn misplaced_option(args: &args::Bridge) -> Option<&'static str> {
     match args.is_from_nats() {
         false if args.queue.is_some() || args.reply => Some("--queue and --reply are for a bridge from NATS"),
+        true if args.from.contains("{key}") => {
+            Some("{key} is for a bridge to NATS; to read all keys, write > in its place")
+        }
         true if args.cursor.is_some() => Some("--cursor is for a bridge to NATS"),
         true if args.stream.is_none() && (args.no_follow || !args.skip.is_empty()) => {
             Some("--no-follow and --skip need --stream here, since core NATS stores no messages")
@@ -150,8 +153,13 @@ fn with_options(error: Error) -> anyhow::Error {
         Error::Channel(error) if error.kind() == ErrorKind::OtherLog => anyhow!(
             "the channel was deleted and created again: run the bridge again, and if it reads the channel, with a new --cursor"
         ),
+        Error::Channel(error) if error.partitions().is_some() => {
+            anyhow!("the channel has partitions: run a bridge for each, as NAME@0")
+        }
         Error::Channel(error) => error.into(),
-        Error::Record { offset, .. } => anyhow!("{error}; --skip {offset} leaves it out"),
+        Error::Record { offset, .. } => anyhow!(
+            "{error}; unless the server or stream can be made to take it, --skip {offset} leaves it out"
+        ),
         Error::Message { sequence, .. } => anyhow!("{error}; --skip {sequence} leaves it out"),
         error => error.into(),
     }

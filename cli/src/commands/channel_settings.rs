@@ -64,11 +64,19 @@ pub(crate) async fn set(args: args::Set, status: Status) -> Result<Exit> {
 /// Changes the settings of a channel, and returns what it keeps now.
 async fn change(node: &Node, target: &Target, changes: &Settings, status: Status) -> Result<String> {
     let first = first_offset(node, target).await;
+    let was_queue =
+        node.settings(target.to_string()).await.is_ok_and(|it| retention(&it.settings).is_queue());
     let changed = node.change(target.to_string(), changes.clone()).await?;
     let retention = retention(&changed.settings);
+    if was_queue && !retention.is_queue() {
+        status.warn(format_args!(
+            "{target} is no queue any more: unfinished jobs can be deleted; --queue undoes that"
+        ));
+    }
     if let (Some(ceiling), WhenFull::TrimOldest) = (retention.ceiling, retention.when_full)
         && let Ok(info) = node.info(target.to_string()).await
         && info.bytes > ceiling
+        && !retention.is_queue()
     {
         status.warn(format_args!(
             "{target} has {}, more than its ceiling of {}: the next record deletes the oldest segments, of which it has {}. To keep \

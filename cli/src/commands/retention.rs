@@ -24,6 +24,9 @@ pub(crate) fn describe(retention: &Retention) -> String {
     } = *retention;
     let full = match when_full {
         WhenFull::Block => Some("senders wait when it is full".to_owned()),
+        WhenFull::TrimOldest if retention.is_queue() => {
+            Some("finished jobs are trimmed when it is full".to_owned())
+        }
         WhenFull::TrimOldest => Some("the oldest records are trimmed when it is full".to_owned()),
         _ => None,
     };

@@ -116,7 +116,7 @@ async fn describe(node: &Node, target: &Target, sender: &Sender, is_refused: boo
         return Some(format!(
             "{target} is full: it has reached its --ceiling of {}, and sending waits for room. To make some, raise it with \
              `netchan set {target} --ceiling SIZE`, or have the oldest records deleted with `netchan set {target} --when-full \
-             trim-oldest`",
+             trim-oldest` (a queue deletes only finished jobs)",
             bytes(ceiling)
         ));
     }

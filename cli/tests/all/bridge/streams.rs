@@ -195,6 +195,14 @@ fn a_channel_that_was_created_again_needs_a_new_cursor() {
 }
 
 #[test]
+fn a_key_in_the_source_and_a_channel_with_partitions_are_refused() {
+    let Some(shop) = Shop::open() else { return };
+    assert_says(shop.sync("NATS/shop.{key} back"), 2, "write >");
+    shop.dir.run("create parts --partitions 2").success();
+    assert_says(shop.sync("parts NATS/shop.a"), 1, "NAME@0");
+}
+
+#[test]
 fn a_work_queue_can_be_written_and_not_read() {
     let Some(shop) = Shop::with(json!({ "retention": "workqueue" })) else { return };
     shop.send("out", "0 1");

@@ -50,6 +50,7 @@ fn a_full_queue_without_a_group_refuses_jobs_until_workers_make_room() {
         dir.run("work jobs --no-follow -- true").success();
         wait_until("room", || (info(&dir, "jobs")["first"].as_u64() > Some(10)).then_some(()));
         send(&dir, "jobs", &[&job]);
+        assert!(dir.run("set jobs --hold-cursors 1G").success().stderr.contains("no queue any more"));
     }
 }
 
