@@ -55,7 +55,7 @@ fn retention_is_set_by_the_first_send_and_changed_only_by_set() {
     let shown = info(&dir);
     let kept = json!({
         "max_age_ns": 604_800_000_000_000_u64, "max_bytes": null, "max_records": null, "min_free": null,
-        "least_bytes": null, "least_records": 10, "ceiling": null, "hold_cursors": null, "when_full": "block",
+        "least_bytes": null, "least_records": 10, "ceiling": null, "hold_cursors": null, "queue": false, "when_full": "block",
     });
     assert_eq!((&shown["retention"], &shown["unsealable"]), (&kept, &true.into()));
     let line = "set app --keep-age none --keep-size 1G --keep-free 1K --ceiling 2G --hold-cursors 3G \
@@ -64,7 +64,7 @@ fn retention_is_set_by_the_first_send_and_changed_only_by_set() {
     assert!(output.stderr.contains("app keeps about 1.00 GiB"), "{}", output.stderr);
     let changed = json!({
         "max_age_ns": null, "max_bytes": 1 << 30, "max_records": null, "min_free": 1024,
-        "least_bytes": null, "least_records": 10, "ceiling": 2_u64 << 30, "hold_cursors": 3_u64 << 30,
+        "least_bytes": null, "least_records": 10, "ceiling": 2_u64 << 30, "hold_cursors": 3_u64 << 30, "queue": false,
         "when_full": "trim-oldest",
     });
     assert_eq!(info(&dir)["retention"], changed);

@@ -229,6 +229,9 @@ impl<Rt: Handles> PartitionedSender<Rt, Sender> {
     }
 
     /// Calls the workers of the job's partition, which is chosen as for [`send`](Self::send). See [`Sender::call`].
+    ///
+    /// # Cancel safety
+    /// Like [`Sender::call`].
     pub fn call(&self, job: impl AsRecord) -> Call {
         self.of.choose(&job).call(job)
     }

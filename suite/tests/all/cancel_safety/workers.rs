@@ -123,6 +123,10 @@ async fn answer<A: AsyncRuntime>(
     let (number, when) = (job.offset.0, DropAfter::random(rng));
     assert!(job.payload == payload(number));
     assert!(!done.lock().unwrap().jobs.contains(&number), "job {number} was done");
+    if number == 0 {
+        let lost = counts.cut("Job::lost", DropAfter::random_bounded(rng), A::future(job.lost())).await;
+        assert!(lost.ready().is_none() && !job.is_lost());
+    }
     let answered = match rng.u8(..8) {
         0 => return,
         1 => counts.cut("Job::failed", when, A::future(job.failed("once more"))).await,
@@ -272,4 +276,28 @@ pub(crate) async fn exchange<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u6
         A::future(pair.server.seal(&name)).await.unwrap();
     };
     both(working, calling).await;
+    let drained = counts.cut("Typed::drain", DropAfter::random(rng), A::future(worker.drain())).await;
+    drained.ready().map(Result::unwrap);
+    call_partitions(fixture, &format!("{name}-parts"), rng).await;
+}
+
+/// A call gets its result after a call and a worker that were dropped.
+async fn call_partitions<A: AsyncRuntime>(fixture: &Fixture<'_, A>, name: &str, rng: &mut fastrand::Rng) {
+    let (node, counts) = (&fixture.pair.server, fixture.counts);
+    let sender = A::future(node.sender(name).partitions(2).typed::<u8>().open()).await.unwrap();
+    let open = || A::future(node.worker(name).lease(LEASE).typed::<u8>().open());
+    let run = |worker: Typed<Worker<A>, u8>| {
+        A::future(worker.run(1, |job| async move { Ok::<_, String>(job.value + 1) }))
+    };
+    let call = (*sender).call(NewRecord::new(vec![1]));
+    assert!(
+        counts.cut("PartitionedSender::call", DropAfter::random_bounded(rng), call).await.ready().is_none()
+    );
+    let running = run(open().await.unwrap());
+    assert!(counts.cut("Typed::run", DropAfter::random_bounded(rng), running).await.ready().is_none());
+    let calling = async {
+        assert_eq!(sender.call::<u8>(&7).await.unwrap(), 8);
+        sender.seal().await.unwrap();
+    };
+    both(run(open().await.unwrap()), calling).await.0.unwrap();
 }
