@@ -278,6 +278,10 @@ impl CallStream {
             }
             match message {
                 JobMessage::CallAgain { from, record } => {
+                    if record.headers().call().is_none() {
+                        let text = "a call is only sent again with the header `call`";
+                        return Err(ErrorFrame::new(ErrorCode::PROTOCOL, text));
+                    }
                     self.waiting.add(record.offset.0, 0)?;
                     self.again.push((from, record));
                 }

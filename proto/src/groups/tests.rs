@@ -61,6 +61,17 @@ fn lose(group: &mut Group, worker: WorkerId, now: Instant) {
     group.wake_delayed(now.plus(RETURN_TIME));
 }
 
+// NC-WRK-089
+#[test]
+fn a_room_over_the_limit_counts_as_the_limit() {
+    for room in [5000, u64::MAX] {
+        let mut group = Group::new(Assign::Any, Offset(0));
+        let worker = group.join(options("w", 1));
+        group.set_room(worker, room);
+        assert_eq!(take(&mut group, worker, 10_000).len(), 4096);
+    }
+}
+
 #[test]
 fn a_group_frees_the_memory_of_finished_jobs() {
     let mut group = Group::new(Assign::Any, Offset(0));

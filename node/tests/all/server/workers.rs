@@ -628,6 +628,18 @@ fn the_results_of_a_caller_that_comes_back_are_read_as_it_takes_them() {
     assert_eq!((searches, numbers), (7, (0..20).collect()));
 }
 
+/// NC-WRK-090
+#[test]
+fn a_call_that_comes_again_without_its_header_is_not_stored() {
+    let node = TestNode::new();
+    let log = node.log("jobs");
+    let mut link = Link::new(&node);
+    let mut caller = call(&mut link, "workers");
+    caller.say(&mut link, &[JobMessage::CallAgain { from: Offset(0), record: record(1, "x") }]);
+    assert_eq!(link.stream_error(caller.id()).map(|error| error.code), Some(ErrorCode::PROTOCOL));
+    assert_eq!(log.visible(), Offset(0));
+}
+
 /// NC-WRK-057: what the lost stream still has to say comes too late.
 #[test]
 fn a_lost_stream_stores_no_calls_after_its_caller_has_come_back() {
