@@ -211,7 +211,12 @@ impl<Rt: Runtime> StreamDriver<Rt> {
     #[cold]
     fn tell(&mut self, connection: &mut Connection, news: News) {
         match news {
-            News::Transport(transport) => connection.set_transport(transport),
+            News::Transport(transport) => {
+                connection.set_transport(transport);
+                if let Some(certificate) = self.stream.listener_certificate() {
+                    connection.set_listener_certificate(certificate);
+                }
+            }
             News::Refused => self.refused = Some(connection.close_with(ErrorCode::DENIED, TLS_REQUIRED)),
         }
     }

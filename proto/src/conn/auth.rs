@@ -68,16 +68,33 @@ impl Token {
         binding: Option<&Hash>,
         given: &Hash,
     ) -> bool {
+        self.is_proven(side, hello, welcome, binding.map_or(&[], Hash::as_slice), given)
+    }
+
+    /// As [`verify`](Token::verify), for a binding of any length.
+    pub(super) fn is_proven(
+        &self,
+        side: Side,
+        hello: &Hash,
+        welcome: &Hash,
+        binding: &[u8],
+        given: &Hash,
+    ) -> bool {
         self.mac(side, hello, welcome, binding).verify_slice(given).is_ok()
     }
 
-    fn mac(&self, side: Side, hello: &Hash, welcome: &Hash, binding: Option<&Hash>) -> Hmac<Sha256> {
+    /// As [`proof`], for a binding of any length.
+    pub(super) fn prove(&self, side: Side, hello: &Hash, welcome: &Hash, binding: &[u8]) -> Hash {
+        self.mac(side, hello, welcome, binding).finalize().into_bytes().into()
+    }
+
+    fn mac(&self, side: Side, hello: &Hash, welcome: &Hash, binding: &[u8]) -> Hmac<Sha256> {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
         mac.update(label(side));
         mac.update(hello);
         mac.update(welcome);
         // Its presence changes the length, so that no proof without a binding is one with a binding.
-        binding.into_iter().for_each(|binding| mac.update(binding));
+        mac.update(binding);
         mac
     }
 }
@@ -114,7 +131,7 @@ pub fn payload_hash(payload: &[u8]) -> Hash {
 /// binding, if there is one.
 #[must_use]
 pub fn proof(token: &Token, side: Side, hello: &Hash, welcome: &Hash, binding: Option<&Hash>) -> Hash {
-    token.mac(side, hello, welcome, binding).finalize().into_bytes().into()
+    token.prove(side, hello, welcome, binding.map_or(&[], Hash::as_slice))
 }
 
 /// The token is empty or too long.

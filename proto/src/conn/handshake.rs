@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::event::{ConnectionError, Event, Peer};
 use super::phase::Phase;
-use super::{Connection, Side, Transport};
-use crate::conn::auth::{Hash, Token, payload_hash, proof};
+use super::{Connection, Outbound, Side, Transport};
+use crate::conn::auth::{Hash, Token, payload_hash};
 use crate::error_code::ErrorCode;
 use crate::permissions::Permissions;
 use crate::rights::Rights;
@@ -22,18 +22,67 @@ use crate::wire::{
 };
 
 impl Connection {
-    /// The dialler sends the first frame.
+    /// Both sides send the preface, and the dialler the first frame.
     pub(super) fn start_handshake(&mut self) {
+        self.out.copy(&PREFACE);
         let hello = (self.config.side == Side::Dialler).then(|| {
             let hello = Hello {
                 versions: vec![VERSION],
-                roles: self.config.roles,
+                roles: self.config.roles.and(self.transport_roles()),
                 node: self.config.node,
                 nonce: self.config.nonce,
             };
             self.send_hashed(&Message::Hello(hello))
         });
         self.phase = Phase::Preface { hello };
+    }
+
+    /// Replaces a HELLO that is not written yet, since its roles depend on the transport.
+    pub(super) fn restart_handshake(&mut self) {
+        if self.config.side == Side::Dialler && self.traffic().bytes_out == 0 {
+            (self.out, self.traffic.frames_out) = (Outbound::default(), 0);
+            self.start_handshake();
+        }
+    }
+
+    /// The bits in HELLO that describe the transport.
+    fn transport_roles(&self) -> Roles {
+        match self.transport {
+            Transport::Fallback => Roles::FELL_BACK,
+            _ if self.lacks_exporter() => Roles::BINDS_CERTIFICATE,
+            _ => Roles::NONE,
+        }
+    }
+
+    fn lacks_exporter(&self) -> bool {
+        self.end_point.is_some() && self.transport.binding().is_none()
+    }
+
+    /// The channel binding that WELCOME has chosen. It is empty without TLS.
+    fn binding(&self) -> &[u8] {
+        self.end_point.as_deref().or(self.transport.binding().map(Hash::as_slice)).unwrap_or_default()
+    }
+
+    /// Chooses the listener's channel binding, and returns its bit for WELCOME (NC-TLS-014).
+    fn choose_binding(&mut self, hello: Roles) -> Roles {
+        if !hello.has(Roles::BINDS_CERTIFICATE) && !self.lacks_exporter() {
+            self.end_point = None;
+        }
+        if self.end_point.is_some() { Roles::BINDS_CERTIFICATE } else { Roles::NONE }
+    }
+
+    /// Adopts the listener's choice. A proof without a binding never goes over TLS, since it could be passed on (NC-TLS-016).
+    fn adopt_binding(&mut self, welcome: Roles) -> Result<(), ConnectionError> {
+        let missing = if welcome.has(Roles::BINDS_CERTIFICATE) {
+            (self.end_point.is_none() && self.transport.binding().is_some()).then_some("tls-server-end-point")
+        } else {
+            let missing = self.lacks_exporter().then_some("tls-exporter");
+            self.end_point = None;
+            missing
+        };
+        let Some(missing) = missing else { return Ok(()) };
+        let text = format!("the listener needs the channel binding {missing}, which the dialler lacks");
+        Err(self.fail(ErrorCode::UNSUPPORTED, &text))
     }
 
     /// Sends a handshake frame and returns the hash of its payload.
@@ -127,6 +176,7 @@ impl Connection {
         (self.config.token, self.config.grants, self.config.trusted) = (None, Arc::default(), false);
         self.tokens = tokens.into();
         self.transport = relayed.binding.map_or(Transport::Plain, Transport::Tls);
+        self.end_point = None;
         self.relayed_address.clone_from(&relayed.address);
         self.phase = Phase::Preface { hello: None };
         Ok(None)
@@ -147,7 +197,7 @@ impl Connection {
         let asks = (self.config.token.is_some() || self.has_grants()) && !self.config.trusted;
         let welcome = Welcome {
             version: VERSION,
-            roles: self.config.roles,
+            roles: self.choose_binding(hello.roles).and(self.config.roles),
             node: if asks { NodeId::NONE } else { self.config.node },
             nonce: self.config.nonce,
             auth: if asks { AuthMethod::Token } else { AuthMethod::None },
@@ -177,7 +227,7 @@ impl Connection {
             return Err(self.fail(ErrorCode::PROTOCOL, "WELCOME does not match the HELLO"));
         }
         let peer = Peer { node: welcome.node, roles: welcome.roles, may: Permissions::ALL };
-        match (welcome.auth, &self.config.token) {
+        match (welcome.auth, self.config.token.clone()) {
             // Without a proof, the listener could be anyone. A side with a token does not accept that.
             (AuthMethod::None, Some(_)) if !self.config.trusted => Err(self.fail(
                 ErrorCode::AUTH_REQUIRED,
@@ -190,7 +240,8 @@ impl Connection {
                 Ok(self.admit(peer, may.into()))
             }
             (AuthMethod::Token, Some(token)) => {
-                let proof = proof(token, Side::Dialler, &hello, &welcome_hash, self.transport.binding());
+                self.adopt_binding(welcome.roles)?;
+                let proof = token.prove(Side::Dialler, &hello, &welcome_hash, self.binding());
                 self.send(StreamId::CONNECTION, &Message::Auth(Auth { side: Side::Dialler, proof }));
                 self.phase = Phase::Auth { hello, welcome: welcome_hash, peer };
                 Ok(None)
@@ -218,7 +269,7 @@ impl Connection {
         let mut found = None;
         // All tokens are tried, so that the duration does not reveal which one matched.
         for (token, rights) in own.chain(grants.chain(by_channel).filter(|_| is_listener)) {
-            let holds = token.verify(theirs, hello, welcome, self.transport.binding(), &auth.proof);
+            let holds = token.is_proven(theirs, hello, welcome, self.binding(), &auth.proof);
             found = found.or(holds.then_some((token, rights)));
         }
         let Some((token, rights)) = found.filter(|_| auth.side == theirs) else {
@@ -226,7 +277,7 @@ impl Connection {
         };
         let token = token.clone();
         if is_listener {
-            let proof = proof(&token, Side::Listener, hello, welcome, self.transport.binding());
+            let proof = token.prove(Side::Listener, hello, welcome, self.binding());
             self.send(StreamId::CONNECTION, &Message::Auth(Auth { side: Side::Listener, proof }));
         }
         self.proven = Some(token);

@@ -15,6 +15,7 @@
 
 mod access;
 pub mod auth;
+mod end_point;
 mod event;
 mod handshake;
 mod input;
@@ -56,8 +57,8 @@ use crate::rights::Rights;
 pub use crate::types::Side;
 use crate::types::{Instant, NodeId};
 use crate::wire::{
-    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, FrameType, GoAway, Message, PREFACE, Roles,
-    Serves, StreamId, Work,
+    Call, DecodeError, ErrorFrame, FRAME_HEADER_LEN, FrameHeader, FrameType, GoAway, Message, Roles, Serves,
+    StreamId, Work,
 };
 
 /// The configuration of a connection.
@@ -118,6 +119,8 @@ pub struct Connection {
     /// Tokens that a listener accepts besides those of `config`.
     tokens: Arc<[(Token, Rights)]>,
     transport: Transport,
+    /// The binding `tls-server-end-point`, if it is known. After WELCOME, only if the proofs cover it.
+    end_point: Option<Box<[u8]>>,
     phase: Phase,
     peer: Option<Peer>,
     rights: Rights,
@@ -162,6 +165,7 @@ impl Connection {
             unserved: VecDeque::new(),
             shared: SharedCredit::default(),
             transport: Transport::Plain,
+            end_point: None,
             phase: Phase::Preface { hello: None },
             peer: None,
             tokens: Arc::default(),
@@ -185,7 +189,6 @@ impl Connection {
             traffic: Traffic::default(),
             config,
         };
-        connection.out.copy(&PREFACE);
         connection.start_handshake();
         connection
     }
@@ -201,12 +204,15 @@ impl Connection {
     /// bytes are passed to it or, on the dialler's side, written.
     pub fn set_transport(&mut self, transport: Transport) {
         self.transport = transport;
-        if transport == Transport::Fallback && self.config.side == Side::Dialler {
-            self.config.roles = self.config.roles.and(Roles::FELL_BACK);
-            self.out = Outbound::default();
-            self.out.copy(&PREFACE);
-            self.start_handshake();
-        }
+        self.restart_handshake();
+    }
+
+    /// Tells a connection over TLS the listener's certificate, in DER, at the same time as [`set_transport`](Self::set_transport).
+    ///
+    /// Token proofs cover the certificate if the TLS library of either side has no exporter. Such a side calls only this method.
+    pub fn set_listener_certificate(&mut self, certificate: &[u8]) {
+        self.end_point = Some(end_point::binding(certificate));
+        self.restart_handshake();
     }
 
     // ---- bytes in ----

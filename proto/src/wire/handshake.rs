@@ -47,6 +47,8 @@ impl Roles {
     pub const FELL_BACK: Roles = Roles(64);
     /// Sends SERVES after the handshake.
     pub const ANNOUNCES: Roles = Roles(128);
+    /// Token proofs cover the listener's certificate, since one side's TLS library has no exporter.
+    pub const BINDS_CERTIFICATE: Roles = Roles(256);
 
     /// The roles by which a receiver announces the compressions that this build cannot read.
     #[must_use]

@@ -61,6 +61,72 @@ fn a_proof_cannot_be_passed_on_to_another_tls_connection() {
     }
 }
 
+/// The exporter's value and the listener's certificate, as far as a side's TLS library tells them.
+type Known = (Option<u8>, Option<&'static str>);
+
+fn over_tls(dialler: Known, listener: Known) -> Pair {
+    let mut pair = Pair::new(config(Side::Dialler, Some("s3cret")), config(Side::Listener, Some("s3cret")));
+    for (connection, (exported, certificate)) in
+        [(&mut pair.dialler, dialler), (&mut pair.listener, listener)]
+    {
+        if let Some(certificate) = certificate {
+            connection.set_listener_certificate(certificate.as_bytes());
+        }
+        if let Some(byte) = exported {
+            connection.set_transport(Transport::Tls([byte; 32]));
+        }
+    }
+    pair
+}
+
+/// NC-TLS-014, NC-TLS-016
+#[test]
+fn proofs_cover_the_certificate_only_if_a_side_has_no_exporter() {
+    let (node, relay) = (Some("the node's"), Some("the relay's"));
+    let (failed, unsupported) = (Some(ErrorCode::AUTH_FAILED), Some(ErrorCode::UNSUPPORTED));
+    for (dialler, listener, expected) in [
+        ((None, node), (Some(1), node), None),
+        ((Some(1), node), (None, node), None),
+        ((None, node), (None, node), None),
+        ((Some(1), node), (Some(1), None), None),
+        ((Some(1), None), (Some(1), node), None),
+        // Somebody in the middle passes everything on; in the last row, with the node's own key.
+        ((None, relay), (Some(2), node), failed),
+        ((Some(1), relay), (None, node), failed),
+        ((None, None), (None, node), failed),
+        ((Some(1), node), (Some(2), node), failed),
+        // The sides have no binding in common.
+        ((None, node), (Some(1), None), unsupported),
+        ((Some(1), None), (None, node), unsupported),
+        ((None, relay), (None, None), unsupported),
+    ] {
+        let mut pair = over_tls(dialler, listener);
+        let seen = pair.run();
+        assert_eq!(
+            [&seen.dialler_error, &seen.listener_error].map(code),
+            [expected; 2],
+            "{dialler:?}, {listener:?}"
+        );
+        assert_eq!(pair.dialler.is_ready() && pair.listener.is_ready(), expected.is_none());
+    }
+}
+
+/// NC-TLS-014: not even somebody with the node's key can make both sides give up the exporter.
+#[test]
+fn proofs_cover_the_choice_of_the_binding() {
+    const PAYLOAD: usize = PREFACE.len() + FRAME_HEADER_LEN;
+    let mut pair = over_tls((Some(1), Some("the node's")), (Some(2), Some("the node's")));
+    let mut hello = drain(&mut pair.dialler).to_vec();
+    let sent = payload_hash(&hello[PAYLOAD..]);
+    hello[PAYLOAD + 4] |= 1; // role bit 8
+    feed(&mut pair.listener, &hello, Instant(0)).unwrap();
+    let mut welcome = drain(&mut pair.listener).to_vec();
+    assert_eq!(welcome[PAYLOAD + 3], 1, "role bit 8");
+    welcome[PAYLOAD + 37..][..32].copy_from_slice(&sent);
+    feed(&mut pair.dialler, &welcome, Instant(0)).unwrap();
+    assert_eq!(code(&pair.run().listener_error), Some(ErrorCode::AUTH_FAILED));
+}
+
 /// NC-TLS-010
 #[test]
 fn a_dialler_that_was_kept_from_tls_is_refused_by_a_listener_that_speaks_it() {

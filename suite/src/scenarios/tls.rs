@@ -7,8 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use bytes::Buf;
 use netchan_node::api::prelude::{Counter, Error, ErrorKind, Offset, Side, Start, TlsMode};
 use netchan_node::{Node, NodeBuilder};
+use netchan_proto::conn::{Connection, ConnectionConfig, ConnectionError};
+use netchan_proto::{ErrorCode, Instant, NodeId, Roles, Token};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned};
@@ -80,15 +83,17 @@ pub fn traffic_shows_no_payload_name_or_token<S: TestRuntime, R: TestRuntime>() 
     }
 }
 
-/// Accepts TLS connections with a certificate of its own, and passes on what both sides say.
+fn certificate(dir: &Path) -> CertificateDer<'static> {
+    CertificateDer::from_pem_file(dir.join("tls.pem")).unwrap()
+}
+
+/// Accepts TLS connections with a certificate of its own, which it keeps in `own`, and passes on what both sides say.
 #[allow(deprecated, reason = "any algorithms will do")]
-fn middle(to: SocketAddr, dir: &Path) -> SocketAddr {
-    let certificate = |dir: &Path| CertificateDer::from_pem_file(dir.join("tls.pem")).unwrap();
-    let own = tempfile::tempdir().unwrap();
-    drop(start::<netchan_std::Std>(listening(own.path())));
-    let key = PrivateKeyDer::from_pem_file(own.path().join("tls.pem")).unwrap();
+fn middle(to: SocketAddr, dir: &Path, own: &Path) -> SocketAddr {
+    drop(start::<netchan_std::Std>(listening(own)));
+    let key = PrivateKeyDer::from_pem_file(own.join("tls.pem")).unwrap();
     let server = ServerConfig::builder().with_no_client_auth();
-    let mut server = server.with_single_cert(vec![certificate(own.path())], key).unwrap();
+    let mut server = server.with_single_cert(vec![certificate(own)], key).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate(dir)).unwrap();
     let mut client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
@@ -134,7 +139,39 @@ fn pass(from: &mut impl Read, to: &mut impl Write) -> bool {
     }
 }
 
-/// They have a TLS connection to each side, with a certificate of their own.
+/// Does the handshake as a dialler whose TLS library has no exporter, with the listener that has its key in `dir`.
+#[allow(deprecated, reason = "any algorithms will do")]
+fn dial_without_exporter(address: SocketAddr, dir: &Path) -> Result<(), ConnectionError> {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate(dir)).unwrap();
+    let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let tls = ClientConnection::new(client.into(), "netchan".try_into().unwrap()).unwrap();
+    let mut stream = StreamOwned::new(tls, TcpStream::connect(address).unwrap());
+    let config = ConnectionConfig {
+        side: Side::Dialler,
+        node: NodeId([1; 16]),
+        roles: Roles::RECEIVES,
+        nonce: [2; 16],
+        token: Some(Token::new(TOKEN).unwrap()),
+        grants: Arc::default(),
+        trusted: false,
+        peer_timeout: Duration::from_secs(60),
+    };
+    let (now, mut buffer) = (Instant(0), [0; 4096]);
+    let mut connection = Connection::new(config, now);
+    connection.set_listener_certificate(&certificate(dir));
+    while !connection.is_ready() {
+        std::io::copy(&mut connection.outbound().reader(), &mut stream).unwrap();
+        let count = stream.read(&mut buffer).unwrap();
+        assert_ne!(count, 0, "the listener has closed the connection without an error");
+        connection.read_buf().extend_from_slice(&buffer[..count]);
+        connection.received(count, now);
+        connection.poll_event(now)?;
+    }
+    Ok(())
+}
+
+/// NC-TLS-006, NC-TLS-014: they have a TLS connection to each side, with a certificate of their own.
 pub fn somebody_in_the_middle_who_passes_everything_on_is_refused<S: TestRuntime, R: TestRuntime>() {
     let dir = tempfile::tempdir().unwrap();
     let (server, address) = server::<S>(dir.path());
@@ -142,13 +179,18 @@ pub fn somebody_in_the_middle_who_passes_everything_on_is_refused<S: TestRuntime
     let client = start::<R>(using(TlsMode::Always));
     let info = |address: SocketAddr| R::wait(|| client.info(format!("{address}/secrets")));
     assert_eq!(info(address).unwrap().next, Offset(0));
-    assert_eq!(info(middle(address, dir.path())).unwrap_err().kind(), ErrorKind::Auth);
+    dial_without_exporter(address, dir.path()).unwrap();
+    let own = tempfile::tempdir().unwrap();
+    let relay = middle(address, dir.path(), own.path());
+    assert_eq!(info(relay).unwrap_err().kind(), ErrorKind::Auth);
+    assert_eq!(dial_without_exporter(relay, own.path()).unwrap_err().code(), Some(ErrorCode::AUTH_FAILED));
     // Without a token they are not noticed.
     let other = tempfile::tempdir().unwrap();
     let open = start::<S>(listening(other.path()));
     open_sender(open.sender("secrets"));
     let client = start::<R>(Node::builder().tls(TlsMode::Always));
-    let address = middle(open.local_addr().unwrap(), other.path());
+    let own = tempfile::tempdir().unwrap();
+    let address = middle(open.local_addr().unwrap(), other.path(), own.path());
     assert_eq!(R::wait(|| client.info(format!("{address}/secrets"))).unwrap().next, Offset(0));
 }
 
@@ -359,7 +401,8 @@ pub fn tls_connections_are_passed_on_to_the_holder<S: TestRuntime, R: TestRuntim
     let mut receiver = open(client.receiver(format!("{address}/passed")).from(Start::Earliest));
     receives::<R>(&mut receiver, 0, (0..2000).map(payload));
     is_at_end::<R>(&mut receiver);
-    let info = R::wait(|| client.info(format!("{}/passed", middle(address, dir.path()))));
+    let own = tempfile::tempdir().unwrap();
+    let info = R::wait(|| client.info(format!("{}/passed", middle(address, dir.path(), own.path()))));
     assert_eq!(info.unwrap_err().kind(), ErrorKind::Auth);
     drop(holder);
 }

@@ -24,6 +24,13 @@ pub(super) struct Certificates {
     pub(super) client: Arc<ClientConfig>,
 }
 
+/// The configuration of a listener, and the certificate in it, which rustls does not give back.
+#[derive(Clone, Debug)]
+pub(super) struct Listening {
+    pub(super) config: Arc<ServerConfig>,
+    pub(super) own: Arc<CertifiedKey>,
+}
+
 impl Certificates {
     /// Reads the files. Blocks.
     pub(super) fn read(settings: &TlsSettings) -> Result<Certificates, Error> {
@@ -62,29 +69,31 @@ impl Certificates {
     }
 
     /// The configuration of a listener. Without a certificate, it reads or makes the node's key, and blocks for that.
-    pub(super) fn server(&self, data_dir: Option<&Path>) -> Result<Arc<ServerConfig>, Error> {
+    pub(super) fn server(&self, data_dir: Option<&Path>) -> Result<Listening, Error> {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(&[&TLS13]).map_err(config_error)?;
         let builder = match self.authorities.clone() {
             Some(roots) => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider)).build();
                 builder.with_client_cert_verifier(verifier.map_err(config_error)?)
             }
             None => builder.with_no_client_auth(),
         };
-        let mut server = match self.own.clone() {
-            Some(own) => builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
+        let own = match self.own.clone() {
+            Some(own) => own,
             None => {
                 let (chain, key) = identity::own(data_dir)?;
-                builder.with_single_cert(chain, key).map_err(config_error)?
+                CertifiedKey::from_der(chain, key, &provider).map_err(config_error)?.into()
             }
         };
+        let mut server = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
         server.alpn_protocols = vec![ALPN.to_vec()];
         // Each connection has a handshake of its own, so that nothing has to be kept for the next one.
         server.send_tls13_tickets = 0;
         server.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(server.into())
+        Ok(Listening { config: server.into(), own })
     }
 }
 

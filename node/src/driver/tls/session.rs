@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::io::{self, BufRead, IoSlice, Write};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
@@ -12,8 +13,10 @@ use netchan_proto::ErrorCode;
 use netchan_proto::conn::{ConnectionError, Outbound};
 use netchan_proto::limits::TLS_WRITE;
 use netchan_proto::types::Hash;
-use rustls::Connection;
+use rustls::sign::CertifiedKey;
+use rustls::{Connection, ServerConnection};
 
+use super::config::Listening;
 use crate::driver::Runtime;
 
 /// The least and the most that is read at a time.
@@ -24,6 +27,8 @@ const SLICES: usize = 64;
 /// One TLS connection.
 pub(crate) struct Session {
     tls: Connection,
+    /// The certificate that this side shows as a listener. A reload does not change it.
+    shown: Option<Arc<CertifiedKey>>,
     /// Encrypted bytes that the stream has not accepted yet.
     unwritten: Outbound,
     /// Bytes that came with the end of the handshake.
@@ -36,7 +41,26 @@ impl Session {
     pub(super) fn new(tls: impl Into<Connection>) -> Session {
         let mut tls = tls.into();
         tls.set_buffer_limit(Some(TLS_WRITE));
-        Session { tls, unwritten: Outbound::default(), early: BytesMut::new(), is_closing: false }
+        Session {
+            tls,
+            shown: None,
+            unwritten: Outbound::default(),
+            early: BytesMut::new(),
+            is_closing: false,
+        }
+    }
+
+    pub(super) fn accept(Listening { config, own }: Listening) -> io::Result<Session> {
+        let tls = ServerConnection::new(config).map_err(io::Error::other)?;
+        Ok(Session { shown: Some(own), ..Session::new(tls) })
+    }
+
+    pub(super) fn listener_certificate(&self) -> Option<&[u8]> {
+        let chain = match &self.shown {
+            Some(own) => &own.cert,
+            None => self.tls.peer_certificates()?,
+        };
+        Some(chain.first()?)
     }
 
     pub(super) fn is_handshaking(&self) -> bool {
@@ -231,8 +255,8 @@ impl Write for Copied<'_> {
 
 #[cfg(test)]
 mod tests {
+    use rustls::ClientConnection;
     use rustls::pki_types::ServerName;
-    use rustls::{ClientConnection, ServerConnection};
 
     use super::super::{Tls, TlsSettings};
     use super::*;
@@ -243,8 +267,7 @@ mod tests {
         let name = ServerName::try_from("anything").unwrap();
         let dialler = ClientConnection::new(tls().client(), name).unwrap();
         let accepting = tls().accepting().unwrap();
-        let listener = ServerConnection::new(accepting.config()).unwrap();
-        [Session::new(dialler), Session::new(listener)]
+        [Session::new(dialler), Session::accept(accepting.config()).unwrap()]
     }
 
     /// Passes on what `from` has to write, in pieces. Returns what `to` decrypts.
@@ -273,6 +296,7 @@ mod tests {
         assert!(dialler.binding().is_err(), "before the end of the handshake");
         shake_hands(&mut dialler, &mut listener, 1);
         assert_eq!(dialler.binding().unwrap(), listener.binding().unwrap());
+        assert_eq!(dialler.listener_certificate().unwrap(), listener.listener_certificate().unwrap());
         let [mut other, mut listener] = pair();
         shake_hands(&mut other, &mut listener, 5000);
         assert_ne!(dialler.binding().unwrap(), other.binding().unwrap());

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use netchan_proto::conn::{Outbound, Transport};
-use rustls::{ServerConfig, ServerConnection};
 
+use super::config::Listening;
 use super::known::Warned;
 use super::session::Session;
 use crate::driver::Runtime;
@@ -21,7 +21,7 @@ const TLS: u8 = 0x16;
 /// What a listener does with connections of other machines.
 #[derive(Debug)]
 pub(crate) struct Accepting {
-    pub(super) config: Mutex<Arc<ServerConfig>>,
+    pub(super) config: Mutex<Listening>,
     /// Peers beyond this machine must use TLS.
     pub(super) is_required: bool,
     /// Those that do not.
@@ -29,8 +29,8 @@ pub(crate) struct Accepting {
 }
 
 impl Accepting {
-    pub(super) fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&lock(&self.config))
+    pub(super) fn config(&self) -> Listening {
+        lock(&self.config).clone()
     }
 }
 
@@ -94,6 +94,12 @@ impl<Rt: Runtime> TlsStream<Rt> {
         if self.news.is_some() { self.news.take() } else { None }
     }
 
+    /// The listener's certificate, in DER, once the TLS handshake is complete.
+    pub(crate) fn listener_certificate(&self) -> Option<&[u8]> {
+        let Security::Tls(session) = &self.security else { return None };
+        session.listener_certificate()
+    }
+
     /// As [`Runtime::poll_read`], except that TLS may grow `into`.
     #[inline]
     pub(crate) fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
@@ -116,8 +122,7 @@ impl<Rt: Runtime> TlsStream<Rt> {
                 return Poll::Ready(Ok(into.len() - held));
             }
             let first = into.split_off(held);
-            let tls = ServerConnection::new(accepting.config()).map_err(io::Error::other)?;
-            let mut session = Box::new(Session::new(tls));
+            let mut session = Box::new(Session::accept(accepting.config())?);
             let received = session.receive(&first, into);
             self.security = Security::Tls(session);
             if let Err(error) = received {

@@ -35,6 +35,11 @@ pub(crate) fn page(number: &str) -> Page {
     pages().into_iter().find(|page| page.name.starts_with(number)).unwrap()
 }
 
+/// The listener's certificate in the examples. Its caption is its channel binding.
+pub(crate) fn certificate() -> Example {
+    page("24").blocks_of("certificate").remove(0).remove(0)
+}
+
 /// An example: bytes and their caption.
 #[derive(Clone, Debug)]
 pub(crate) struct Example {

@@ -13,7 +13,7 @@ use netchan_proto::wire::{End, FrameHeader, FrameType, Hello, Message, PREFACE, 
 use netchan_proto::{ChannelName, Instant, NodeId, Offset, Position, Side, Start, Token};
 
 use super::form::{BINDING, frame};
-use super::pages::{Example, page};
+use super::pages::{Example, certificate, page};
 
 const NOW: Instant = Instant(0);
 
@@ -83,14 +83,18 @@ fn ask(connection: &mut Connection, stream: StreamId, message: Message) {
 
 /// Plays a session and compares all bytes. Returns what the owners of the connections were told.
 fn play(session: Vec<Example>, token: Option<&str>) -> Vec<Event> {
-    play_over(Transport::Plain, session, token)
+    play_over(|_| (), session, token)
 }
 
-fn play_over(transport: Transport, session: Vec<Example>, token: Option<&str>) -> Vec<Event> {
+fn play_over(
+    set_transport: impl Fn(&mut Connection),
+    session: Vec<Example>,
+    token: Option<&str>,
+) -> Vec<Event> {
     let mut dialler = connection(Side::Dialler, &session, token);
     let mut listener = connection(Side::Listener, &session, token);
-    dialler.set_transport(transport);
-    listener.set_transport(transport);
+    set_transport(&mut dialler);
+    set_transport(&mut listener);
     let mut lines = VecDeque::from(session);
     let mut events = Vec::new();
     if !lines.iter().any(|line| line.form == "PREFACE") {
@@ -160,7 +164,16 @@ fn two_connections_reproduce_the_handshake_with_a_token() {
 /// NC-TLS-006
 #[test]
 fn two_connections_reproduce_the_handshake_over_tls() {
-    let events = play_over(Transport::Tls(BINDING), sessions("24").remove(0), Some("secret"));
+    let tls = |side: &mut Connection| side.set_transport(Transport::Tls(BINDING));
+    let events = play_over(tls, sessions("24").remove(0), Some("secret"));
+    assert!(matches!(events[..], [Event::Ready(_), Event::Ready(_)]), "{events:?}");
+}
+
+/// NC-TLS-014, NC-TLS-015
+#[test]
+fn two_connections_reproduce_the_handshake_without_an_exporter() {
+    let tls = |side: &mut Connection| side.set_listener_certificate(&certificate().bytes);
+    let events = play_over(tls, sessions("24").remove(1), Some("secret"));
     assert!(matches!(events[..], [Event::Ready(_), Event::Ready(_)]), "{events:?}");
 }
 

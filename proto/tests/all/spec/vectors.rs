@@ -5,14 +5,15 @@
 
 use std::fs;
 
-use netchan_proto::Token;
 use netchan_proto::batch::Batch;
+use netchan_proto::groups::message::{JobMessage, JobMessages};
 use netchan_proto::members::Key;
+use netchan_proto::{Record, Token};
 
-use super::form::LOG;
+use super::form::{BINDING, LOG};
 use super::jobs::{WORKERS, Weighed, weighed};
 use super::notation::fields;
-use super::pages::{Example, Page, pages, root};
+use super::pages::{Example, Page, certificate, pages, root};
 
 /// A JSON string.
 pub(super) fn string(text: &str) -> String {
@@ -61,23 +62,22 @@ fn decoded(example: &Example) -> Vec<(String, String)> {
     vec![member("frame", string(kind)), member("stream", stream), member("fields", fields)]
 }
 
+fn record_fields(offset_name: &str, record: &Record) -> [(String, String); 5] {
+    let headers: Vec<_> =
+        record.headers().map(|(name, value)| format!("[{}, {}]", string(name), hex(value))).collect();
+    [
+        member(offset_name, record.offset.to_string()),
+        member("time", record.timestamp.0.to_string()),
+        member("key", record.key().map_or("null".to_owned(), |key| hex(key))),
+        member("headers", format!("[{}]", headers.join(", "))),
+        member("payload", hex(&record.payload)),
+    ]
+}
+
 fn batch(bytes: &[u8]) -> String {
     let batch = Batch::verify(bytes.to_vec().into(), &LOG.0).unwrap();
-    let records: Vec<_> = batch
-        .records()
-        .map(|record| {
-            let record = record.unwrap();
-            let headers: Vec<_> =
-                record.headers().map(|(name, value)| format!("[{}, {}]", string(name), hex(value))).collect();
-            object(&[
-                member("offset", record.offset.to_string()),
-                member("time", record.timestamp.0.to_string()),
-                member("key", record.key().map_or("null".to_owned(), |key| hex(key))),
-                member("headers", format!("[{}]", headers.join(", "))),
-                member("payload", hex(&record.payload)),
-            ])
-        })
-        .collect();
+    let records: Vec<_> =
+        batch.records().map(|record| object(&record_fields("offset", &record.unwrap()))).collect();
     let header = batch.header();
     let producer = batch.producer().map(|(id, sequence)| (string(&id.to_string()), sequence.to_string()));
     let (producer, sequence) = producer.unwrap_or(("null".to_owned(), "null".to_owned()));
@@ -203,13 +203,30 @@ fn datagrams(pages: &[Page]) -> Vec<String> {
 /// Messages about jobs.
 fn jobs(pages: &[Page]) -> Vec<String> {
     let vector = |example: Example| {
-        let result = match &*example.form {
-            "refused" => member("refused", "true".to_owned()),
-            form => member("message", string(form)),
-        };
-        object(&[member("name", string(&example.name)), member("bytes", hex(&example.bytes)), result])
+        let mut members = vec![member("name", string(&example.name)), member("bytes", hex(&example.bytes))];
+        match example.form.split(' ').next().unwrap() {
+            "refused" => members.push(member("refused", "true".to_owned())),
+            kind => members
+                .extend([member("message", string(kind)), member("fields", job_fields(&example.bytes))]),
+        }
+        object(&members)
     };
     pages.iter().flat_map(|page| page.blocks_of("job")).flatten().map(vector).collect()
+}
+
+/// The fields that all messages about jobs have.
+fn job_fields(bytes: &[u8]) -> String {
+    // A Job uses every field, so the decoder returns them all.
+    let mut as_job = bytes.to_vec();
+    let kind = std::mem::replace(&mut as_job[4], 1);
+    let mut messages = JobMessages::default();
+    messages.push(as_job.into());
+    let Ok(Some(JobMessage::Job { attempt, record })) = messages.next_message() else {
+        panic!("{bytes:02x?}")
+    };
+    let mut members = vec![member("kind", kind.to_string()), member("detail", attempt.to_string())];
+    members.extend(record_fields("number", &record));
+    object(&members)
 }
 
 /// Which worker gets the jobs with a key.
@@ -244,13 +261,16 @@ fn vectors() -> String {
             }
         }
     }
-    let about = "All examples of spec/*.md, made from the pages. Bytes are hexadecimal. `fields` are named as in the pages' captions.";
+    let about = "All examples of spec/*.md, made from the pages. Bytes are hexadecimal. `fields` are named as in the pages' captions, and those of jobs as in their layout.";
     let list = |items: &[String]| format!("[\n  {}\n]", items.join(",\n  "));
     let members = [
         ("about", string(about)),
         ("log", string(&LOG.to_string())),
         ("producer", string(&"77".repeat(16))),
         ("token", string("secret")),
+        ("tls_exporter", hex(&BINDING)),
+        ("certificate", hex(&certificate().bytes)),
+        ("tls_server_end_point", string(&certificate().form)),
         ("channel", string("demo")),
         ("encryption_key", hex(&std::array::from_fn::<u8, 32, _>(|at| u8::try_from(at).unwrap()))),
         ("examples", list(&examples)),
