@@ -1,0 +1,178 @@
+//! Tests an implementation of the netchan protocol against the numbered statements of its specification.
+//!
+//! The README describes the program and the language of the cases. Tests in Rust can call [`run`] instead.
+//!
+//! | modules, lowest first | contents |
+//! |---|---|
+//! | `value`, `syntax`, `layouts`, `cases`, `statements` | the embedded data |
+//! | `decode`, `scope` | the peer's bytes to items; expressions to the kit's bytes |
+//! | `transcript`, `input`, `stream`, `connection`, `driver` | the peer's connections and process |
+//! | `report`, `steps` | verdicts; the interpreter that arrives at them |
+#![forbid(unsafe_code)]
+
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
+
+use clap::ValueEnum;
+
+/// Returns the formatted message as an error unless the condition holds.
+macro_rules! ensure {
+    ($condition:expr, $($message:tt)+) => {
+        if !$condition {
+            return Err(format!($($message)+).into());
+        }
+    };
+}
+
+mod cases;
+mod connection;
+mod decode;
+mod driver;
+mod input;
+mod layouts;
+mod report;
+mod scope;
+mod statements;
+mod steps;
+mod stream;
+mod syntax;
+mod transcript;
+mod value;
+
+pub use cases::{Case, cases};
+pub use report::{Outcome, Report, Verdict};
+pub use statements::statement;
+
+/// The role in which a peer is tested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[non_exhaustive]
+pub enum Profile {
+    /// A client that receives a channel.
+    Receiver,
+    /// A client that publishes to a channel.
+    Publisher,
+    /// A client that does the jobs of a channel.
+    Worker,
+    /// A node that has channels.
+    Server,
+}
+
+impl fmt::Display for Profile {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// A part that a client may leave out, and whose absence the wire does not show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Feature {
+    /// Authentication with a token.
+    Tokens,
+    /// A publisher that reconnects and sends again.
+    Resending,
+    /// A receiver that starts at `latest`.
+    StartKinds,
+    /// A receiver that checks DIGEST.
+    Digest,
+}
+
+/// The implementation under test.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Peer {
+    /// A running server.
+    Server {
+        /// Its TCP port, which accepts connections without TLS.
+        address: SocketAddr,
+        /// A token with all rights, if the server requires one.
+        token: Option<String>,
+        /// An unsealed channel with the records `a`, `b` and `c`, if the kit cannot publish its own.
+        sample: Option<String>,
+    },
+    /// A client, whose driver is started for each case.
+    Client {
+        /// The driver's program and first arguments.
+        command: Vec<String>,
+    },
+}
+
+/// The settings of a run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Selects the cases whose names contain one of these texts. If it is empty, all run.
+    pub only: Vec<String>,
+    /// The features whose cases are skipped.
+    pub without: Vec<Feature>,
+    /// The time that a step waits for the peer.
+    pub timeout: Duration,
+    /// The time for which a step watches that the peer does nothing. Too short a time misses bugs, but fails no peer.
+    pub quiet: Duration,
+    /// The number of cases that run at the same time.
+    pub jobs: NonZeroUsize,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            only: Vec::new(),
+            without: Vec::new(),
+            timeout: Duration::from_secs(10),
+            quiet: Duration::from_millis(100),
+            jobs: const { NonZeroUsize::new(4).unwrap() },
+        }
+    }
+}
+
+impl Options {
+    /// Returns true if [`only`](Self::only) includes the case.
+    pub fn selects(&self, case: &Case) -> bool {
+        self.only.is_empty() || self.only.iter().any(|part| case.to_string().contains(part))
+    }
+}
+
+/// Runs the selected cases of the peer's profiles, and calls `on_outcome` as each one ends.
+pub fn run(peer: &Peer, options: &Options, mut on_outcome: impl FnMut(&Outcome)) -> Report {
+    let fits_peer = |case: &Case| (case.profile == Profile::Server) == matches!(peer, Peer::Server { .. });
+    let selected: Vec<_> = cases().iter().filter(|case| fits_peer(case) && options.selects(case)).collect();
+    let (began, next) = (Instant::now(), AtomicUsize::new(0));
+    let mut outcomes: Vec<Outcome> = thread::scope(|threads| {
+        let (sender, outcomes) = mpsc::channel();
+        for sender in std::iter::repeat_n(sender, options.jobs.get().min(selected.len())) {
+            let (selected, next) = (&selected, &next);
+            threads.spawn(move || {
+                while let Some(&case) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let began = Instant::now();
+                    let verdict = steps::run(case, peer, options);
+                    let _ = sender.send(Outcome { case, verdict, time: began.elapsed() });
+                }
+            });
+        }
+        outcomes.iter().inspect(|outcome| on_outcome(outcome)).collect()
+    });
+    outcomes.sort_by_key(|outcome| std::ptr::from_ref(outcome.case));
+    Report { outcomes, time: began.elapsed() }
+}
+
+/// The early end of a case, with its reason.
+enum Stop {
+    Failed(String),
+    Skipped(String),
+}
+
+impl From<String> for Stop {
+    fn from(reason: String) -> Stop {
+        Stop::Failed(reason)
+    }
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Stop {
+        Stop::Failed(format!("the kit cannot go on: {error}"))
+    }
+}
