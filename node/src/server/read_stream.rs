@@ -28,13 +28,16 @@ use crate::core::receivers::Registration;
 use crate::core::stats::ListedStream;
 
 /// Finds out where reading begins in a log. Blocks.
-fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, LogError> {
+fn resolve(log: Log, start: &Start, clock: Timestamp) -> Result<Resolved, ErrorFrame> {
     let resolved = match log.resolve(start) {
         // A log that has failed does not grow. Once it is opened again, it may have the offset.
         Err(LogError::BeyondEnd { .. }) if log.poisoned().is_some() => {
-            return Err(LogError::Poisoned { why: log.poisoned().unwrap_or_default() });
+            return Err(error_frame(LogError::Poisoned { why: log.poisoned().unwrap_or_default() }));
         }
-        resolved => resolved?,
+        Err(error @ LogError::BeyondEnd { end, .. }) => {
+            return Err(ErrorFrame { at: Some(end), ..error_frame(error) });
+        }
+        resolved => resolved.map_err(error_frame)?,
     };
     // OPENED names the start that was asked for. A truncation and a gap after it are reported one by one.
     // The epoch after a truncation is that of the last record that the log and the receiver have in common.
@@ -154,7 +157,7 @@ impl ReadStream {
         shared.jobs.push(self.id, move || {
             let Some(store) = node.store() else { return JobResult::Resolved(Ok(None)) };
             JobResult::Resolved(match store.open_existing(&name) {
-                Ok(Some(log)) => resolve(log, &start, node.clock()).map(Some).map_err(error_frame),
+                Ok(Some(log)) => resolve(log, &start, node.clock()).map(Some),
                 Ok(None) => Ok(None),
                 Err(error) => Err(error_frame(error)),
             })
@@ -180,9 +183,9 @@ impl ReadStream {
     fn resolve_seek(&self, shared: &mut Shared) {
         if let (Some(seek), Some(log)) = (self.seeks.front(), &self.log) {
             let (log, start, node) = (log.clone(), seek.start, shared.node.clone());
-            shared.jobs.push(self.id, move || {
-                JobResult::Resolved(resolve(log, &start, node.clock()).map(Some).map_err(error_frame))
-            });
+            shared
+                .jobs
+                .push(self.id, move || JobResult::Resolved(resolve(log, &start, node.clock()).map(Some)));
         }
     }
 
