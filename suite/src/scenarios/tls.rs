@@ -83,7 +83,7 @@ pub fn traffic_shows_no_payload_name_or_token<S: TestRuntime, R: TestRuntime>() 
     }
 }
 
-fn certificate(dir: &Path) -> CertificateDer<'static> {
+fn certificate_in(dir: &Path) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(dir.join("tls.pem")).unwrap()
 }
 
@@ -93,9 +93,9 @@ fn middle(to: SocketAddr, dir: &Path, own: &Path) -> SocketAddr {
     drop(start::<netchan_std::Std>(listening(own)));
     let key = PrivateKeyDer::from_pem_file(own.join("tls.pem")).unwrap();
     let server = ServerConfig::builder().with_no_client_auth();
-    let mut server = server.with_single_cert(vec![certificate(own)], key).unwrap();
+    let mut server = server.with_single_cert(vec![certificate_in(own)], key).unwrap();
     let mut roots = RootCertStore::empty();
-    roots.add(certificate(dir)).unwrap();
+    roots.add(certificate_in(dir)).unwrap();
     let mut client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     server.alpn_protocols = vec![b"netchan/1".to_vec()];
     client.alpn_protocols = server.alpn_protocols.clone();
@@ -143,7 +143,7 @@ fn pass(from: &mut impl Read, to: &mut impl Write) -> bool {
 #[allow(deprecated, reason = "any algorithms will do")]
 fn dial_without_exporter(address: SocketAddr, dir: &Path) -> Result<(), ConnectionError> {
     let mut roots = RootCertStore::empty();
-    roots.add(certificate(dir)).unwrap();
+    roots.add(certificate_in(dir)).unwrap();
     let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     let tls = ClientConnection::new(client.into(), "netchan".try_into().unwrap()).unwrap();
     let mut stream = StreamOwned::new(tls, TcpStream::connect(address).unwrap());
@@ -159,7 +159,7 @@ fn dial_without_exporter(address: SocketAddr, dir: &Path) -> Result<(), Connecti
     };
     let (now, mut buffer) = (Instant(0), [0; 4096]);
     let mut connection = Connection::new(config, now);
-    connection.set_listener_certificate(&certificate(dir));
+    connection.set_listener_certificate(&certificate_in(dir));
     while !connection.is_ready() {
         std::io::copy(&mut connection.outbound().reader(), &mut stream).unwrap();
         let count = stream.read(&mut buffer).unwrap();
