@@ -122,8 +122,8 @@ impl<'a> Run<'a> {
             ("write-size", [Number(size @ 1..)]) => self.connection()?.write_size = *size as usize,
             ("range-size", [Number(size @ 1..)]) => self.connection()?.range_size = *size as usize,
             ("has-room", []) => self.wait_on_connection("room", |run| Ok(run.connection()?.room > 0))?,
-            ("closes", []) => self.closes()?,
-            ("gives-up", []) => self.gives_up()?,
+            ("closes", [] | [_]) => self.closes(values.first())?,
+            ("gives-up", [] | [_]) => self.gives_up(values.first())?,
             ("pause", []) => self.pause()?,
             ("quiet", []) => self.quiet()?,
             ("start", arguments) => self.start(arguments)?,
@@ -221,16 +221,20 @@ impl<'a> Run<'a> {
         })
     }
 
-    fn closes(&mut self) -> Result<(), Stop> {
+    fn closes(&mut self, code: Option<&Value>) -> Result<(), Stop> {
         self.wait("the end of the byte stream", |run| {
-            run.ensure_nothing_sent(0)?;
+            run.ensure_nothing_sent(0, code)?;
             Ok(run.connection()?.is_closed.then_some(()))
         })
     }
 
-    fn gives_up(&mut self) -> Result<(), Stop> {
+    fn gives_up(&mut self, line: Option<&Value>) -> Result<(), Stop> {
         let stream = self.stream()?;
         self.wait("the end of the stream or the connection", |run| {
+            if line.is_some() && run.driver()?.lines.front() == line {
+                run.driver()?.lines.pop_front();
+                return Ok(Some(()));
+            }
             run.ensure_nothing_printed()?;
             let connection = run.connection()?;
             let has_closed =
@@ -250,7 +254,7 @@ impl<'a> Run<'a> {
     fn quiet(&mut self) -> Result<(), Stop> {
         self.pause()?;
         self.ensure_nothing_printed()?;
-        self.ensure_nothing_sent(self.stream()?)
+        self.ensure_nothing_sent(self.stream()?, None)
     }
 
     fn prints(&mut self, expected: &Value) -> Result<(), Stop> {
@@ -272,9 +276,13 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn ensure_nothing_sent(&mut self, stream: u64) -> Result<(), Stop> {
+    fn ensure_nothing_sent(&mut self, stream: u64, allowed_error: Option<&Value>) -> Result<(), Stop> {
         while let Some(item) = self.connection()?.next_item(stream) {
-            ensure!(TABLES.incidental.contains(&item.name), "unexpected {}", TABLES.describe(&item));
+            let is_allowed = match item.name {
+                "ERROR" => Some(item.get("code")?) == allowed_error,
+                name => TABLES.incidental.contains(&name),
+            };
+            ensure!(is_allowed, "unexpected {}", TABLES.describe(&item));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 mod all_holders;
 mod bucket_nodes;
 mod cancel_safety;
+mod conformance;
 mod killed_receiver;
 mod killed_workers;
 mod large_records;
