@@ -122,7 +122,7 @@ mod tests {
         loop {
             let name = ServerName::from(IpAddr::from(Ipv4Addr::LOCALHOST));
             let mut dialler = ClientConnection::new(tls.client(), name).unwrap();
-            let mut listener = ServerConnection::new(tls.accepting().unwrap().config()).unwrap();
+            let mut listener = ServerConnection::new(tls.accepting().unwrap().config().config).unwrap();
             let (mut hello, mut flight) = (Vec::new(), Vec::new());
             dialler.write_tls(&mut hello).unwrap();
             listener.read_tls(&mut &hello[..]).unwrap();
