@@ -1,0 +1,48 @@
+"""A client for netchan: durable channels without a broker.
+
+The classes here block. `netchan.aio` has the same for asyncio, and `netchan.core` the protocol without IO.
+"""
+
+from . import aio
+from ._endpoint import Options
+from .blocking import Caller, Receiver, Sender, Worker
+from .core.batch import Record
+from .core.fields import Position, Start
+from .core.worker import Job, Later, Reject
+from .errors import (
+    CallFailed,
+    Closed,
+    Code,
+    Error,
+    Gap,
+    ProtocolError,
+    Refused,
+    Timeout,
+    Truncated,
+    Uncertain,
+)
+
+__all__ = [
+    "CallFailed",
+    "Caller",
+    "Closed",
+    "Code",
+    "Error",
+    "Gap",
+    "Job",
+    "Later",
+    "Options",
+    "Position",
+    "ProtocolError",
+    "Receiver",
+    "Record",
+    "Refused",
+    "Reject",
+    "Sender",
+    "Start",
+    "Timeout",
+    "Truncated",
+    "Uncertain",
+    "Worker",
+    "aio",
+]

@@ -1,0 +1,82 @@
+"""A target, and the options for reaching its node."""
+
+import ipaddress
+import os
+import re
+import ssl
+from typing import TypedDict
+
+from .core.batch import to_bytes
+
+MAX_TOKEN = 1024
+_TARGET = re.compile(r"(?:\[([^\]]+)\]|([^\s:/,\[\]]+)):([0-9]{1,5})/(.*)")
+
+
+class Options(TypedDict, total=False):
+    """Keyword arguments of every sender, receiver, worker and caller."""
+
+    token: str | bytes | None
+    """The secret that the node has too."""
+    tls: bool | None
+    """By default, TLS is used beyond loopback, and with any of the three files below."""
+    tls_ca: str | os.PathLike[str] | None
+    """A PEM file of authorities, one of which must have signed the node's certificate for its host."""
+    tls_cert: str | os.PathLike[str] | None
+    """A PEM file with a certificate to show to the node."""
+    tls_key: str | os.PathLike[str] | None
+    """A PEM file with the key of that certificate."""
+    open_timeout: float | None
+    """Seconds to wait for the node at the beginning: 10 by default, without a limit for None."""
+    close_timeout: float | None
+    """Seconds to wait for acknowledgements at the end: 30 by default, without a limit for None."""
+
+
+class Endpoint:
+    def __init__(self, target: str, options: Options) -> None:
+        # A misspelt `tls_ca` must not pass for none.
+        if unknown := options.keys() - Options.__optional_keys__:
+            raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
+        match = _TARGET.fullmatch(target)
+        if not match or not 0 < int(match[3]) < 65_536:
+            raise ValueError(f"{target!r} is not a target; use HOST:PORT/NAME")
+        self.target = target
+        self.host, self.port, self.channel = match[1] or match[2], int(match[3]), match[4]
+        token = options.get("token")
+        self.token = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
+        if self.token == b"":
+            raise ValueError("the token is empty")
+        self.tls = _tls_context(self.host, options)
+        self.open_timeout = options.get("open_timeout", 10)
+        self.close_timeout = options.get("close_timeout", 30)
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _tls_context(host: str, options: Options) -> ssl.SSLContext | None:
+    wanted, authorities, certificate = options.get("tls"), options.get("tls_ca"), options.get("tls_cert")
+    if wanted not in (True, False, None):
+        raise TypeError("tls must be True, False or None")
+    if options.get("tls_key") is not None and certificate is None:
+        raise ValueError("tls_key needs tls_cert")
+    if authorities is not None or certificate is not None:
+        if wanted is False:
+            raise ValueError("tls_ca and tls_cert cannot be used with tls=False")
+    elif wanted is False or (wanted is None and _is_loopback(host)):
+        return None
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.set_alpn_protocols(["netchan/1"])
+    if authorities is None:
+        # The token's proofs cover the certificate, and so authenticate it.
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    else:
+        context.load_verify_locations(authorities)
+    if certificate is not None:
+        context.load_cert_chain(certificate, options.get("tls_key"))
+    return context

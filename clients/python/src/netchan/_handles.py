@@ -1,0 +1,171 @@
+"""The parts of the four classes that do not wait, and so are the same in both front ends."""
+
+import logging
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Generic, Literal, TypeAlias, TypeVar, Unpack
+
+from ._endpoint import Endpoint, Options
+from .core.batch import Bytes, Headers, Record
+from .core.caller import Call, CallerSession
+from .core.fields import Position, Start
+from .core.receiver import ReceiverSession
+from .core.sender import Durability, SenderSession
+from .core.session import Session
+from .core.worker import Assign, Later, Lease, Reject, WorkerSession
+from .errors import Timeout
+
+S = TypeVar("S", bound=Session)
+T = TypeVar("T")
+# A step that a front end repeats, with the lock held, until it returns something other than False.
+Poll: TypeAlias = Callable[[], T | Literal[False]]
+logger = logging.getLogger("netchan")
+
+
+class Handle(Generic[S]):
+    def _attach(self, endpoint: Endpoint, session: S) -> None:
+        self._endpoint, self._session = endpoint, session
+        self._lock = threading.Lock()
+        self._error_reported = False
+
+    def _check(self) -> None:
+        if self._session.finished:
+            self._error_reported = True
+            self._session.check()
+
+    def _poll_closed(self) -> bool:
+        if self._session.error and not self._error_reported:
+            self._check()
+        return self._session.finished
+
+    def _timeout(self, awaited: str) -> Timeout:
+        failure = self._session.failure
+        reason = f" (no connection: {str(failure) or 'no answer'})" if failure else ""
+        error = Timeout(f"{self._endpoint.target}: timed out waiting for {awaited}{reason}")
+        error.__cause__ = failure
+        return error
+
+
+class SenderBase(Handle[SenderSession]):
+    def __init__(
+        self,
+        target: str,
+        *,
+        create: bool = True,
+        durability: Durability | None = None,
+        **options: Unpack[Options],
+    ) -> None:
+        """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created, and gets `durability`."""
+        endpoint, producer = Endpoint(target, options), secrets.token_bytes(16)
+        self._attach(
+            endpoint, SenderSession(endpoint.channel, producer, create=create, durability=durability)
+        )
+
+    @property
+    def acknowledged(self) -> int:
+        """The number of this sender's records, from its first one on, that the node has acknowledged."""
+        return self._session.acknowledged
+
+
+class ReceiverBase(Handle[ReceiverSession]):
+    def __init__(
+        self,
+        target: str,
+        *,
+        start: Start = "latest",
+        filter: str | None = None,
+        cursor: str | None = None,
+        follow: bool = True,
+        **options: Unpack[Options],
+    ) -> None:
+        """Receive from `HOST:PORT/NAME`.
+
+        `start` is "earliest", "latest", an offset, -N for the last N records, a datetime, a timedelta before
+        now, or a `Position`. The node evaluates `filter`. An existing `cursor` overrides `start`. Without
+        `follow`, receiving ends after the records that exist now, and a missing channel is an error.
+        """
+        endpoint = Endpoint(target, options)
+        session = ReceiverSession(endpoint.channel, start, filter=filter, cursor=cursor, follow=follow)
+        self._attach(endpoint, session)
+
+    @property
+    def position(self) -> Position | None:
+        """The position after the last record that was returned; None while the channel does not exist."""
+        with self._lock:
+            return self._session.position
+
+    def _poll_record(self) -> Record | Literal[False] | None:
+        return self._session.next_record() or (None if self._session.ended else False)
+
+
+class WorkerBase(Handle[WorkerSession]):
+    def __init__(
+        self,
+        target: str,
+        *,
+        group: str = "workers",
+        name: str | None = None,
+        assign: Assign = "any",
+        lease: float = 30,
+        attempts: int = 5,
+        **options: Unpack[Options],
+    ) -> None:
+        """Share the records of `HOST:PORT/NAME` with the other workers of `group`.
+
+        `assign` selects the worker of each job; "in_turn" and "by_key" go by `name`. A worker that is silent
+        for `lease` seconds loses its jobs. After `attempts` failures a job is dead; with 0, never.
+        """
+        endpoint, identity = Endpoint(target, options), secrets.randbits(64)
+        session = WorkerSession(
+            endpoint.channel, identity, group=group, name=name, assign=assign, lease=lease, attempts=attempts
+        )
+        self._attach(endpoint, session)
+
+    def stop(self) -> None:
+        """Make `run` return after the jobs that have begun. Any thread or signal handler may call this."""
+        self._session.close()
+
+    def _poll_job(self) -> Lease | Literal[False] | None:
+        return self._session.next_job(time.monotonic()) or (None if self._session.ended else False)
+
+    def _done(self, lease: Lease, result: Bytes | None) -> None:
+        with self._lock:
+            self._session.done(lease, result)
+
+    @contextmanager
+    def _answering_exceptions(self, lease: Lease) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            with self._lock:
+                self._session.failed(lease, error)
+            if not isinstance(error, Exception):
+                self.stop()
+                raise
+            if not isinstance(error, Reject | Later):
+                logger.exception("%s: job %d has failed", self._endpoint.target, lease.job.offset)
+
+
+class CallerBase(Handle[CallerSession]):
+    def __init__(
+        self, target: str, *, group: str = "workers", in_memory: bool = False, **options: Unpack[Options]
+    ) -> None:
+        """Call the workers of `group` on the existing channel `HOST:PORT/NAME`.
+
+        With `in_memory` the node does not store the jobs: calls are faster, but fail with the connection.
+        """
+        endpoint, identity = Endpoint(target, options), secrets.randbits(64)
+        self._attach(endpoint, CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory))
+
+    @contextmanager
+    def _calling(self, payload: Bytes, key: Bytes | None, headers: Headers) -> Iterator[Call]:
+        with self._lock:
+            call = self._session.call(payload, key, headers)
+        try:
+            yield call
+        finally:
+            with self._lock:
+                self._session.cancel(call)

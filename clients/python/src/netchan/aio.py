@@ -1,0 +1,164 @@
+"""The asyncio front end. Each object connects in `async with` or `open`, and belongs to that event loop."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Self
+
+from ._driver import Driver
+from ._handles import CallerBase, Handle, Poll, ReceiverBase, S, SenderBase, T, WorkerBase
+from .core.batch import Bytes, Headers, Record
+from .core.caller import CallerSession
+from .core.receiver import ReceiverSession
+from .core.sender import SenderSession
+from .core.worker import Job, WorkerSession
+from .errors import Closed
+
+__all__ = ["Caller", "Receiver", "Sender", "Worker"]
+_RECORDS_PER_TURN = 1024
+
+
+# All code of an object runs on one thread here, so it need not take the lock.
+class _Async(Handle[S]):
+    _driver: Driver | None = None
+
+    async def open(self) -> Self:
+        """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
+        if not self._driver:
+            self._changed = asyncio.Event()
+            loop = asyncio.get_running_loop()
+            self._driver = Driver(loop, self._endpoint, self._session, self._lock, self._changed.set)
+        try:
+            await self._wait(lambda: self._session.accepted, self._endpoint.open_timeout, "the node")
+        except BaseException:
+            await self._abort()
+            raise
+        return self
+
+    async def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
+        if not self._driver:
+            raise Closed("it is not open; use `async with`, or await `open()`")
+        try:
+            async with asyncio.timeout(timeout):
+                while (result := poll()) is False:
+                    self._check()
+                    self._changed.clear()
+                    await self._changed.wait()
+                return result
+        except TimeoutError:
+            raise self._timeout(awaited) from self._session.failure
+
+    async def _abort(self) -> None:
+        self._session.finish()
+        if self._driver:
+            await asyncio.wait([self._driver.task])
+
+    async def close(self) -> None:
+        """Wait up to `close_timeout` for the node to acknowledge all records or answers, and disconnect.
+
+        Cancelling this disconnects at once.
+        """
+        try:
+            if self._driver:
+                self._session.close()
+                await self._wait(self._poll_closed, self._endpoint.close_timeout, "the last acknowledgements")
+        finally:
+            await self._abort()
+
+    async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
+            await self._abort()
+        else:
+            await self.close()
+
+
+class Sender(SenderBase, _Async[SenderSession]):
+    """Sends records to a channel: in order and once, over reconnects and restarts of the node."""
+
+    async def send(
+        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+    ) -> None:
+        """Queue a record; text is sent as UTF-8. Wait while the queue is full.
+
+        After `Timeout` or cancellation, the record is not queued.
+        """
+        if self._session.queued % _RECORDS_PER_TURN == 0:
+            await asyncio.sleep(0)  # lets the driver run beside a loop that only sends
+        if not (self._driver and self._session.send(payload, key, headers)):
+            await self._wait(partial(self._session.send, payload, key, headers), timeout, "room in the queue")
+
+    async def flush(self, timeout: float | None = None) -> None:
+        """Wait until the node has acknowledged all records so far. An early end leaves them queued."""
+        queued = self._session.queued
+        await self._wait(lambda: self.acknowledged >= queued, timeout, "acknowledgements")
+
+    async def seal(self, timeout: float | None = None) -> None:
+        """Flush, and then end the channel for good. `timeout` applies to each of the two steps.
+
+        After `Timeout` or cancellation, the channel may still be sealed.
+        """
+        await self.flush(timeout)
+        await self._wait(self._session.seal().done, timeout, "the seal")
+
+
+class Receiver(ReceiverBase, _Async[ReceiverSession]):
+    """An asynchronous iterator over the records of a channel: in order and once, over reconnects."""
+
+    async def recv(self, timeout: float | None = None) -> Record | None:
+        """Return the next record, or None at the end.
+
+        It can go on after `Gap`, `Truncated`, `Timeout` and cancellation, and loses no record by them.
+        """
+        return self._session.next_record() or await self._wait(self._poll_record, timeout, "a record")
+
+    async def commit(self, timeout: float | None = None) -> None:
+        """Move the cursor past all records that were returned, and wait until that is durable.
+
+        After `Timeout` or cancellation, the cursor may still move.
+        """
+        if request := self._session.commit():
+            await self._wait(request.done, timeout, "the commit")
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Record:
+        if record := self._session.next_record() or await self.recv():
+            return record
+        raise StopAsyncIteration
+
+
+class Worker(WorkerBase, _Async[WorkerSession]):
+    """Does a share of a channel's records as jobs. Each job is done at least once."""
+
+    async def run(self, handler: Callable[[Job], Awaitable[Bytes | None]], *, concurrency: int = 1) -> None:
+        """Await `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
+
+        The handler returns the job's result or None, or raises an exception to fail the attempt. Cancelling
+        `run` cancels the handlers, and other workers get their jobs.
+        """
+
+        async def work() -> None:
+            while lease := await self._wait(self._poll_job, None, "a job"):
+                with self._answering_exceptions(lease):
+                    self._done(lease, await handler(lease.job))
+                await asyncio.sleep(0)  # lets the answer leave, even if the handler never waits
+
+        self._session.start(concurrency)
+        async with self, asyncio.TaskGroup() as tasks:
+            for _ in range(concurrency):
+                tasks.create_task(work())
+
+
+class Caller(CallerBase, _Async[CallerSession]):
+    """Sends jobs to workers, and returns their results."""
+
+    async def call(
+        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+    ) -> bytes:
+        """Return the job's result, or raise `CallFailed`. If the wait ends early, it may still be done."""
+        with self._calling(payload, key, headers) as call:
+            return await self._wait(call.poll, timeout, "a result")

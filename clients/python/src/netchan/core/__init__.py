@@ -1,0 +1,4 @@
+"""The protocol without IO: bytes, time and random numbers come from the caller.
+
+`session` describes the loop that drives the state machines of `sender`, `receiver`, `worker` and `caller`.
+"""

@@ -1,0 +1,103 @@
+"""Calls: jobs whose results come back to their sender (spec/23-workers.md)."""
+
+import struct
+from collections import OrderedDict
+from dataclasses import dataclass
+from typing import Literal
+
+from ..errors import CallFailed, ProtocolError, printable
+from .batch import Bytes, Headers, encode_tagged, pairs
+from .connection import Connection
+from .fields import encode_channel, encode_cursor
+from .frames import Type
+from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
+from .stream import WINDOW, Stream
+
+MAX_CALLS = 16_384
+
+
+@dataclass
+class Call:
+    number: int
+    body: bytes
+    stored_from: int | None = None  # the lowest offset at which the channel may have it (NC-WRK-056)
+    result: bytes | Literal[False] = False
+    error: CallFailed | None = None
+
+    def poll(self) -> bytes | Literal[False]:
+        """Return the result, or False while there is none."""
+        if self.error:
+            raise self.error
+        return self.result
+
+
+class CallerSession(MessageSession):
+    def __init__(
+        self, channel: str, identity: int, *, group: str = "workers", in_memory: bool = False
+    ) -> None:
+        super().__init__(identity)
+        self._opening = struct.pack("<Q", WINDOW) + encode_channel(channel) + encode_cursor(group)
+        self._in_memory = in_memory
+        self._count = 0
+        self._unsent: OrderedDict[int, Call] = OrderedDict()
+        self._sent: dict[int, Call] = {}
+        self._end: int | None = None  # of the channel, as told on this stream
+
+    def call(self, payload: Bytes, key: Bytes | None = None, headers: Headers = ()) -> Call:
+        self.check()
+        self._count += 1
+        if not self._in_memory:
+            headers = [("call", f"{self._identity:016x}-{self._count}"), *pairs(headers)]
+        self._unsent[self._count] = call = Call(self._count, encode_tagged(payload, key, headers))
+        self.wake()
+        return call
+
+    def cancel(self, call: Call) -> None:
+        """Stop waiting for a call, if it has no answer yet."""
+        self._unsent.pop(call.number, None)
+        if self._sent.pop(call.number, None) and self._stream:
+            self._stream.output += encode(Kind.CANCEL, call.number)
+            self.wake()
+
+    def _open(self, connection: Connection) -> Stream:
+        return Stream(connection, Type.CALL, self._opening, WINDOW)
+
+    def _on_opened(self, stream: Stream, now: float) -> None:
+        if self._lost_streams:
+            stream.output += encode(Kind.BACK, self._identity, self._lost_streams)
+
+    def _on_lost_stream(self) -> None:
+        if self._in_memory:
+            for call in self._sent.values():
+                call.error = CallFailed("the connection was lost; the job may or may not have been done")
+        else:
+            self._unsent = OrderedDict(self._sent | self._unsent)
+        self._sent, self._end = {}, None
+
+    def _write(self, stream: Stream, now: float) -> None:
+        stream.grant(0, needed(stream.input))
+        if self._end is None:
+            return
+        while stream.flush(Type.DATA) and self._unsent and len(self._sent) < MAX_CALLS:
+            number, call = self._unsent.popitem(last=False)
+            self._sent[number] = call
+            if call.stored_from is None:
+                call.stored_from = self._end
+                kind = Kind.CALL_IN_MEMORY if self._in_memory else Kind.CALL
+                stream.output += encode(kind, number, body=call.body)
+            else:
+                call.stored_from = min(call.stored_from, self._end)
+                stream.output += encode(Kind.CALL_AGAIN, number, time=call.stored_from, body=call.body)
+
+    def _on_message(self, message: Message, now: float) -> None:
+        if message.kind == Kind.WORKERS:
+            self._end = message.time
+        elif message.kind not in (Kind.ANSWER, Kind.REFUSED):
+            raise ProtocolError(f"the node has sent {message.kind.name} to a caller")
+        elif call := self._sent.pop(message.number, None):
+            if message.kind == Kind.ANSWER:
+                call.result = message.record.payload
+            else:
+                call.error = CallFailed(
+                    printable(message.record.payload[:MAX_REASON].decode(errors="replace"))
+                )

@@ -1,0 +1,230 @@
+"""Frames (spec/03-frames.md): their header, and the payloads that a node sends to a client."""
+
+import struct
+from enum import IntEnum
+from typing import NamedTuple, TypeAlias
+
+from ..errors import Code, ProtocolError, Refused
+from .crc import crc32c
+from .fields import CONTENT, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
+
+PREFACE = b"\x89NCH\r\n\x1a\n"
+HEADER_SIZE = 16
+MAX_FRAME = 65_792
+MAX_HANDSHAKE_FRAME = 4096
+MAX_DATA = 65_536
+IGNORABLE = 0x80
+
+
+class Type(IntEnum):
+    HELLO = 0x01
+    WELCOME = 0x02
+    REJECT = 0x03
+    AUTH = 0x04
+    PING = 0x05
+    PONG = 0x06
+    GOAWAY = 0x07
+    ERROR = 0x08
+    OPEN = 0x10
+    OPENED = 0x11
+    CREDIT = 0x12
+    DATA = 0x15
+    PROGRESS = 0x16
+    GAP = 0x17
+    TRUNCATED = 0x18
+    END = 0x19
+    CLOSE = 0x1A
+    WAITING = 0x1B
+    PUBLISH_OPEN = 0x20
+    PUBLISH_OPENED = 0x21
+    PUBLISH = 0x22
+    PUBLISH_ACK = 0x23
+    PUBLISH_CLOSE = 0x25
+    SEAL = 0x2C
+    DONE = 0x2E
+    CURSOR_TAKE = 0x38
+    CURSOR_COMMIT = 0x39
+    CURSOR_REPLY = 0x3C
+    WORK = 0x42
+    CALL = 0x43
+    DIGEST = 0x81
+    SERVES = 0x82
+    GREASE = 0x8B
+
+
+# These sets include the types that this client has no use for.
+OF_CONNECTION = {*range(0x01, 0x0A), Type.SERVES}
+OF_STREAM = {Type.ERROR, *range(0x10, 0x1E), *range(0x20, 0x4A), Type.DIGEST}
+OPENING = set(bytes.fromhex("10 20 26 27 28 2a 2c 2d 2f 30 32 34 36 38 39 3a 3b 3d 3f 41 42 43 44 46 47 48"))
+
+
+class Welcome(NamedTuple):
+    version: int
+    roles: int
+    node: bytes
+    nonce: bytes
+    auth: bool
+    hello: bytes
+
+
+class Reject(NamedTuple):
+    code: int
+    versions: tuple[int, ...]
+    retry_after: float
+
+
+class Auth(NamedTuple):
+    step: int
+    proof: bytes
+
+
+class Opened(NamedTuple):
+    log: bytes
+    epoch: int
+    durability: int
+    sealed: bool
+    first: int
+    next: int
+    start: int
+    clock: int
+
+
+class Data(NamedTuple):
+    at: int
+    range: bytes
+
+
+class PublishOpened(NamedTuple):
+    log: bytes
+    epoch: int
+    durability: int
+    next_sequence: int
+    credit: int
+    known: tuple[int, ...] | None
+
+
+class CursorReply(NamedTuple):
+    generation: int
+    positions: list[Position]
+
+
+class Numbers(NamedTuple):
+    """A frame that consists of integers, in the order of its table in the specification."""
+
+    type: int
+    values: tuple[int, ...]
+
+
+Frame: TypeAlias = Welcome | Reject | Auth | Opened | Data | PublishOpened | CursorReply | Numbers | Refused
+
+_NUMBERS: dict[int, str] = {
+    Type.PING: "<Q",
+    Type.PONG: "<Q",
+    Type.GOAWAY: "<HI",
+    Type.CREDIT: "<Q",
+    Type.PROGRESS: "<QQq",
+    Type.GAP: "<QQB3xI",
+    Type.TRUNCATED: "<IIQ",
+    Type.END: "<B7xQ",
+    Type.WAITING: "<",
+    Type.PUBLISH_ACK: "<B3xIQQQ",
+    Type.DONE: "<Q",
+    Type.DIGEST: "<Q",
+}
+
+
+class Why(IntEnum):
+    """The reason in END."""
+
+    SEALED = 1
+    CLOSED = 2
+
+
+def encode(kind: int, stream: int, payload: bytes = b"") -> bytes:
+    header = struct.pack("<IB3xI", len(payload), kind, stream)
+    return header + crc32c(header).to_bytes(4, "little") + payload
+
+
+def decode_header(header: bytes, limit: int) -> tuple[int, int, int]:
+    """Return the payload's length, the type and the stream."""
+    reader = Reader(header, "a frame's header")
+    length, kind, stream, crc = reader.unpack("<IB3xII")
+    reader.require(crc == crc32c(header[:12]), "has a wrong checksum")
+    if length > limit:
+        raise ProtocolError(f"a frame has {length} bytes; the limit is {limit}", Code.FRAME_TOO_LARGE)
+    return length, kind, stream
+
+
+def decode(kind: int, payload: bytes) -> Frame:
+    reader = Reader(payload, f"frame {kind:#04x}")
+    frame = _read_numbers(kind, reader) if kind in _NUMBERS else _read(kind, reader)
+    reader.require(not reader.left, "is too long")
+    return frame
+
+
+def unexpected(frame: Frame) -> ProtocolError:
+    name = Type(frame.type).name if isinstance(frame, Numbers) else type(frame).__name__
+    return ProtocolError(f"the node's frame {name} does not fit the state of its stream")
+
+
+def _read_numbers(kind: int, reader: Reader) -> Numbers:
+    frame = Numbers(kind, reader.unpack(_NUMBERS[kind]))
+    match frame:
+        case Numbers(Type.GAP, (start, end, why, _)):
+            reader.require(start < end and why in (1, 2))
+        case Numbers(Type.END, (why, final)):
+            reader.require(why == (Why.CLOSED if final == NO_OFFSET else Why.SEALED))
+        case Numbers(Type.PUBLISH_ACK, (level, _, first, count, _)):
+            reader.require(level in (1, 2) and count and first + count <= NO_OFFSET)
+        case Numbers(Type.DIGEST, (digest,)):
+            reader.require(digest)
+    return frame
+
+
+def _read(kind: int, reader: Reader) -> Frame:
+    match kind:
+        case Type.DATA:
+            (at,) = reader.unpack("<Q")
+            reader.require(1 <= reader.left <= MAX_DATA)
+            return Data(at, reader.take(reader.left))
+        case Type.WELCOME:
+            welcome = Welcome(*reader.unpack("<HH16s16s?32s"))
+            reader.parameters()
+            return welcome
+        case Type.REJECT:
+            code, count = reader.unpack("<HB")
+            reader.require(count <= 8)
+            return Reject(code, reader.unpack(f"<{count}H"), reader.unpack("<I")[0] / 1000)
+        case Type.AUTH:
+            method, step, length, proof = reader.unpack("<BBH32s")
+            reader.require(method == 1 and step in (1, 2) and length == 32)
+            return Auth(step, proof)
+        case Type.SERVES:
+            types = reader.counted("<B", 255)
+            reader.unpack("<I16s")
+            reader.parameters()
+            return Numbers(kind, tuple(types))
+        case Type.ERROR:
+            code, retryable, offset = reader.unpack("<H?xQ")
+            return Refused(code, reader.text("<H", 512), retryable, None if offset == NO_OFFSET else offset)
+        case Type.OPENED:
+            opened = Opened(*reader.unpack("<16sIB?2xQQQq"))
+            reader.require(opened.durability <= 2)
+            reader.parameters(CONTENT, PARTITIONS)
+            return opened
+        case Type.PUBLISH_OPENED:
+            log, epoch, durability, sequence, credit = reader.unpack("<16sIB3xQQ")
+            reader.require(durability <= 2)
+            reader.counted("<H", 256)
+            known = None
+            if (value := reader.parameters(PARTITIONS, KNOWN_PRODUCERS).get(KNOWN_PRODUCERS)) is not None:
+                reader.require(len(value) == 16)
+                known = struct.unpack("<QQ", value)
+                reader.require(NO_OFFSET not in known)
+            return PublishOpened(log, epoch, durability, sequence, credit, known)
+        case Type.CURSOR_REPLY:
+            reader.require(reader.text("<B", 255) and reader.text("<B", 64))
+            generation, _taken, _created, _moved, count = reader.unpack("<QQqqH")
+            reader.require(count <= 64)
+            return CursorReply(generation, [Position(*reader.unpack("<16sIQ")) for _ in range(count)])
+    raise ProtocolError(f"the node has sent frame {kind:#04x}, which nothing has asked for")

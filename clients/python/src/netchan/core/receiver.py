@@ -1,0 +1,246 @@
+"""Receiving, with resuming and cursors (spec/05-streams.md, 09-position.md, 17-cursors.md)."""
+
+import math
+import struct
+from collections import deque
+from dataclasses import astuple, replace
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from ..errors import Code, Gap, ProtocolError, Refused, Truncated
+from . import batch
+from .batch import Record
+from .connection import Connection
+from .fields import Position, Start, encode_channel, encode_cursor, encode_start, nanoseconds
+from .frames import CursorReply, Data, Frame, Numbers, Opened, Type, Why, unexpected
+from .session import Request, Session
+from .stream import WINDOW, Stream
+
+MAX_FILTER = 4096
+MAX_QUEUED_EVENTS = 1024
+
+
+class _Entry(NamedTuple):
+    content: list[Record] | Gap | Truncated
+    size: int
+    after: Position
+
+
+class _Digest:
+    """The digest of the batches from offset 0 up to `end` (NC-BAT-026); `end` is None after a hole."""
+
+    def __init__(self) -> None:
+        self.value = 0x243F6A8885A308D3
+        self.end: int | None = 0
+        self.announced: int | None = None
+
+    def add(self, header: batch.Header) -> None:
+        self.end = header.offset + header.span if header.offset == self.end and not header.sparse else None
+        mixed = (self.value ^ header.crc ^ header.body_crc << 32) * 0x9E3779B97F4A7C15 % 2**64
+        self.value = mixed ^ mixed >> 32 or 1
+
+    def check(self, final: int) -> None:
+        if self.end == final and self.announced not in (None, self.value):
+            raise ProtocolError("the received records do not have the channel's digest")
+
+
+class ReceiverSession(Session):
+    def __init__(
+        self,
+        channel: str,
+        start: Start = "latest",
+        *,
+        filter: str | None = None,
+        cursor: str | None = None,
+        follow: bool = True,
+    ) -> None:
+        super().__init__()
+        text = batch.to_bytes(filter or "", "the filter", MAX_FILTER)
+        self._selection = encode_channel(channel) + struct.pack("<H", len(text)) + text
+        self._start, self._filtered, self._follow = start, bool(text), follow
+        self._not_before = nanoseconds(start) if isinstance(start, datetime) and not cursor else -math.inf
+        self._stop = math.inf  # the last offset to wait for, if the receiver does not follow
+        self._complete = False
+        self._digest = _Digest()
+        # The network is at _received. The application is before _records, which end at _taken.
+        self._received = self._taken = start if isinstance(start, Position) and not cursor else None
+        self._queue: deque[_Entry] = deque()
+        self._records: deque[Record] = deque()
+        self._queued_bytes = self._queued_events = 0
+        self._header: batch.Header | None = None  # of the batch that has partly arrived
+        self._may_overlap = True  # NC-STR-016
+        self._opened_epoch = 0
+        self._last_time = -math.inf
+        self._cursor = b"" if cursor is None else encode_channel(channel) + encode_cursor(cursor)
+        self._generation: int | None = None
+        take = encode_start(start, 1 | follow << 1)  # refuses an invalid start, also without a cursor
+        if self._cursor:
+            self._request(Type.CURSOR_TAKE, take + bytes(8) + self._cursor)
+
+    @property
+    def position(self) -> Position | None:
+        if self._records and self._taken:
+            return replace(self._taken, offset=self._records[0].offset)
+        return self._taken
+
+    @property
+    def ended(self) -> bool:
+        """True once the application has got all that there will be."""
+        return self._complete and not self._records and not self._queue
+
+    def next_record(self) -> Record | None:
+        """Return the next record if it has arrived. Raise `Gap` and `Truncated` in their places."""
+        while not self._records:
+            if not self._queue:
+                return None
+            content, size, self._taken = self._queue.popleft()
+            if isinstance(content, Exception):
+                self._queued_events -= 1
+                raise content
+            self._records.extend(content)
+            self._queued_bytes -= size
+            self.wake()
+        return self._records.popleft()
+
+    def commit(self) -> Request | None:
+        """Move the cursor to `position`, if there is one yet."""
+        if not self._cursor:
+            raise ValueError("only a receiver with a cursor can commit")
+        if not (position := self.position):
+            return None
+        positions = struct.pack("<H16sIQ", 1, *astuple(position))
+        return self._request(
+            Type.CURSOR_COMMIT, struct.pack("<Q", self._generation) + self._cursor + positions
+        )
+
+    def close(self) -> None:
+        self._discard()
+        self.finish()
+
+    def _discard(self) -> None:
+        self._taken, self._complete = self.position, False
+        self._records.clear()
+        self._queue.clear()
+
+    def _on_reply(self, kind: Type, reply: Frame) -> None:
+        match reply:
+            case CursorReply(generation, positions) if kind == Type.CURSOR_TAKE:
+                self._generation, self._start = generation, 0
+                self._received = self._taken = positions[0] if positions else None
+            case Refused() if kind == Type.CURSOR_TAKE or reply.code in (
+                Code.CURSOR_TAKEN,
+                Code.CURSOR_MOVED,
+            ):
+                self._discard()
+                raise reply
+            case CursorReply() | Refused():
+                pass
+            case _:
+                raise unexpected(reply)
+
+    def _open(self, connection: Connection) -> Stream | None:
+        if self._complete or (self._cursor and self._generation is None):
+            return None
+        credit = max(WINDOW - self._queued_bytes, 0)
+        # A channel that has been opened, and is missing now, was deleted: waiting would hide that.
+        start = encode_start(self._received or self._start, self._follow and not self._log)
+        return Stream(connection, Type.OPEN, start + struct.pack("<Q", credit) + self._selection, credit)
+
+    def _write(self, stream: Stream, now: float) -> None:
+        stream.grant(self._queued_bytes, self._header.size if self._header else batch.HEADER_SIZE)
+
+    def _on_frame(self, stream: Stream, frame: Frame, now: float) -> None:
+        if stream.closing:
+            return
+        if not stream.opened:
+            self._on_opening(stream, frame)
+            return
+        at = self._received
+        assert at
+        match frame:
+            case Data():
+                stream.receive(frame)
+                self._read_batches(stream.input, at.log)
+            case Numbers(Type.PROGRESS, (scanned, _, _)):
+                self._complete = scanned >= self._stop and not stream.input
+            case Numbers(Type.DIGEST, (digest,)):
+                self._digest.announced = digest
+            case _ if stream.input:
+                raise unexpected(frame)
+            case Numbers(Type.GAP, (at.offset, end, why, epoch)) if not 0 < epoch < at.epoch:
+                gap = Gap(at.offset, end, "retention" if why == 1 else "damaged")
+                self._report(gap, Position(at.log, epoch or at.epoch, end))
+            case Numbers(Type.TRUNCATED, (_, _, end)) if end < at.offset:
+                self._report(Truncated(end), Position(at.log, self._opened_epoch, end))
+                self._last_time = -math.inf
+            case Numbers(Type.END, (Why.SEALED, at.offset)):
+                self._digest.check(at.offset)
+                self._complete = stream.closing = True
+            case _:
+                raise unexpected(frame)
+        if self._complete:
+            stream.close(Type.CLOSE, struct.pack("<H", Code.NONE))
+
+    def _on_opening(self, stream: Stream, frame: Frame) -> None:
+        match frame:
+            case Numbers(Type.WAITING):
+                self.accepted = True
+                # All records of the channel will be new, also if it appears between two connections.
+                is_count = isinstance(self._start, int) and self._start < 0
+                if is_count or isinstance(self._start, str | timedelta):
+                    self._start = 0
+            case Opened():
+                # A position keeps its epoch until TRUNCATED, so that a cut before that hides no rollback.
+                if not self._received:
+                    self._received = self._taken = Position(frame.log, frame.epoch, frame.start)
+                elif (frame.log, frame.start) != (self._received.log, self._received.offset):
+                    raise ProtocolError("the node has resumed at another position than the requested one")
+                self._accept(stream, frame.log)
+                self._header, self._may_overlap, self._opened_epoch = None, True, frame.epoch
+                if not self._follow:
+                    self._stop = min(self._stop, frame.next)
+            case _:
+                raise unexpected(frame)
+
+    def _read_batches(self, data: bytearray, log: bytes) -> None:
+        while len(data) >= batch.HEADER_SIZE and not self._complete:
+            self._header = header = self._header or batch.decode_header(log, bytes(data[: batch.HEADER_SIZE]))
+            if len(data) < header.size:
+                return
+            body = bytes(data[batch.HEADER_SIZE : batch.HEADER_SIZE + header.body_length])
+            del data[: header.size]
+            self._header = None
+            self._on_batch(header, batch.decode_records(header, body))
+
+    def _on_batch(self, header: batch.Header, records: list[Record]) -> None:
+        at, end = self._received, header.offset + header.span
+        assert at
+        if not (header.offset <= at.offset < end if self._may_overlap else header.offset == at.offset):
+            raise ProtocolError(f"a batch begins at offset {header.offset} in place of {at.offset}")
+        if header.sparse and not self._filtered:
+            raise ProtocolError("the node has left out records without a filter")
+        if header.offset < at.offset or header.time < self._not_before:
+            records = [
+                each for each in records if each.offset >= at.offset and each.time_ns >= self._not_before
+            ]
+        if (at.offset and header.epoch < at.epoch) or (records and records[0].time_ns <= self._last_time):
+            raise ProtocolError(f"the batch at offset {header.offset} is older than the one before it")
+        if records:
+            self._last_time = records[-1].time_ns
+        self._may_overlap = False
+        self._digest.add(header)
+        self._push(_Entry(records, header.size, Position(at.log, header.epoch, end)))
+
+    def _report(self, event: Gap | Truncated, after: Position) -> None:
+        # These frames need no credit, so only leaving the connection limits them.
+        if self._queued_events == MAX_QUEUED_EVENTS:
+            raise Refused(Code.CALM, "too many gaps wait for the application", retryable=True)
+        self._queued_events += 1
+        self._may_overlap, self._digest.end = True, None
+        self._push(_Entry(event, 0, after))
+
+    def _push(self, entry: _Entry) -> None:
+        self._queue.append(entry)
+        self._queued_bytes += entry.size
+        self._received = entry.after
+        self._complete = entry.after.offset >= self._stop

@@ -1,0 +1,163 @@
+"""Publishing, with resending (spec/10-publish.md)."""
+
+import struct
+from collections import deque
+from typing import Literal, NamedTuple, TypeAlias
+
+from ..errors import Closed, ProtocolError, Refused, Uncertain
+from . import batch
+from .connection import Connection
+from .fields import NO_OFFSET, encode_channel
+from .frames import Frame, Numbers, PublishOpened, Type, Why, unexpected
+from .session import Request, Session
+from .stream import Stream
+
+BATCH_TARGET = 65_536
+MAX_QUEUE = 8 * 1024 * 1024
+_WRITTEN, _DURABLE = 1, 2
+_DURABILITIES = {"sync": 0, "interval": 1, "os": 2, None: 255}
+
+Durability: TypeAlias = Literal["sync", "interval", "os"]
+
+
+class _Batch(NamedTuple):
+    first: int
+    end: int
+    data: bytes
+
+
+class SenderSession(Session):
+    """Sends records under the id `producer`: 16 random bytes that no other session has used."""
+
+    def __init__(
+        self, channel: str, producer: bytes, *, create: bool = True, durability: Durability | None = None
+    ) -> None:
+        super().__init__()
+        if durability not in _DURABILITIES:
+            raise ValueError("durability must be 'sync', 'interval' or 'os'")
+        self._channel, self._producer = encode_channel(channel), producer
+        self._opening = struct.pack("<?B2x16s", create, _DURABILITIES[durability], producer) + self._channel
+        # Numbers of records: acknowledged <= _published <= queued.
+        self.acknowledged = self._published = self.queued = 0
+        # A record moves from _records to _unsent and on to _sent, where it stays until it is durable.
+        self._records: list[bytes] = []
+        self._unsent: deque[_Batch] = deque()
+        self._sent: deque[_Batch] = deque()
+        self._record_bytes = self._batch_bytes = 0
+        self._level = _DURABLE  # the level that counts as an acknowledgement
+        self._next_ack: dict[int, int] = {}  # for each level, on this stream
+        self._floor = 0  # F of NC-PUB-035
+        self._closing = False
+
+    def send(self, payload: batch.Bytes, key: batch.Bytes | None = None, headers: batch.Headers = ()) -> bool:
+        """Queue a record. Return false, and do nothing, if the queue is full."""
+        if self.finished or self._closing:
+            raise self.error or Closed("the sender is closed")
+        if self._batch_bytes >= MAX_QUEUE:
+            return False
+        record = batch.encode_record(len(self._records), payload, key, headers)
+        if not self._records:
+            self.wake()
+        elif self._record_bytes + len(record) > BATCH_TARGET:
+            self._close_batch()
+            record = batch.as_first(record)
+        self._records.append(record)
+        self._record_bytes += len(record)
+        self.queued += 1
+        return True
+
+    def seal(self) -> Request:
+        """Seal the channel. The request can overtake records that are not acknowledged."""
+        return self._request(Type.SEAL, self._channel)
+
+    def close(self) -> None:
+        self._closing = True
+        self.wake()
+
+    def transmit(self, now: float) -> bytes:
+        if self._closing and not self._stream and self.acknowledged == self.queued:
+            self.finish()
+        return super().transmit(now)
+
+    def _close_batch(self) -> None:
+        first = self.queued - len(self._records)
+        data = batch.encode(self._producer, first, self._records)
+        self._unsent.append(_Batch(first, self.queued, data))
+        self._batch_bytes += len(data)
+        self._records, self._record_bytes = [], 0
+
+    def _release(self, end: int, keep: int = 0) -> None:
+        """Drop the batches before the sequence number `end`, while the queue has over `keep` bytes."""
+        while self._sent and self._sent[0].end <= end and self._batch_bytes > keep:
+            self._batch_bytes -= len(self._sent.popleft().data)
+
+    def _open(self, connection: Connection) -> Stream:
+        return Stream(connection, Type.PUBLISH_OPEN, self._opening)
+
+    def _write(self, stream: Stream, now: float) -> None:
+        while stream.flush(Type.PUBLISH) and (self._unsent or self._records):
+            if not self._unsent:
+                self._close_batch()
+            self._sent.append(self._unsent.popleft())
+            stream.output += self._sent[-1].data
+            self._published = max(self._published, self._sent[-1].end)
+        if self._closing and not (stream.output or self._unsent or self._records):
+            stream.close(Type.PUBLISH_CLOSE)
+
+    def _on_frame(self, stream: Stream, frame: Frame, now: float) -> None:
+        match frame:
+            case PublishOpened() if not stream.opened:
+                self._accept(stream, frame.log)
+                stream.on_credit(frame.credit)
+                self._resume(frame)
+            case Numbers(Type.CREDIT, (total,)) if stream.opened:
+                stream.on_credit(total)
+            case Numbers(Type.PUBLISH_ACK, (level, _, first, count, offset)) if stream.opened:
+                self._on_ack(level, first, count, offset)
+            case Numbers(Type.END, (Why.CLOSED, _)) if stream.closing and self.acknowledged == self.queued:
+                self.finish()
+            case _:
+                raise unexpected(frame)
+
+    def _resume(self, opened: PublishOpened) -> None:
+        stored = opened.next_sequence
+        if stored > self._published:
+            raise ProtocolError("the node claims to have records that were never sent")
+        known_from, end = opened.known or (0, 0)
+        # The node may have forgotten this producer, and would then store repeated records twice.
+        forgotten = stored == 0 and known_from > 0
+        if forgotten:
+            stored = self.acknowledged
+        self._sent += self._unsent
+        self._release(stored)
+        self._unsent, self._sent = self._sent, deque()
+        first = self._unsent[0].first if self._unsent else self._published
+        if forgotten and stored < self._published and (known_from > self._floor or first < stored):
+            last = self._published - 1
+            raise Uncertain(
+                f"the node has forgotten this sender; its records {stored} to {last} may be missing"
+            )
+        if stored < first:
+            raise Uncertain(f"the channel was rolled back, and lacks this sender's records from {stored} on")
+        self.acknowledged, self._floor = stored, end
+        self._next_ack = {_WRITTEN: first, _DURABLE: first}
+        self._level = _DURABLE if opened.durability == _DURABILITIES["sync"] else _WRITTEN
+
+    def _on_ack(self, level: int, first: int, count: int, offset: int) -> None:
+        end = first + count
+        if first != self._next_ack[level] or end > self._published:
+            raise ProtocolError("the node has acknowledged other records than the next ones")
+        self._next_ack[level] = end
+        if level >= self._level:
+            self.acknowledged = max(self.acknowledged, end)
+            if offset != NO_OFFSET:
+                self._floor = max(self._floor, offset + count)
+            # A power failure can take written records, but with `os` they may never be reported as durable.
+            self._release(end, keep=0 if level == _DURABLE else MAX_QUEUE // 2)
+
+    def _on_reply(self, kind: Type, reply: Frame) -> None:
+        match reply:
+            case Refused() | Numbers(Type.DONE):
+                pass
+            case _:
+                raise unexpected(reply)

@@ -1,0 +1,163 @@
+"""The state that outlives connections. A driver repeats these steps until the session is `finished`:
+
+1. Open a byte stream, and pass a new `Connection` to `connected`.
+2. Pass the bytes that arrive to `receive`.
+3. Write the result of `transmit`: after those two calls, after a call of `wake`, and at `deadline`.
+4. When the byte stream ends, or `failure` is set, close it. Call `disconnected`, and wait as long as it says.
+
+Times are seconds of a monotonic clock. A session is not thread-safe.
+"""
+
+import math
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from ..errors import Closed, Code, Error, ProtocolError, Refused
+from .connection import Connection
+from .frames import Frame, Type, unexpected
+from .stream import Stream
+
+BACKOFF_FIRST, BACKOFF_MAX = 0.05, 5.0
+
+
+@dataclass
+class Request:
+    """A request that does no harm if it is repeated on the next connection."""
+
+    kind: Type
+    payload: bytes
+    stream: int | None = None
+    reply: Frame | None = None
+
+    def done(self) -> bool:
+        if isinstance(self.reply, Refused):
+            raise self.reply
+        return self.reply is not None
+
+
+class Session(ABC):
+    def __init__(self) -> None:
+        self.wake: Callable[[], None] = lambda: None
+        self.accepted = False  # by the node, on any connection
+        self.finished = False
+        self.error: Exception | None = None  # the end of the session
+        self.failure: Exception | None = None  # the end of the last connection
+        self._connection: Connection | None = None
+        self._stream: Stream | None = None
+        self._requests: deque[Request] = deque()
+        self._log: bytes | None = None
+        self._backoff = BACKOFF_FIRST
+
+    @property
+    def deadline(self) -> float:
+        return self._connection.deadline if self._connection and not self.failure else math.inf
+
+    def connected(self, connection: Connection) -> None:
+        self._connection, self.failure = connection, None
+
+    def disconnected(self, reason: Exception) -> float:
+        """Forget the connection, and return the delay before the next one."""
+        if not (self._connection and self.failure):
+            self.failure = reason
+        # A node in such a state opens each stream before it refuses, which is no sign of recovery.
+        strained = self._failed_with(Code.DISK_FULL, Code.POISONED, Code.CALM, Code.INTERNAL)
+        if self._stream and self._stream.opened and not strained:
+            self._backoff = BACKOFF_FIRST
+        delay = max(self._backoff, self._connection.retry_after if self._connection else 0)
+        self._backoff = min(2 * self._backoff, BACKOFF_MAX)
+        self._connection = self._stream = None
+        for request in self._requests:
+            request.stream = None
+        return delay
+
+    def receive(self, data: bytes, now: float) -> None:
+        if not self._connection or self.failure or self.finished:
+            return
+        try:
+            for number, frame in self._connection.receive(data, now):
+                if isinstance(frame, Refused) and frame.retryable:
+                    raise frame
+                if not self._stream or number != self._stream.number:
+                    self._on_reply(self._requests[0].kind, frame)
+                    self._requests.popleft().reply = frame
+                elif isinstance(frame, Refused):
+                    raise frame
+                else:
+                    self._on_frame(self._stream, frame, now)
+        except Error as error:
+            self._fail(error)
+
+    def transmit(self, now: float) -> bytes:
+        """Handle the timers, and return the bytes to write."""
+        if not (connection := self._connection):
+            return b""
+        if not self.failure and not self.finished:
+            try:
+                connection.tick(now)
+                if connection.ready:
+                    self._stream = self._stream or self._open(connection)
+                    if self._stream and self._stream.opened:
+                        self._write(self._stream, now)
+                    if self._requests and (request := self._requests[0]).stream is None:
+                        request.stream = connection.open(request.kind, request.payload)
+            except Error as error:
+                self._fail(error)
+        return connection.take_output()
+
+    def close(self) -> None:
+        """Begin an orderly end, after which the session is `finished`."""
+        self.finish()
+
+    def finish(self, error: Exception | None = None) -> None:
+        """End at once."""
+        if not self.finished:
+            self.finished, self.error = True, error
+            self.wake()
+
+    def check(self) -> None:
+        """Raise an exception if the session has ended."""
+        if self.finished:
+            raise self.error or Closed("it is closed")
+
+    def _fail(self, error: Error) -> None:
+        self.failure = error
+        if isinstance(error, ProtocolError) and self._connection:
+            self._connection.refuse(error.code, str(error))
+        if not (isinstance(error, Refused) and error.retryable):
+            self.finish(error)
+
+    def _failed_with(self, *codes: Code) -> bool:
+        return isinstance(self.failure, Refused) and self.failure.code in codes
+
+    def _accept(self, stream: Stream, log: bytes) -> None:
+        if self._log not in (None, log):
+            raise Refused(Code.OTHER_LOG, "the channel was created again, or another node has its address")
+        self._log = log
+        self.accepted = stream.opened = True
+
+    def _request(self, kind: Type, payload: bytes) -> Request:
+        """Queue a request. It replaces one of its kind that waits, so that the queue stays short."""
+        self.check()
+        if self._requests and (last := self._requests[-1]).stream is None and last.kind == kind:
+            last.payload = payload
+        else:
+            self._requests.append(Request(kind, payload))
+        self.wake()
+        return self._requests[-1]
+
+    def _on_reply(self, kind: Type, reply: Frame) -> None:
+        raise unexpected(reply)
+
+    @abstractmethod
+    def _open(self, connection: Connection) -> Stream | None:
+        """Open the session's stream, if it needs one now."""
+
+    @abstractmethod
+    def _on_frame(self, stream: Stream, frame: Frame, now: float) -> None:
+        """Handle a frame of that stream."""
+
+    @abstractmethod
+    def _write(self, stream: Stream, now: float) -> None:
+        """Send all that is due on that stream."""
