@@ -1,0 +1,146 @@
+import threading
+import time
+
+import pytest
+from conftest import background, fill, numbers, payloads, read, until
+
+import netchan
+
+
+@pytest.mark.parametrize("assign", ["any", "in_turn", "by_key"])
+def test_workers_share_the_jobs(api, target, assign):
+    with api.Sender(target) as sender:
+        for number in range(200):
+            sender.send(str(number), key=str(number % 20))
+        sender.seal()
+    workers = [api.Worker(target, assign=assign) for _ in range(2)]
+    for running in [background(worker.run, lambda job: job.payload, concurrency=2) for worker in workers]:
+        running.result()
+    results = read(f"{target}.results")
+    assert sorted(payloads(results), key=int) == numbers(200)
+    if assign == "by_key":
+        assert [result.payload for result in results if result.key == b"7"] == numbers(7, 200, 20)
+
+
+def test_a_handler_fails_rejects_and_postpones_jobs(api, target):
+    def handle(job):
+        match job.payload:
+            case b"fail":
+                raise KeyError("é" * 1000)
+            case b"reject":
+                raise netchan.Reject("no such order")
+            case b"later" if job.attempt < 4:
+                raise netchan.Later(0.01)
+            case b"wrong type":
+                return 5
+        return str(job.attempt)
+
+    fill(target, ["fail", "reject", "later", "wrong type"], seal=True)
+    api.Worker(target, attempts=2).run(handle)
+    assert payloads(read(f"{target}.results")) == [b"4"]
+    assert {
+        job.payload: (job.header("attempts"), job.header("reason")) for job in read(f"{target}.dead")
+    } == {
+        b"fail": (b"2", ("KeyError: '" + "é" * 506).encode()),
+        b"reject": (b"1", b"no such order"),
+        b"wrong type": (b"2", b"TypeError: the payload must be bytes or str, not int"),
+    }
+
+
+def test_a_job_that_outlasts_its_lease_is_done(api, target):
+    # Without renewals every attempt would be lost; a stalled machine only causes another one.
+    def handle(job):
+        time.sleep(1.5)
+        assert not job.lost
+        return b"done"
+
+    fill(target, ["slow"], seal=True)
+    api.Worker(target, lease=1, attempts=20).run(handle)
+    assert payloads(read(f"{target}.results")) == [b"done"]
+
+
+def test_a_handler_learns_that_its_job_is_lost(api, node, target):
+    seen = []
+
+    def handle(job):
+        if not seen:
+            node.kill()
+            until(lambda: job.lost)
+            node.start()
+        seen.append(job.lost)
+
+    fill(target, ["job"], seal=True)
+    api.Worker(target, lease=1, attempts=0).run(handle)
+    assert seen[0]
+
+
+def test_stopping_finishes_the_running_job_and_returns_the_others(api, target):
+    seen = []
+
+    def handle(job):
+        seen.append((job.offset, job.attempt))
+        if len(seen) == 30:
+            first.stop()
+
+    fill(target, numbers(100), seal=True)
+    first = api.Worker(target)
+    first.run(handle)
+    assert len(seen) == 30
+    api.Worker(target).run(handle)
+    assert sorted(seen) == [(offset, 1) for offset in range(100)]
+
+
+def test_deleted_jobs_are_logged(api, node, target, caplog):
+    fill(target, numbers(5))
+    node.command("truncate", target, "--before", "3", "--yes")
+    fill(target, [], seal=True)
+    api.Worker(target).run(lambda job: None)
+    assert "jobs 0 to 2 were deleted" in caplog.text
+
+
+def test_run_raises_the_error_that_ends_a_worker(api, node, target):
+    fill(target, ["job"])
+    with pytest.raises(netchan.Refused, match="DELETED"):
+        api.Worker(target).run(lambda job: node.command("rm", target, "--yes"), concurrency=2)
+
+
+@pytest.mark.parametrize("in_memory", [False, True])
+def test_a_call_gets_a_result_a_failure_or_a_timeout(api, target, in_memory):
+    fill(target, [])
+    with api.Caller(target, in_memory=in_memory) as caller, api.Worker(target, attempts=1) as worker:
+        with pytest.raises(netchan.Timeout):
+            caller.call("1", timeout=0.01)
+        running = background(worker.run, lambda job: bytes(int(job.payload)))
+        assert caller.call("0") == b""
+        assert len(caller.call("3000000".ljust(2_000_000))) == 3_000_000
+        with pytest.raises(netchan.CallFailed, match="ValueError"):
+            caller.call("x")
+        worker.stop()
+        running.result()
+
+
+def test_a_stored_call_outlives_the_node_and_one_in_memory_fails(api, node, target):
+    begun, restarted = threading.Semaphore(0), threading.Event()
+
+    def handle(job):
+        begun.release()
+        restarted.wait()
+        return job.payload
+
+    fill(target, [])
+    with (
+        api.Caller(target) as stored,
+        api.Caller(target, in_memory=True) as fast,
+        api.Worker(target) as worker,
+    ):
+        running = background(worker.run, handle, concurrency=2)
+        kept, lost = background(stored.call, "kept"), background(fast.call, "lost")
+        begun.acquire()
+        begun.acquire()
+        node.restart()
+        restarted.set()
+        assert kept.result() == b"kept"
+        assert isinstance(lost.exception(), netchan.CallFailed)
+        worker.stop()
+        running.result()
+    assert payloads(read(target)) == [b"kept"]
