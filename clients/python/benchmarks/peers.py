@@ -59,6 +59,11 @@ def netchan_blocking(run: Run) -> None:
         sender.flush()
     with run.timing("receive"), netchan.Receiver(run.target, start="earliest", follow=False) as receiver:
         run.check(sum(len(record.payload) for record in receiver))
+    with run.timing("receive"), netchan.Receiver(run.target, start="earliest", follow=False) as receiver:
+        received = 0
+        while records := receiver.recv_batch():
+            received += sum(len(record.payload) for record in records)
+        run.check(received)
 
 
 def netchan_asyncio(run: Run) -> None:
@@ -73,6 +78,12 @@ def netchan_asyncio(run: Run) -> None:
         with run.timing("receive"):
             async with aio.Receiver(run.target, start="earliest", follow=False) as receiver:
                 run.check(sum([len(record.payload) async for record in receiver]))
+        with run.timing("receive"):
+            async with aio.Receiver(run.target, start="earliest", follow=False) as receiver:
+                received = 0
+                while records := await receiver.recv_batch():
+                    received += sum(len(record.payload) for record in records)
+                run.check(received)
 
     asyncio.run(main())
 

@@ -1,4 +1,5 @@
 import asyncio
+import socket
 import ssl
 import subprocess
 from contextlib import closing, suppress
@@ -9,6 +10,7 @@ from conftest import PATIENT, TOKEN, Node, fill, payloads, read
 
 import netchan
 from netchan import aio
+from netchan._driver import MAX_UNWRITTEN, _Socket
 from netchan._endpoint import Endpoint
 
 
@@ -130,3 +132,18 @@ def test_an_invalid_argument_is_named(kind, name, value):
 def test_an_asyncio_object_has_to_be_opened():
     with pytest.raises(netchan.Closed, match="async with"):
         asyncio.run(aio.Sender("127.0.0.1:1/a").send(b""))
+
+
+def test_a_peer_that_does_not_read_is_left():
+    async def main():
+        near, far = socket.socketpair()
+        with far:
+            protocol = _Socket(lambda tls: None, lambda data: None)
+            await asyncio.get_running_loop().create_connection(lambda: protocol, sock=near)
+            protocol.write(bytes(MAX_UNWRITTEN))
+            protocol.write(bytes(MAX_UNWRITTEN // 4))
+            assert not protocol.ended.is_set()
+            protocol.write(b"x")
+            assert "does not read" in str(protocol.reason)
+
+    asyncio.run(main())

@@ -2,7 +2,7 @@ import asyncio
 import random
 import time
 
-from conftest import PATIENT, TOKEN, Node, background, payloads, read, until
+from conftest import PATIENT, TOKEN, Node, background, fill, numbers, payloads, read, until
 
 import netchan
 from netchan import aio
@@ -67,3 +67,17 @@ def test_cancelled_waits_lose_and_repeat_nothing(target):
                         break
 
     asyncio.run(main())
+
+
+def test_every_job_is_done_through_kills_of_the_node(api, node, target):
+    def handle(job):
+        if job.offset in kills:
+            kills.remove(job.offset)
+            node.restart()
+        return job.payload
+
+    kills = {50, 100, 150}
+    fill(target, numbers(200), seal=True)
+    api.Worker(target).run(handle)
+    assert not kills
+    assert set(payloads(read(f"{target}.results"))) == set(numbers(200))

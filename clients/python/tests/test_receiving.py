@@ -1,17 +1,24 @@
+import asyncio
+import json
 import shutil
+import struct
 import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from conftest import fill, numbers, payloads
+from conftest import PATIENT, fill, numbers, payloads
 
 import netchan
 
 
 def test_python_reads_a_compressed_channel_of_the_program(api, node, target):
     lines = [b"line %0100d" % number for number in range(2000)]
-    node.command("create", target, "--compress", "lz4")
+    # Neither the program nor the package can ask for LZ4, so this adds the setting to PUBLISH_OPEN.
+    creator = netchan.aio.Sender(target, **PATIENT)
+    creator._session._opening += struct.pack("<HHBBQ", 0x13, 10, 1, 4, 1)
+    asyncio.run(creator.open())
     node.command("send", target, "--seal", input=b"\n".join(lines))
+    assert json.loads(node.command("info", target, "--json"))["bytes"] < 100_000
     with api.Receiver(target, start="earliest") as receiver:
         assert payloads(receiver) == lines
 
@@ -23,6 +30,16 @@ def test_each_kind_of_start_selects_its_records(api, target):
     for start, first in starts.items():
         with api.Receiver(target, start=start, follow=False) as receiver:
             assert payloads(receiver) == numbers(first, 10)
+
+
+def test_batches_have_each_record_once(api, target):
+    fill(target, numbers(20_000), seal=True)
+    with api.Receiver(target, start=3) as receiver:
+        records = [receiver.recv()]
+        while batch := receiver.recv_batch():
+            records += batch
+            assert receiver.position.offset == batch[-1].offset + 1
+    assert payloads(records) == numbers(3, 20_000)
 
 
 def test_a_saved_position_continues_within_a_batch(api, target):

@@ -5,7 +5,7 @@ import secrets
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Generic, Literal, TypeAlias, TypeVar, Unpack
 
 from ._endpoint import Endpoint, Options
@@ -96,6 +96,13 @@ class ReceiverBase(Handle[ReceiverSession]):
         """The position after the last record that was returned; None while the channel does not exist."""
         with self._lock:
             return self._session.position
+
+    def _batch_from(self, first: Record | None) -> list[Record]:
+        records, ready = [first] if first else [], self._session.ready
+        with suppress(IndexError):
+            while True:
+                records.append(ready.popleft())
+        return records
 
     def _poll_record(self) -> Record | Literal[False] | None:
         return self._session.next_record() or (None if self._session.ended else False)

@@ -114,6 +114,10 @@ class Receiver(ReceiverBase, _Async[ReceiverSession]):
         """
         return self._session.next_record() or await self._wait(self._poll_record, timeout, "a record")
 
+    async def recv_batch(self, timeout: float | None = None) -> list[Record]:
+        """Like `recv`, but also return the rest of that record's batch. The list is empty at the end."""
+        return self._batch_from(await self.recv(timeout))
+
     async def commit(self, timeout: float | None = None) -> None:
         """Move the cursor past all records that were returned, and wait until that is durable.
 

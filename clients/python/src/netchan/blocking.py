@@ -111,9 +111,15 @@ class Receiver(ReceiverBase, _Blocking[ReceiverSession]):
 
     def recv(self, timeout: float | None = None) -> Record | None:
         """Return the next record, or None at the end. It can go on after `Gap`, `Truncated` and `Timeout`."""
-        with self._lock:
-            record = self._session.next_record()
-        return record or self._wait(self._poll_record, timeout, "a record")
+        try:
+            return self._session.ready.popleft()
+        except IndexError:
+            pass
+        return self._wait(self._poll_record, timeout, "a record")
+
+    def recv_batch(self, timeout: float | None = None) -> list[Record]:
+        """Like `recv`, but also return the rest of that record's batch. The list is empty at the end."""
+        return self._batch_from(self.recv(timeout))
 
     def commit(self, timeout: float | None = None) -> None:
         """Move the cursor past all records that were returned, and wait until that is durable."""

@@ -154,8 +154,9 @@ def decode_records(header: Header, body: bytes) -> list[Record]:
     invalid = ProtocolError(f"the batch at offset {header.offset} has an invalid record", Code.MALFORMED)
     records: list[Record] = []
     at = 24 if header.attributes & _PRODUCER else 0
-    # This loop runs for every record, so it keeps to local variables.
-    unpack, time, sparse, previous = _PAIR.unpack_from, header.time, header.sparse, -1
+    # This loop runs for every record, so it keeps to local variables, and saves the call of `__init__`.
+    unpack, new = _PAIR.unpack_from, object.__new__
+    time, sparse, previous = header.time, header.sparse, -1
     try:
         for offset in range(header.offset, header.offset + header.records):
             length, delta = unpack(body, at)
@@ -169,7 +170,10 @@ def decode_records(header: Header, body: bytes) -> list[Record]:
                     raise invalid
             if length <= MAX_PAYLOAD:
                 at = start + length
-                records.append(Record(offset, time + delta, body[start:at], None, ()))
+                record = new(Record)
+                record.offset, record.time_ns, record.payload = offset, time + delta, body[start:at]
+                record.key, record.headers = None, ()
+                records.append(record)
             elif length & _TAGGED:
                 at = start + length - _TAGGED
                 records.append(decode_tagged(offset, time + delta, body[start:at]))

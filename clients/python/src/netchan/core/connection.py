@@ -111,7 +111,7 @@ class Connection:
             end = frames.HEADER_SIZE + length
             if len(self._input) < end:
                 break
-            payload = bytes(self._input[frames.HEADER_SIZE : end])
+            payload = bytes(memoryview(self._input)[frames.HEADER_SIZE : end])
             del self._input[:end]
             if self._expected:
                 self._on_handshake(kind, stream, payload)

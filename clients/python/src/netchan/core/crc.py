@@ -12,7 +12,8 @@ _ONES = 0xFFFFFFFF
 # A width in bytes, and descending exponents: modulo the polynomial, x^(8 * width) is the sum of these powers.
 _FOLDS = (
     (5639, (333, 247, 0)),
-    (350, (27, 25, 24, 23, 20, 16, 10, 7, 2)),
+    (501, (62, 51, 35, 9, 5)),
+    (161, (43, 41, 22, 11, 3)),
     (58, (29, 28, 26, 18, 17, 16, 8, 7, 6, 5, 0)),
 )
 # The integer grows a little with each step of a fold, so long inputs are folded block by block.
@@ -31,7 +32,7 @@ _TABLE = [_remainder(byte) for byte in range(256)]
 def _fold(data: bytes, width: int, exponents: tuple[int, ...], register: int) -> bytes:
     """Return about `width` bytes that have the same remainder as `data` has after `register`."""
     # This is Horner's rule. The lowest bit is the highest power, so `excess` bits stand before each chunk.
-    data = (int.from_bytes(data[:4], "little") ^ register).to_bytes(4, "little") + data[4:]
+    data = (int.from_bytes(data[:4], "little") ^ register).to_bytes(4, "little") + memoryview(data)[4:]
     head = len(data) % width or width
     value = int.from_bytes(data[:head], "little") << 8 * (width - head)
     shifts = [exponents[0] - exponent for exponent in exponents[1:]]

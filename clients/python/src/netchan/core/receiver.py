@@ -21,8 +21,7 @@ MAX_QUEUED_EVENTS = 1024
 
 
 class _Entry(NamedTuple):
-    content: list[Record] | Gap | Truncated
-    size: int
+    content: tuple[batch.Header, bytes] | Gap | Truncated
     after: Position
 
 
@@ -45,6 +44,8 @@ class _Digest:
 
 
 class ReceiverSession(Session):
+    """Receives a channel. `ready.popleft` is a faster `next_record` that needs no lock, until it fails."""
+
     def __init__(
         self,
         channel: str,
@@ -62,11 +63,11 @@ class ReceiverSession(Session):
         self._stop = math.inf  # the last offset to wait for, if the receiver does not follow
         self._complete = False
         self._digest = _Digest()
-        # The network is at _received. The application is before _records, which end at _taken.
+        # The network is at _received. The application is before the `ready` records, which end at _taken.
         self._received = self._taken = start if isinstance(start, Position) and not cursor else None
         self._queue: deque[_Entry] = deque()
-        self._records: deque[Record] = deque()
-        self._queued_bytes = self._queued_events = 0
+        self.ready: deque[Record] = deque()
+        self._queued_bytes = self._queued_events = self._freed_bytes = 0
         self._header: batch.Header | None = None  # of the batch that has partly arrived
         self._may_overlap = True  # NC-STR-016
         self._opened_epoch = 0
@@ -79,28 +80,57 @@ class ReceiverSession(Session):
 
     @property
     def position(self) -> Position | None:
-        if self._records and self._taken:
-            return replace(self._taken, offset=self._records[0].offset)
-        return self._taken
+        try:
+            return self._taken and replace(self._taken, offset=self.ready[0].offset)
+        except IndexError:
+            return self._taken
 
     @property
     def ended(self) -> bool:
         """True once the application has got all that there will be."""
-        return self._complete and not self._records and not self._queue
+        return self._complete and not self.ready and not self._queue
 
     def next_record(self) -> Record | None:
         """Return the next record if it has arrived. Raise `Gap` and `Truncated` in their places."""
-        while not self._records:
-            if not self._queue:
-                return None
-            content, size, self._taken = self._queue.popleft()
+        while True:
+            try:
+                return self.ready.popleft()
+            except IndexError:
+                if not self._queue:
+                    return None
+            content, after = self._queue.popleft()
             if isinstance(content, Exception):
                 self._queued_events -= 1
+                self._taken = after
+                if isinstance(content, Truncated):
+                    self._last_time = -math.inf
                 raise content
-            self._records.extend(content)
-            self._queued_bytes -= size
-            self.wake()
-        return self._records.popleft()
+            try:
+                self.ready += self._decode(*content)
+            except ProtocolError as error:
+                self._discard()
+                self._fail(error)
+                return None
+            self._taken = after
+            self._queued_bytes -= content[0].size
+            self._freed_bytes += content[0].size
+            if self._freed_bytes >= WINDOW // 4 or not self._queue:
+                self._freed_bytes = 0
+                self.wake()  # for credit
+
+    def _decode(self, header: batch.Header, body: bytes) -> list[Record]:
+        """Decode a batch as late as possible: as objects, its records cost more memory and collector time."""
+        assert self._taken
+        records, first = batch.decode_records(header, body), self._taken.offset
+        if header.offset < first or header.time < self._not_before:
+            records = [each for each in records if each.offset >= first and each.time_ns >= self._not_before]
+        if records:
+            if records[0].time_ns <= self._last_time:
+                raise ProtocolError(
+                    f"the record at offset {records[0].offset} is older than the one before it"
+                )
+            self._last_time = records[-1].time_ns
+        return records
 
     def commit(self) -> Request | None:
         """Move the cursor to `position`, if there is one yet."""
@@ -119,7 +149,7 @@ class ReceiverSession(Session):
 
     def _discard(self) -> None:
         self._taken, self._complete = self.position, False
-        self._records.clear()
+        self.ready.clear()
         self._queue.clear()
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
@@ -172,7 +202,6 @@ class ReceiverSession(Session):
                 self._report(gap, Position(at.log, epoch or at.epoch, end))
             case Numbers(Type.TRUNCATED, (_, _, end)) if end < at.offset:
                 self._report(Truncated(end), Position(at.log, self._opened_epoch, end))
-                self._last_time = -math.inf
             case Numbers(Type.END, (Why.SEALED, at.offset)):
                 self._digest.check(at.offset)
                 self._complete = stream.closing = True
@@ -207,29 +236,24 @@ class ReceiverSession(Session):
             self._header = header = self._header or batch.decode_header(log, bytes(data[: batch.HEADER_SIZE]))
             if len(data) < header.size:
                 return
-            body = bytes(data[batch.HEADER_SIZE : batch.HEADER_SIZE + header.body_length])
+            body = bytes(memoryview(data)[batch.HEADER_SIZE : batch.HEADER_SIZE + header.body_length])
             del data[: header.size]
             self._header = None
-            self._on_batch(header, batch.decode_records(header, body))
+            self._on_batch(header, body)
 
-    def _on_batch(self, header: batch.Header, records: list[Record]) -> None:
+    def _on_batch(self, header: batch.Header, body: bytes) -> None:
         at, end = self._received, header.offset + header.span
         assert at
         if not (header.offset <= at.offset < end if self._may_overlap else header.offset == at.offset):
             raise ProtocolError(f"a batch begins at offset {header.offset} in place of {at.offset}")
         if header.sparse and not self._filtered:
             raise ProtocolError("the node has left out records without a filter")
-        if header.offset < at.offset or header.time < self._not_before:
-            records = [
-                each for each in records if each.offset >= at.offset and each.time_ns >= self._not_before
-            ]
-        if (at.offset and header.epoch < at.epoch) or (records and records[0].time_ns <= self._last_time):
-            raise ProtocolError(f"the batch at offset {header.offset} is older than the one before it")
-        if records:
-            self._last_time = records[-1].time_ns
+        if at.offset and header.epoch < at.epoch:
+            raise ProtocolError(f"the batch at offset {header.offset} has an earlier epoch than the last one")
+        self._queued_bytes += header.size
         self._may_overlap = False
         self._digest.add(header)
-        self._push(_Entry(records, header.size, Position(at.log, header.epoch, end)))
+        self._push(_Entry((header, body), Position(at.log, header.epoch, end)))
 
     def _report(self, event: Gap | Truncated, after: Position) -> None:
         # These frames need no credit, so only leaving the connection limits them.
@@ -237,10 +261,9 @@ class ReceiverSession(Session):
             raise Refused(Code.CALM, "too many gaps wait for the application", retryable=True)
         self._queued_events += 1
         self._may_overlap, self._digest.end = True, None
-        self._push(_Entry(event, 0, after))
+        self._push(_Entry(event, after))
 
     def _push(self, entry: _Entry) -> None:
         self._queue.append(entry)
-        self._queued_bytes += entry.size
         self._received = entry.after
         self._complete = entry.after.offset >= self._stop

@@ -122,9 +122,9 @@ class Session(ABC):
             raise self.error or Closed("it is closed")
 
     def _fail(self, error: Error) -> None:
-        self.failure = error
-        if isinstance(error, ProtocolError) and self._connection:
+        if isinstance(error, ProtocolError) and self._connection and not self.failure:
             self._connection.refuse(error.code, str(error))
+        self.failure = error
         if not (isinstance(error, Refused) and error.retryable):
             self.finish(error)
 
