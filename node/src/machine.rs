@@ -19,8 +19,9 @@
 use std::fmt;
 use std::task::Waker;
 
+pub(crate) use netchan_proto::client::parts::is_final;
 use netchan_proto::conn::{Connection, ConnectionError};
-use netchan_proto::{ErrorCode, Instant, Side};
+use netchan_proto::{Instant, Side};
 
 use crate::error::{Error, ErrorKind};
 use crate::job::Job;
@@ -134,14 +135,6 @@ impl DisconnectReason {
             lost => Error::new(ErrorKind::Unreachable, lost.to_string()).about(about),
         }
     }
-}
-
-/// Whether another connection would fail in the same way.
-pub(crate) fn is_final(error: &ConnectionError) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::VERSION | ErrorCode::AUTH_REQUIRED | ErrorCode::AUTH_FAILED | ErrorCode::DENIED)
-    )
 }
 
 /// The error to report for a failed connection. `about` is the channel or the peer.

@@ -1,8 +1,10 @@
 //! The side that connects to another node: receives channels, publishes to them, and sends requests about them.
 //!
-//! Owns reconnecting and resuming. All of it is driven as a [`Machine`](crate::Machine), without a runtime.
+//! [`netchan_proto::client`] reconnects, resumes and resends. This adds cursors, patterns, jobs, and the sharing between tasks.
+//! All of it is driven as a [`Machine`](crate::Machine), without a runtime.
 
 pub(crate) mod chosen_log;
+mod failure;
 pub mod holders;
 pub mod jobs;
 pub mod pattern;

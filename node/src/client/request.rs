@@ -234,7 +234,7 @@ impl Machine for PendingRequest {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        if let Passed::Silent(error) = self.reconnect.handle_timeout(now) {
+        if let Passed::Silent(error) = self.reconnect.check_deadline(now) {
             self.on_failure(&error, now);
         }
     }

@@ -3,6 +3,7 @@
 //! A [`Subscription`] tracks the position and the credit, and checks that nothing is missing: it delivers
 //! records without holes, or reports a gap, a roll-back or the end. It uses no connection itself. The owner
 //! passes in the events of a stream and sends the frames that it returns: OPEN, SEEK and CREDIT.
+//! [`Receiver`](crate::client::Receiver) is such an owner.
 
 pub mod awaited;
 pub mod backoff;
@@ -115,9 +116,9 @@ enum Item {
 #[derive(Debug)]
 pub struct Subscription {
     name: ChannelName,
-    start: Start,
-    wait: bool,
-    window: u64,
+    pub(crate) start: Start,
+    pub(crate) wait: bool,
+    pub(crate) window: u64,
     filter: Option<Filter>,
     /// The next record to deliver. Known after the first OPENED.
     position: Option<Position>,

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods)] // pages of the spec are read from the disk; proto itself does no IO
 
 mod batch_format;
+mod client;
 mod connection;
 mod filter;
 mod jobs;

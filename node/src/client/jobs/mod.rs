@@ -241,7 +241,7 @@ impl<R: Role> Machine for JobClient<R> {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        match self.reconnect.handle_timeout(now) {
+        match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),

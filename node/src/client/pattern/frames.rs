@@ -93,7 +93,8 @@ impl PatternCore {
             self.on_channel_opened(slot, log, had_position);
         }
         let has_ended = |channel: &ActiveChannel| {
-            channel.subscription.is_end_time_over() || channel.subscription.has_reached_end()
+            channel.subscription.receiver.is_end_time_over()
+                || channel.subscription.receiver.has_reached_end()
         };
         if !is_progress || self.slots[slot].as_ref().is_some_and(has_ended) {
             self.make_ready(slot, has_data);
@@ -202,7 +203,7 @@ impl PatternCore {
         for slot in 0..self.slots.len() {
             let Some(channel) = &mut self.slots[slot] else { continue };
             (channel.retry_pending, channel.opened) = (false, None);
-            channel.subscription.set_allows_large_batch(false);
+            channel.subscription.receiver.set_allows_large_batch(false);
             channel.subscription.on_stream_lost();
             self.reindex(slot);
         }

@@ -27,10 +27,11 @@ struct Entry {
 impl Entry {
     fn of(channel: &ActiveChannel) -> Entry {
         let (subscription, head) = (&channel.subscription, channel.merge.head.as_ref());
-        let stream = subscription.stream_id();
+        let stream = subscription.receiver.stream_id();
         // What a lost stream has left of a batch is never completed.
         let is_alive = stream.is_some() || channel.is_ready;
-        let unread = subscription.received_bytes().saturating_sub(subscription.given_bytes());
+        let unread =
+            subscription.receiver.received_bytes().saturating_sub(subscription.receiver.given_bytes());
         Entry {
             stream,
             end_check: subscription.end_check_at(),
@@ -38,7 +39,7 @@ impl Entry {
             held: if is_alive { unread } else { 0 },
             is_opening: subscription.is_taking_cursor() || (stream.is_some() && stream != channel.opened),
             is_without_data: channel.is_ready && !channel.has_data,
-            has_large_batch: stream.is_some() && subscription.has_large_batch(),
+            has_large_batch: stream.is_some() && subscription.receiver.has_large_batch(),
             is_unsettled: !subscription.is_settled(),
             is_behind: head.is_none() && !channel.retry_pending && channel.has_initial_records(),
         }

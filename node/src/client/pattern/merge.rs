@@ -75,7 +75,7 @@ impl PatternCore {
         match self.next_of(slot, now)? {
             Next::Record(Received { record, .. }) => {
                 let channel = self.slots[slot].as_mut()?;
-                let arrived = channel.merge.arrived_at(channel.subscription.given_bytes(), now);
+                let arrived = channel.merge.arrived_at(channel.subscription.receiver.given_bytes(), now);
                 channel.merge.head = Some(Head { record, arrived });
                 self.make_idle(slot);
                 self.reindex(slot);
@@ -93,6 +93,6 @@ impl PatternCore {
         if let Some(end) = end {
             channel.merge.on_opened(end);
         }
-        channel.merge.on_received(channel.subscription.received_bytes(), now);
+        channel.merge.on_received(channel.subscription.receiver.received_bytes(), now);
     }
 }

@@ -221,7 +221,7 @@ impl PatternCore {
             return None;
         }
         let channel = self.slots[*self.ready.front()?].as_mut()?;
-        let view = channel.subscription.next_view()?;
+        let view = channel.subscription.receiver.next_view()?;
         self.given_in_turn += 1;
         channel.last_record = now;
         Some((&channel.name, view))
@@ -257,7 +257,7 @@ impl PatternCore {
     /// Continues from `start` in all channels, also after the end or an error. What was not given out yet is discarded.
     pub fn seek(&mut self, start: Start, now: Instant) {
         for channel in self.slots.iter_mut().flatten() {
-            channel.subscription.close_stream(&mut self.reconnect);
+            channel.subscription.receiver.close_stream(&mut self.reconnect);
         }
         self.channels.clear();
         self.slots.clear();
@@ -329,7 +329,7 @@ impl PatternCore {
                 self.ready.retain(|&ready| ready != slot);
                 return None;
             };
-            if let Some(record) = channel.subscription.next_record(&mut self.reconnect) {
+            if let Some(record) = channel.subscription.receiver.next_record(&mut self.reconnect) {
                 break Next::Record(record);
             }
             let advanced = channel.subscription.advance(&mut self.reconnect);
@@ -477,7 +477,7 @@ impl Machine for PatternCore {
         self.merge_deadline.take_if(|at| *at <= now);
         self.check_end_times(now);
         self.take_turns(now);
-        match self.reconnect.handle_timeout(now) {
+        match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),

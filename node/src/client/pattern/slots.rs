@@ -56,7 +56,7 @@ impl PatternCore {
             let ChannelState::Queued(start) = channel.state else { continue };
             let Some(mut subscription) = channel.paused.take() else { continue };
             subscription.resume();
-            subscription.set_allows_large_batch(false);
+            subscription.receiver.set_allows_large_batch(false);
             self.opens_left = self.opens_left.saturating_sub(frames_to_open(&subscription));
             subscription.begin(&mut self.reconnect);
             if !subscription.has_begun() {
@@ -140,8 +140,9 @@ impl PatternCore {
     /// A channel is over, or deleted.
     pub(super) fn end_channel(&mut self, slot: usize, is_deleted: bool, now: Instant) {
         let Some(ActiveChannel { name, subscription, .. }) = self.free_slot(slot) else { return };
-        self.is_end_time_over |= subscription.is_end_time_over();
-        self.partitions = subscription.partitions.filter(|_| self.options.partitioned_channel().is_some());
+        self.is_end_time_over |= subscription.receiver.is_end_time_over();
+        self.partitions =
+            subscription.receiver.partitions().filter(|_| self.options.partitioned_channel().is_some());
         self.events.push(Event::Left { channel: name.clone(), is_deleted });
         if is_deleted && subscription.has_cursor() && self.commits.deleted.len() < MAX_MATCHES {
             self.commits.deleted.insert(name.clone());
@@ -157,7 +158,7 @@ impl PatternCore {
                 None if is_deleted => drop(self.channels.remove(&name)),
                 None => {
                     channel.state = ChannelState::Done(subscription.position());
-                    channel.sealed_on = subscription.is_sealed.then_some(self.connections);
+                    channel.sealed_on = subscription.receiver.is_sealed().then_some(self.connections);
                     channel.keep(subscription, &mut self.reconnect);
                 }
             }
@@ -210,7 +211,7 @@ impl PatternCore {
         let Some(channel) = &mut self.slots[slot] else { return };
         match (self.index.large_batches.contains(&slot), self.large_batch_slot) {
             (false, Some(current)) if current == slot => {
-                channel.subscription.set_allows_large_batch(false);
+                channel.subscription.receiver.set_allows_large_batch(false);
                 self.choose_large_batch_slot(slot);
             }
             (true, None) => self.allow_large_batch(slot),
@@ -230,8 +231,8 @@ impl PatternCore {
     fn allow_large_batch(&mut self, slot: usize) {
         self.large_batch_slot = Some(slot);
         if let Some(channel) = &mut self.slots[slot] {
-            channel.subscription.set_allows_large_batch(true);
-            channel.subscription.grant(&mut self.reconnect);
+            channel.subscription.receiver.set_allows_large_batch(true);
+            channel.subscription.receiver.grant(&mut self.reconnect);
         }
     }
 

@@ -45,7 +45,7 @@ impl PatternCore {
         let Some(ActiveChannel { name, mut subscription, start, .. }) = self.free_slot(slot) else {
             return false;
         };
-        subscription.close_stream(&mut self.reconnect);
+        subscription.receiver.close_stream(&mut self.reconnect);
         let later_start = self.later_start();
         let Some(channel) = self.channels.get_mut(&name) else { return false };
         if let Some(log) = channel.recreated.take() {

@@ -1,19 +1,16 @@
-//! The driven half of a publisher: sends batches, and keeps them until they are acknowledged.
+//! The driven half of a publisher: passes batches from the queue to the publication, sends requests, and ends.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
-use bytes::Bytes;
-use netchan_proto::batch::{BatchBuilder, Stamp};
+use netchan_proto::client::parts::Publication;
 use netchan_proto::conn::Connection;
-use netchan_proto::wire::{Note, PublishNote, PublishOpen, Request, Roles, StreamId};
-use netchan_proto::{Durability, Epoch, Instant, LogId, Offset, ProducerId, Side};
+use netchan_proto::wire::{PublishOpen, Request, Roles, StreamId};
+use netchan_proto::{Instant, Side};
 
 use super::handle::Publisher;
 use super::options::PublisherOptions;
-use super::queue::{ChannelReply, ChannelRequest, Item, RequestKind, SendQueue, closed};
-use super::stored_notes::StoredNotes;
+use super::queue::{ChannelReply, ChannelRequest, RequestKind, SendQueue, closed};
 use crate::client::chosen_log::ChosenLog;
 use crate::client::reconnect::{Passed, Reconnect};
 use crate::core::node::NodeCore;
@@ -21,29 +18,8 @@ use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use crate::machine::{ConnectingMachine, DisconnectReason, Machine};
 
-/// Frames that one [`Machine::work`] handles, and batches that it sends, before it yields.
+/// Frames that one [`Machine::work`] handles before it yields.
 const WORK_BUDGET: usize = 256;
-
-/// Notes that the node may not have stored yet. It syncs its log for each, and may refuse the 64th (spec NC-PUB-031).
-const MAX_NOTES: usize = 32;
-
-/// A batch that is not acknowledged.
-#[derive(derive_more::Debug)]
-pub(super) struct UnackedBatch {
-    /// The first sequence in it, and the first after it.
-    pub(super) first: u64,
-    pub(super) end: u64,
-    /// Its size as the queue has counted it.
-    pub(super) cost: usize,
-    #[debug("{} bytes", bytes.len())]
-    bytes: Bytes,
-}
-
-#[derive(Debug)]
-pub(super) enum Outgoing {
-    Batch(UnackedBatch),
-    Note(PublishNote),
-}
 
 /// A request without a reply.
 #[derive(Debug)]
@@ -52,24 +28,6 @@ pub(super) struct OpenRequest {
     pub(super) reply: Arc<ChannelReply>,
     /// Its stream on the current connection; `None` if it was not sent there.
     pub(super) stream: Option<StreamId>,
-}
-
-/// The publisher's stream on the current connection.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Stream {
-    pub(super) id: StreamId,
-    pub(super) is_opened: bool,
-    /// PUBLISH_CLOSE was sent.
-    pub(super) is_closing: bool,
-}
-
-/// What PUBLISH_OPENED said about the channel.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct OpenedChannel {
-    pub(super) log: LogId,
-    pub(super) durability: Durability,
-    /// If a record that was sent and is not acknowledged is in the log, then at or after this offset.
-    pub(super) unacked_from: Offset,
 }
 
 /// The driven half of a publisher. See [`Machine`] and [`ConnectingMachine`] for how to drive it. In addition the driver closes the
@@ -82,25 +40,13 @@ pub struct PublisherCore {
     pub(super) queue: Arc<SendQueue>,
     pub(super) reconnect: Reconnect,
     pub(super) chosen: ChosenLog,
-    pub(super) open: PublishOpen,
-    /// `None` until publishing has begun.
-    pub(super) channel: Option<OpenedChannel>,
-    pub(super) stream: Option<Stream>,
-    /// What was taken from the queue and is not acknowledged, in order.
-    pub(super) outgoing: VecDeque<Outgoing>,
-    /// How many of those were sent on this connection, and how many bytes of the next.
-    pub(super) sent: usize,
-    sent_bytes: usize,
+    pub(super) publication: Publication,
+    /// A stream was opened before, so that the next one resumes.
+    pub(super) was_opened: bool,
     pub(super) requests: Vec<OpenRequest>,
     /// Reused for taking requests from the queue.
     new_requests: Vec<ChannelRequest>,
     pub(super) is_sealed: bool,
-    /// The node must store a note before the first record. By it, a later run can tell whether the node has forgotten this
-    /// producer, or never knew it.
-    pub(super) needs_note: bool,
-    pub(super) notes: StoredNotes,
-    /// A later run finds out where to continue, so that this one can end where records are missing.
-    pub(super) can_resume: bool,
     is_over: bool,
 }
 
@@ -127,22 +73,16 @@ impl PublisherCore {
         } = options;
         let next = if resume { None } else { Some(0) };
         let queue = Arc::new(SendQueue::new(name.clone(), producer, next, options.max_unacknowledged));
+        let open = PublishOpen { name, create, durability, producer, content, partitions, settings };
         let core = PublisherCore {
             queue: Arc::clone(&queue),
             reconnect: Reconnect::new(node, Roles::PUBLISHES).giving_up(options.give_up),
-            open: PublishOpen { name, create, durability, producer, content, partitions, settings },
+            publication: Publication::new(open, resume),
             chosen: ChosenLog::default(),
-            channel: None,
-            stream: None,
-            outgoing: VecDeque::new(),
-            sent: 0,
-            sent_bytes: 0,
+            was_opened: false,
             requests: Vec::new(),
             new_requests: Vec::new(),
             is_sealed: false,
-            needs_note: resume,
-            notes: StoredNotes::default(),
-            can_resume: resume,
             is_over: false,
         };
         (core, Publisher::new(queue))
@@ -157,67 +97,9 @@ impl PublisherCore {
         &self.queue
     }
 
-    /// Sends what is queued, as far as room and credit allow. Returns whether there is more to send at once.
-    fn send_queued(&mut self) -> bool {
-        let Some(Stream { id, is_opened: true, is_closing: false }) = self.stream else { return false };
-        for _ in 0..WORK_BUDGET {
-            let Some(connection) = self.reconnect.connection() else { return false };
-            let room = connection.room(id);
-            if room == 0 {
-                return false;
-            }
-            match self.outgoing.get(self.sent) {
-                Some(Outgoing::Note(_)) if count_notes(self.outgoing.iter().take(self.sent)) >= MAX_NOTES => {
-                    return false;
-                }
-                Some(Outgoing::Batch(batch)) => {
-                    let end = batch.bytes.len().min(self.sent_bytes + room);
-                    connection.publish(id, batch.bytes.slice(self.sent_bytes..end));
-                    if self.sent_bytes == 0 {
-                        self.queue.mark_sent(batch.end);
-                    }
-                    self.sent_bytes = end;
-                    if end == batch.bytes.len() {
-                        (self.sent, self.sent_bytes) = (self.sent + 1, 0);
-                    }
-                }
-                Some(Outgoing::Note(note)) => {
-                    connection.publish_note(id, note);
-                    self.sent += 1;
-                }
-                None => match self.queue.take() {
-                    Some(Item::Batch(batch)) => {
-                        if std::mem::take(&mut self.needs_note) {
-                            let next_sequence = batch.base_offset().0;
-                            self.push_note(PublishNote { next_sequence, note: Note::default() });
-                        }
-                        let batch = UnackedBatch::new(batch, &self.open.producer);
-                        self.outgoing.push_back(Outgoing::Batch(batch));
-                    }
-                    Some(Item::Note(note)) => {
-                        self.needs_note = false;
-                        self.push_note(note);
-                    }
-                    None => return false,
-                },
-            }
-        }
-        true
-    }
-
-    /// Adds a note. It replaces the last one if there is no record between them.
-    fn push_note(&mut self, note: PublishNote) {
-        if let Some(Outgoing::Note(_)) = self.outgoing.back() {
-            self.outgoing.pop_back();
-            self.sent = self.sent.min(self.outgoing.len());
-        }
-        self.notes.push(note.clone(), self.queue.written());
-        self.outgoing.push_back(Outgoing::Note(note));
-    }
-
     /// Whether all records are acknowledged.
     pub(super) fn is_drained(&self) -> bool {
-        !self.outgoing.iter().any(|item| matches!(item, Outgoing::Batch(_))) && self.queue.is_empty()
+        !self.publication.has_records() && self.queue.is_empty()
     }
 
     /// Sends requests once the stream is open, which may create the channel. A seal waits until all records are acknowledged.
@@ -226,7 +108,7 @@ impl PublisherCore {
         for ChannelRequest { kind, reply } in self.new_requests.drain(..) {
             self.requests.push(OpenRequest { kind, reply, stream: None });
         }
-        if self.requests.is_empty() || self.stream.is_some_and(|stream| !stream.is_opened) {
+        if self.requests.is_empty() || self.publication.is_opening() {
             return;
         }
         let is_drained = self.is_drained();
@@ -234,7 +116,7 @@ impl PublisherCore {
             return;
         };
         for request in self.requests.iter_mut().filter(|request| request.stream.is_none()) {
-            let name = self.open.name.clone();
+            let name = self.queue.name.clone();
             request.stream = match request.kind {
                 RequestKind::Seal if !is_drained => continue,
                 RequestKind::Seal => connection.request(Request::Seal(name)).ok(),
@@ -248,21 +130,10 @@ impl PublisherCore {
         if !self.queue.is_closing() || !self.requests.is_empty() || !self.queue.is_empty() {
             return;
         }
-        match &mut self.stream {
+        match self.publication.stream_id() {
             // It never connected, all records were acknowledged before the connection was lost, or the channel is sealed.
-            None if self.outgoing.is_empty() || self.is_sealed => self.finish(closed(&self.open.name)),
-            Some(stream)
-                if stream.is_opened
-                    && !stream.is_closing
-                    && self.sent == self.outgoing.len()
-                    && self.queue.is_ready_to_close() =>
-            {
-                stream.is_closing = true;
-                let id = stream.id;
-                if let Some(connection) = self.reconnect.connection() {
-                    connection.publish_close(id);
-                }
-            }
+            None if self.publication.is_empty() || self.is_sealed => self.finish(closed(&self.queue.name)),
+            Some(_) if self.queue.is_ready_to_close() => self.publication.close(&mut self.reconnect),
             _ => {}
         }
     }
@@ -273,7 +144,8 @@ impl PublisherCore {
         self.is_over = true;
         self.forget_connection();
         self.reconnect.finish();
-        self.outgoing.clear();
+        self.publication.clear();
+        self.queue.mark_sent(self.publication.unsent());
         self.queue.take_requests(&mut self.new_requests);
         let new = self.new_requests.drain(..).map(|request| request.reply);
         for reply in self.requests.drain(..).map(|request| request.reply).chain(new) {
@@ -284,25 +156,10 @@ impl PublisherCore {
 
     /// The connection is gone: what was sent on it is sent again on the next one.
     pub(super) fn forget_connection(&mut self) {
-        self.stream = None;
-        (self.sent, self.sent_bytes) = (0, 0);
+        self.publication.forget_stream();
         for request in &mut self.requests {
             request.stream = None;
         }
-    }
-}
-
-/// The notes among sent items that the node may not have stored yet. An acknowledged record removes all notes before it.
-fn count_notes<'a>(sent: impl Iterator<Item = &'a Outgoing>) -> usize {
-    sent.filter(|item| matches!(item, Outgoing::Note(_))).count()
-}
-
-impl UnackedBatch {
-    fn new(batch: BatchBuilder, producer: &ProducerId) -> UnackedBatch {
-        let (first, end, cost) = (batch.base_offset().0, batch.next_offset().0, batch.byte_len());
-        let stamp =
-            Stamp { seed: &producer.0, epoch: Epoch(0), durable_offset: Offset::ZERO, previous_crc: 0 };
-        UnackedBatch { first, end, cost, bytes: batch.finish(stamp).1 }
     }
 }
 
@@ -320,7 +177,7 @@ impl Machine for PublisherCore {
                 break;
             }
         }
-        has_more |= self.send_queued();
+        has_more |= self.publication.send(&mut self.reconnect, || self.queue.take());
         self.send_requests();
         self.close();
         if has_more {
@@ -333,17 +190,17 @@ impl Machine for PublisherCore {
     }
 
     fn handle_timeout(&mut self, now: Instant) {
-        match self.reconnect.handle_timeout(now) {
+        match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),
-            Passed::GivenUp => self.finish(self.reconnect.given_up(&self.open.name)),
+            Passed::GivenUp => self.finish(self.reconnect.given_up(&self.queue.name)),
         }
     }
 
     fn disconnected(&mut self, why: DisconnectReason, now: Instant) {
         self.forget_connection();
-        let error = why.to_error(&self.open.name);
+        let error = why.to_error(&self.queue.name);
         if why.is_final() {
             self.finish(error);
         } else if let Some((why, retry_in)) = self.reconnect.lost(error, now) {
@@ -371,7 +228,7 @@ impl ConnectingMachine for PublisherCore {
 
 impl Drop for PublisherCore {
     fn drop(&mut self) {
-        let text = format!("{}: the publisher was stopped", self.open.name);
+        let text = format!("{}: the publisher was stopped", self.queue.name);
         self.finish(Error::new(ErrorKind::Closed, text));
     }
 }

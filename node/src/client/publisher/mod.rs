@@ -4,7 +4,7 @@
 //! [`PublisherCore`] is driven by one task: it sends the batches, keeps them until they are acknowledged, and sends them again
 //! after a loss. The node recognises repeated records by their sequence numbers. `queue` connects the two, with one lock that is
 //! held for a short time. A batch is closed when it is full or when the driver takes it, so batches grow under load, without a
-//! timer.
+//! timer. The state machines of both halves are those of [`netchan_proto::client::Publisher`].
 //!
 //! | file | owns |
 //! |---|---|
@@ -13,7 +13,6 @@
 //! | `queue`, `waiters` | records that are not acknowledged, and the tasks that wait for them |
 //! | `driver` | the driven half: what to send next |
 //! | `frames` | the driven half: frames and failures |
-//! | `stored_notes` | the notes by which it recognises that a second program uses its producer id |
 
 mod driver;
 mod frames;
@@ -22,7 +21,6 @@ mod handle;
 mod models;
 mod options;
 mod queue;
-mod stored_notes;
 mod waiters;
 
 pub use self::driver::PublisherCore;

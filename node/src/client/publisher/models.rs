@@ -6,11 +6,12 @@ use std::task::{Poll, Waker};
 
 use loom::future::block_on;
 use loom::thread;
+use netchan_proto::client::parts::Queued;
 use netchan_proto::wire::{AckLevel, Note};
 use netchan_proto::{AsRecord, ChannelName, ProducerId};
 
 use super::handle::{Publisher, Reached};
-use super::queue::{Item, Producer, Refused, SendQueue, closed};
+use super::queue::{Producer, Refused, SendQueue, closed};
 use crate::sync::model;
 
 const PRODUCER: ProducerId = ProducerId([7; 16]);
@@ -35,7 +36,7 @@ fn drive(queue: &Arc<SendQueue>, records: u64) {
     block_on(poll_fn(|cx| {
         queue.set_driver(cx.waker());
         while let Some(item) = queue.take() {
-            let Item::Batch(batch) = item else { continue };
+            let Queued::Batch(batch) = item else { continue };
             taken += batch.len() as u64;
             queue.release(batch.byte_len());
             queue.acknowledge_until(taken);
@@ -119,7 +120,7 @@ fn closing_wakes_the_driver_and_all_waiting_tasks() {
         block_on(poll_fn(|cx| {
             queue.set_driver(cx.waker());
             while let Some(item) = queue.take() {
-                let Item::Batch(batch) = item else { continue };
+                let Queued::Batch(batch) = item else { continue };
                 taken += batch.len() as u64;
                 queue.release(batch.byte_len());
                 queue.acknowledge_until(taken);

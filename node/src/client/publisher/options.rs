@@ -1,5 +1,6 @@
 //! What to publish to, and how.
 
+use netchan_proto::client::Publisher;
 use netchan_proto::{ChannelName, Content, Durability, Partitions, ProducerId, Settings};
 
 use crate::client::reconnect::GiveUp;
@@ -44,7 +45,7 @@ impl PublisherOptions {
             resume: false,
             content: None,
             partitions: None,
-            max_unacknowledged: 8 << 20,
+            max_unacknowledged: Publisher::MAX_UNACKNOWLEDGED,
             give_up: None,
         }
     }

@@ -1,6 +1,6 @@
 //! What the two halves of a publisher share: records that are not acknowledged, and the tasks that wait for them.
 //!
-//! Owns the sequence numbers, the batches that are being filled, how far records are acknowledged, and all waiting tasks. It has
+//! Owns the outbox with the batches that are being filled, how far records are acknowledged, and all waiting tasks. It has
 //! one lock, which is never held while a waker is called. It knows no connection.
 
 use std::collections::VecDeque;
@@ -9,9 +9,9 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
-use netchan_proto::batch::{BatchBuilder, RECORD_PREFIX};
-use netchan_proto::wire::{AckLevel, Note, PublishAck, PublishNote};
-use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId, RecordRef, Timestamp};
+use netchan_proto::client::parts::{Outbox, Queued};
+use netchan_proto::wire::{AckLevel, Note, PublishAck};
+use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId, RecordRef};
 
 use super::waiters::{Ticket, Waiters};
 use crate::error::{Error, ErrorKind};
@@ -46,13 +46,6 @@ pub(crate) struct SendQueue {
     state: Mutex<State>,
 }
 
-/// Something to send, in order.
-#[derive(Debug)]
-pub(super) enum Item {
-    Batch(BatchBuilder),
-    Note(PublishNote),
-}
-
 /// A request about the channel, and where its reply goes.
 #[derive(Debug)]
 pub(super) struct ChannelRequest {
@@ -85,17 +78,11 @@ struct AckedRange {
 /// Sequences of unacknowledged records: `durable <= written <= next`, and `unsent <= next`.
 #[derive(Debug, Default)]
 struct State {
-    /// The batch that is being filled, and what is queued before it.
-    open: Option<BatchBuilder>,
-    closed: VecDeque<Item>,
-    /// The sequence of the next record; `None` until the node has reported it.
-    next: Option<u64>,
-    /// Bytes of all batches that are not acknowledged.
-    bytes: usize,
+    outbox: Outbox,
     /// The first sequence that is not written, and the first that is not durable.
     written: u64,
     durable: u64,
-    /// The first sequence that was never sent.
+    /// The first sequence that was never sent. Set when the publisher ends.
     unsent: u64,
     acked: VecDeque<AckedRange>,
     lost: VecDeque<Range<u64>>,
@@ -128,13 +115,6 @@ pub(crate) enum Refused {
     Never(Error),
 }
 
-/// How far records are acknowledged: the first sequences that are not.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Acknowledged {
-    pub(super) written: u64,
-    pub(super) durable: u64,
-}
-
 /// Senders and acknowledgements show it: no records, however many wait.
 impl fmt::Debug for SendQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -148,7 +128,7 @@ impl fmt::Debug for SendQueue {
 
 impl SendQueue {
     pub(super) fn new(name: ChannelName, producer: ProducerId, next: Option<u64>, limit: usize) -> SendQueue {
-        let state = State { next, ..State::default() };
+        let state = State { outbox: Outbox::new(next, limit), ..State::default() };
         let events = Events::new(name.clone(), Source::Publisher);
         SendQueue { name, producer, events, limit, state: Mutex::new(state) }
     }
@@ -172,14 +152,12 @@ impl SendQueue {
         if let Some(error) = &state.refusal {
             return Err(Refused::Never(error.clone()));
         }
-        let has_room = state.bytes == 0 || state.bytes + max_cost(record) <= self.limit;
-        let Some(sequence) = state.next.filter(|_| has_room) else {
+        let Some(sequence) = state.outbox.push(record) else {
             if let Some((ticket, waker)) = waiting {
                 state.waiting_room.wait(0, ticket, waker);
             }
             return Err(Refused::Full);
         };
-        state.add(sequence, record);
         let driver = if state.is_idle { state.driver_to_wake() } else { None };
         drop(state);
         wake_one(driver);
@@ -201,19 +179,18 @@ impl SendQueue {
         if let Some(error) = &state.refusal {
             return Err(error.clone());
         }
-        if state.next != Some(next_sequence) {
-            let next = state.next.map_or_else(|| "not known yet".to_owned(), |next| next.to_string());
+        if state.outbox.next_sequence() != Some(next_sequence) {
+            let next = state
+                .outbox
+                .next_sequence()
+                .map_or_else(|| "not known yet".to_owned(), |next| next.to_string());
             let text = format!(
                 "{}: the note is for sequence {next_sequence}, but the next sequence is {next}; nothing was stored",
                 self.name
             );
             return Err(Error::new(ErrorKind::Config, text));
         }
-        state.close_batch();
-        if let Some(Item::Note(_)) = state.closed.back() {
-            state.closed.pop_back(); // replaced: no record came after it
-        }
-        state.closed.push_back(Item::Note(PublishNote { next_sequence, note }));
+        state.outbox.note(note);
         let driver = state.driver_to_wake();
         drop(state);
         wake_one(driver);
@@ -274,14 +251,14 @@ impl SendQueue {
     /// The number of records that the node has not acknowledged.
     pub(crate) fn unacknowledged(&self) -> u64 {
         let state = lock(&self.state);
-        state.next.map_or(0, |next| next.saturating_sub(state.written))
+        state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(state.written))
     }
 
     /// The sequence of the last record, if there was one in this run.
     pub(super) fn last_sequence(&self) -> Option<u64> {
         let state = lock(&self.state);
         let first = state.producer.as_ref().map_or(0, |producer| producer.next_sequence);
-        state.next.filter(|next| *next > first).map(|next| next - 1)
+        state.outbox.next_sequence().filter(|next| *next > first).map(|next| next - 1)
     }
 
     /// Ready when publishing has begun, or cannot begin.
@@ -292,7 +269,7 @@ impl SendQueue {
     ) -> Poll<Result<Producer, Error>> {
         let mut state = lock(&self.state);
         if let Some(producer) = &state.producer {
-            let next_sequence = state.next.unwrap_or(producer.next_sequence);
+            let next_sequence = state.outbox.next_sequence().unwrap_or(producer.next_sequence);
             return Poll::Ready(Ok(Producer { next_sequence, ..producer.clone() }));
         }
         if let Some(error) = state.ended.as_ref().or(state.refusal.as_ref()) {
@@ -307,7 +284,7 @@ impl SendQueue {
         let mut state = lock(&self.state);
         match &state.ended {
             Some(error) if error.kind() != ErrorKind::Closed => Poll::Ready(Err(error.clone())),
-            Some(error) => Poll::Ready(if state.bytes == 0 { Ok(()) } else { Err(error.clone()) }),
+            Some(error) => Poll::Ready(if state.outbox.bytes() == 0 { Ok(()) } else { Err(error.clone()) }),
             None => {
                 state.waiting_state.wait(0, ticket, waker);
                 Poll::Pending
@@ -362,16 +339,15 @@ impl SendQueue {
     }
 
     /// Takes the oldest item. If there is none, the next record wakes the driver.
-    pub(super) fn take(&self) -> Option<Item> {
+    pub(super) fn take(&self) -> Option<Queued> {
         let mut state = lock(&self.state);
-        let item = state.closed.pop_front().or_else(|| state.open.take().map(Item::Batch));
+        let item = state.outbox.take();
         state.is_idle = item.is_none();
         item
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        let state = lock(&self.state);
-        state.closed.is_empty() && state.open.is_none()
+        lock(&self.state).outbox.is_empty()
     }
 
     pub(super) fn take_requests(&self, requests: &mut Vec<ChannelRequest>) {
@@ -382,20 +358,16 @@ impl SendQueue {
     /// would acknowledge only on an open stream.
     pub(super) fn is_ready_to_close(&self) -> bool {
         let state = lock(&self.state);
-        state.is_closing && (state.waiting_durable.is_empty() || Some(state.durable) == state.next)
+        state.is_closing
+            && (state.waiting_durable.is_empty() || Some(state.durable) == state.outbox.next_sequence())
     }
 
     pub(super) fn is_closing(&self) -> bool {
         lock(&self.state).is_closing
     }
 
-    /// The first sequence that is not acknowledged as written.
-    pub(super) fn written(&self) -> u64 {
-        lock(&self.state).written
-    }
-
     pub(super) fn next_sequence(&self) -> Option<u64> {
-        lock(&self.state).next
+        lock(&self.state).outbox.next_sequence()
     }
 
     /// The first sequence that is not known to be durable.
@@ -403,25 +375,14 @@ impl SendQueue {
         lock(&self.state).durable
     }
 
-    /// The records that were sent and are not acknowledged: they may or may not be in the log.
-    pub(super) fn in_doubt(&self) -> Range<u64> {
-        let state = lock(&self.state);
-        state.written..state.unsent.max(state.written)
-    }
-
-    /// None of the records [in doubt](Self::in_doubt) is in the log.
-    pub(super) fn clear_doubt(&self) {
-        let mut state = lock(&self.state);
-        state.unsent = state.written;
-    }
-
     /// The node has reported what it has of this producer.
     pub(super) fn begin(&self, producer: Producer) {
         let mut state = lock(&self.state);
         let mut woken = Vec::new();
-        if state.next.is_none() {
+        if state.outbox.next_sequence().is_none() {
             let next = producer.next_sequence;
-            (state.next, state.written, state.durable, state.unsent) = (Some(next), next, next, next);
+            state.outbox.begin(next);
+            (state.written, state.durable) = (next, next);
             state.waiting_room.take_all(&mut woken);
         }
         state.producer.get_or_insert(producer);
@@ -432,17 +393,16 @@ impl SendQueue {
 
     /// Records before `end` were sent, at least in part.
     pub(super) fn mark_sent(&self, end: u64) {
-        let mut state = lock(&self.state);
-        state.unsent = state.unsent.max(end);
+        lock(&self.state).unsent = end;
     }
 
     /// Handles an acknowledgement, and remembers the offsets in it.
-    pub(super) fn acknowledge(&self, ack: &PublishAck) -> Acknowledged {
+    pub(super) fn acknowledge(&self, ack: &PublishAck) {
         let end = ack.first_sequence.saturating_add(ack.count);
         let durable = if ack.level == AckLevel::Durable { end } else { 0 };
         let first = ack.first_sequence;
         let range = ack.first_offset.map(|offset| AckedRange { first, count: ack.count, offset });
-        self.advance(end, durable, range)
+        self.advance(end, durable, range);
     }
 
     /// Records before `end` are durable, at offsets that are not known.
@@ -450,7 +410,7 @@ impl SendQueue {
         self.advance(end, end, None);
     }
 
-    fn advance(&self, written: u64, durable: u64, range: Option<AckedRange>) -> Acknowledged {
+    fn advance(&self, written: u64, durable: u64, range: Option<AckedRange>) {
         let mut state = lock(&self.state);
         let mut woken = Vec::new();
         if written > state.written {
@@ -464,19 +424,17 @@ impl SendQueue {
         if let Some(range) = range {
             state.remember(range);
         }
-        let acknowledged = Acknowledged { written: state.written, durable: state.durable };
         drop(state);
         wake(woken);
-        acknowledged
     }
 
     /// Batches of `bytes` are acknowledged.
     pub(super) fn release(&self, bytes: usize) {
         let mut state = lock(&self.state);
-        state.bytes = state.bytes.saturating_sub(bytes);
+        state.outbox.release(bytes);
         let mut woken = Vec::new();
         // Not before half of the room is free, or senders would be woken for one record each.
-        if state.bytes <= self.limit / 2 {
+        if state.outbox.bytes() <= self.limit / 2 {
             state.waiting_room.take_all(&mut woken);
         }
         drop(state);
@@ -518,8 +476,7 @@ impl SendQueue {
         }
         state.refusal = Some(why.clone());
         state.ended = Some(why.clone());
-        state.open = None;
-        state.closed.clear();
+        state.outbox.clear();
         let requests = std::mem::take(&mut state.requests);
         let mut woken = Vec::new();
         state.waiting_written.take_all(&mut woken);
@@ -536,33 +493,6 @@ impl SendQueue {
 }
 
 impl State {
-    #[inline]
-    fn add(&mut self, sequence: u64, record: &RecordRef<'_>) {
-        // The log sets the times of records. In a published batch they only have to rise.
-        let time = |open: &BatchBuilder| Timestamp(i64::try_from(open.len()).unwrap_or(i64::MAX));
-        if self.open.as_ref().is_some_and(|open| !open.fits(time(open), record)) {
-            self.close_batch();
-        }
-        let open = match &mut self.open {
-            Some(open) => open,
-            None => {
-                let open = self.open.insert(BatchBuilder::new(Offset(sequence), None));
-                self.bytes += open.byte_len();
-                open
-            }
-        };
-        let before = open.byte_len();
-        open.push(time(open), record);
-        self.bytes += open.byte_len() - before;
-        self.next = Some(sequence + 1);
-    }
-
-    fn close_batch(&mut self) {
-        if let Some(open) = self.open.take() {
-            self.closed.push_back(Item::Batch(open));
-        }
-    }
-
     fn waiting_for(&mut self, level: AckLevel) -> &mut Waiters {
         if level == AckLevel::Durable { &mut self.waiting_durable } else { &mut self.waiting_written }
     }
@@ -588,11 +518,6 @@ impl State {
         self.is_idle = false;
         self.driver.clone()
     }
-}
-
-/// The most bytes that a record adds to a batch.
-fn max_cost(record: &RecordRef<'_>) -> usize {
-    2 * RECORD_PREFIX + record.payload.len() + record.key.map_or(0, <[u8]>::len) + record.headers.len()
 }
 
 pub(super) fn closed(name: &ChannelName) -> Error {

@@ -65,7 +65,7 @@ impl ReceiverCore {
     #[inline]
     pub fn next(&mut self, now: Instant) -> Next {
         loop {
-            if let Some(record) = self.subscription.next_record(&mut self.reconnect) {
+            if let Some(record) = self.subscription.receiver.next_record(&mut self.reconnect) {
                 return Next::Record(record);
             }
             if let Some(next) = self.advance(now) {
@@ -77,7 +77,7 @@ impl ReceiverCore {
     /// The next record, if it has arrived and nothing else is to be done for it. Otherwise call [`next`](Self::next).
     #[inline(always)]
     pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
-        self.subscription.next_view()
+        self.subscription.receiver.next_view()
     }
 
     /// Comes closer to the next record; `None` if there may be one now.
@@ -107,7 +107,7 @@ impl ReceiverCore {
 
     /// The channel's visible end, as the sender last reported it.
     pub fn tail(&self) -> Offset {
-        self.subscription.tail()
+        self.subscription.receiver.tail()
     }
 
     /// The channel.
@@ -163,7 +163,7 @@ impl ReceiverCore {
     /// Whether a frame that the sender waits for was queued since the last call: write it before the user goes on.
     #[inline]
     pub fn take_confirmed(&mut self) -> bool {
-        self.subscription.take_confirmed()
+        self.subscription.receiver.take_confirmed()
     }
 
     /// Handles one frame of the connection. `false`: there is none.
@@ -252,7 +252,7 @@ impl Machine for ReceiverCore {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.subscription.check_end_time(&mut self.reconnect, now);
-        match self.reconnect.handle_timeout(now) {
+        match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),

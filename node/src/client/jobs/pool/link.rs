@@ -296,7 +296,7 @@ impl Machine for Link {
 
     fn handle_timeout(&mut self, now: Instant) {
         self.retry_at.take_if(|at| *at <= now);
-        match self.reconnect.handle_timeout(now) {
+        match self.reconnect.check_deadline(now) {
             Passed::Nothing => {}
             Passed::Silent(error) => self.on_failure(&error, now),
             Passed::Unheard => self.disconnected(DisconnectReason::Eof, now),

@@ -9,8 +9,7 @@ use netchan_proto::wire::{
 use netchan_proto::{CursorName, ErrorCode, Instant, LogId, Positions, Start};
 
 use super::cursor_state::{CursorState, Ownership};
-use super::late_start::start_before_wait;
-use super::{ChannelSubscription, Phase, StreamFailure};
+use super::{ChannelSubscription, StreamFailure};
 use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
@@ -106,7 +105,7 @@ impl ChannelSubscription {
         let Some(cursor) = self.cursor.as_ref().filter(is_wanted) else { return };
         let Ownership::Wanted { previous } = cursor.ownership else { return };
         let (key, start, wait) = (self.cursor_key(&cursor.name), cursor.start, self.wait);
-        let start = start_before_wait(start, reconnect);
+        let start = reconnect.start_before_wait(start);
         let take = CursorTake { key, start, make: previous == 0, wait, mine: previous };
         tracing::debug!(channel = %take.key.channel, cursor = %take.key.cursor, previous, "CURSOR_TAKE");
         let connection = reconnect.ready_connection();
@@ -200,7 +199,7 @@ impl ChannelSubscription {
             return Err(StreamFailure::Final(Error::new(ErrorKind::Protocol, text).about(self.name())));
         }
         if !ignores_position && !self.is_over() {
-            self.reset_to(info.position.only().map_or(Start::ZERO, Start::Resume));
+            self.receiver.reset_to(info.position.only().map_or(Start::ZERO, Start::Resume));
         }
         self.begin(reconnect);
         if self.is_reading() { self.expect_request() } else { Ok(()) }
@@ -225,7 +224,7 @@ impl ChannelSubscription {
         let Some(cursor) = &mut self.cursor else { return Ok(()) };
         if cursor.take_request == Some(id) || cursor.set_request == Some(id) {
             (cursor.take_request, cursor.set_request) = (None, None);
-            let is_retryable = self.is_retryable(error);
+            let is_retryable = self.receiver.is_retryable(error);
             return Err(if is_retryable { self.retry_later(why) } else { StreamFailure::Final(why) });
         }
         cursor.commit_request = None;
@@ -239,7 +238,7 @@ impl ChannelSubscription {
             }
             ErrorCode::CURSOR_TAKEN => {
                 cursor.abort_commit(&why);
-                self.discard_unread(reconnect);
+                self.receiver.discard_unread(reconnect);
                 return Err(StreamFailure::Final(why));
             }
             _ => cursor.abort_commit(&why),
@@ -255,16 +254,9 @@ impl ChannelSubscription {
         }
         (cursor.was_moved, cursor.position) = (true, None);
         // Also after the end: there may be more to read from the new position.
-        self.phase = Phase::Reading;
-        self.discard_unread(reconnect);
-        self.has_position = false;
+        self.read_again();
+        self.receiver.discard_unread(reconnect);
+        self.receiver.forget_position();
         self.send_take(reconnect);
-    }
-
-    /// Closes the stream, and discards what came on it.
-    fn discard_unread(&mut self, reconnect: &mut Reconnect) {
-        self.close_stream(reconnect);
-        self.discard_batches();
-        self.is_rejected = true;
     }
 }

@@ -5,23 +5,23 @@
 
 use netchan_proto::{Position, Start};
 
-use super::{ChannelSubscription, Phase};
+use super::ChannelSubscription;
 use crate::client::reconnect::Reconnect;
 
 impl ChannelSubscription {
     /// Closes the stream, and discards what was not given out yet. Reading continues there after [`resume`](Self::resume).
     pub(crate) fn pause(&mut self, reconnect: &mut Reconnect) {
         self.is_paused = true;
-        self.close_stream(reconnect);
+        self.receiver.close_stream(reconnect);
         if let Some(position) = self.position().filter(|_| self.is_reading()) {
-            self.reset_to(Start::Resume(position));
+            self.receiver.reset_to(Start::Resume(position));
         }
     }
 
     /// Has a paused subscription that is over read on from `position`, without moving its cursor.
     pub(crate) fn reopen(&mut self, position: Position) {
-        self.phase = Phase::Reading;
-        self.reset_to(Start::Resume(position));
+        self.read_again();
+        self.receiver.reset_to(Start::Resume(position));
     }
 
     /// Lets [`begin`](Self::begin) open a stream again.
@@ -31,7 +31,7 @@ impl ChannelSubscription {
 
     /// Whether a stream is open, or the request for the cursor is under way that comes before it.
     pub(crate) fn has_begun(&self) -> bool {
-        self.stream.is_some() || self.is_taking_cursor()
+        self.receiver.stream_id().is_some() || self.is_taking_cursor()
     }
 
     /// Whether the cursor is known to be at `position`.

@@ -1,35 +1,31 @@
-//! Frames of a subscription's stream, and which errors of it another stream may cure.
+//! Frames of a receiver's stream, and the errors of it that another stream may cure.
 
-use netchan_proto::conn::Event as Frame;
-use netchan_proto::subscription::SubscriptionError;
-use netchan_proto::wire::{End, ErrorFrame, Opened, Reply, Seek};
-use netchan_proto::{ErrorCode, Instant, Offset, Position, Start};
+use super::{Receiver, Rollback, Stream};
+use crate::client::{ClientError, Reconnect};
+use crate::conn::Event;
+use crate::subscription::SubscriptionError;
+use crate::wire::{End, ErrorFrame, Opened, Seek};
+use crate::{ErrorCode, Instant, Offset, Position, Start};
 
-use super::{ChannelSubscription, Rollback, Stream, StreamFailure};
-use crate::client::reconnect::Reconnect;
-use crate::core::node::content_error;
-use crate::error::{Error, ErrorKind};
-use crate::event::Event;
-
-impl ChannelSubscription {
+impl Receiver {
     /// Handles a frame. Frames of other streams are ignored.
     ///
     /// # Errors
     /// The stream failed.
-    pub(crate) fn on_frame(
+    #[doc(hidden)]
+    pub fn on_frame(
         &mut self,
-        frame: Frame,
+        frame: Event,
         reconnect: &mut Reconnect,
         now: Instant,
-    ) -> Result<(), StreamFailure> {
+    ) -> Result<(), ClientError> {
         let stream = self.stream_id();
         match frame {
-            Frame::Waiting(id) if stream == Some(id) => {
+            Event::Waiting(id) if stream == Some(id) => {
                 reconnect.mark_useful(now);
                 self.is_settled = true;
-                self.events.push(Event::Waiting);
             }
-            Frame::Opened(id, opened) if stream == Some(id) => {
+            Event::Opened(id, opened) if stream == Some(id) => {
                 self.stream = Some(Stream { id, is_opened: true });
                 reconnect.mark_useful(now);
                 self.check_content(&opened)?;
@@ -39,7 +35,7 @@ impl ChannelSubscription {
                 self.incoming.on_opened(opened);
                 self.seek_start_of_wait(clock, reconnect);
             }
-            Frame::Seeked(id, seeked) if stream == Some(id) => {
+            Event::Seeked(id, seeked) if stream == Some(id) => {
                 self.check_content(&seeked.opened)?;
                 if self.pending_seek == Some(seeked.seek_id) {
                     self.pending_seek = None;
@@ -48,11 +44,11 @@ impl ChannelSubscription {
                 self.incoming.on_seeked(seeked.seek_id, seeked.opened);
                 self.grant(reconnect);
             }
-            Frame::Data(id, range) if stream == Some(id) => {
+            Event::Data(id, range) if stream == Some(id) => {
                 self.incoming.on_data(range).map_err(|error| self.reject(error))?;
                 self.grant(reconnect);
             }
-            Frame::Progress(id, progress) if stream == Some(id) => {
+            Event::Progress(id, progress) if stream == Some(id) => {
                 self.incoming.on_progress(progress.next);
                 if self.rollback == Rollback::Possible {
                     self.rollback = Rollback::No;
@@ -61,25 +57,21 @@ impl ChannelSubscription {
                     self.end_offset = self.end_offset.min(progress.next);
                 }
             }
-            Frame::Gap(id, gap) if stream == Some(id) => self.incoming.on_gap(gap),
-            Frame::Truncated(id, truncated) if stream == Some(id) => {
+            Event::Gap(id, gap) if stream == Some(id) => self.incoming.on_gap(gap),
+            Event::Truncated(id, truncated) if stream == Some(id) => {
                 self.rollback = Rollback::Reported;
                 self.incoming.on_truncated(truncated);
             }
-            Frame::Await(id, end) if stream == Some(id) => {
+            Event::Await(id, end) if stream == Some(id) => {
                 if !self.awaited.push(end) {
                     return Err(self.reject(SubscriptionError::Unexpected("so many AWAITs at once")));
                 }
                 self.next_awaited = self.awaited.first();
                 self.confirm(reconnect);
             }
-            Frame::Digest(id, digest) if stream == Some(id) => self.incoming.on_digest(digest),
-            Frame::End(id, end) if stream == Some(id) => return self.on_end(end, reconnect),
-            Frame::Reply(id, Reply::Cursor(info)) => return self.on_cursor_reply(id, &info, reconnect, now),
-            Frame::StreamError(id, error) if self.is_cursor_request(id) => {
-                return self.on_cursor_error(id, &error, reconnect);
-            }
-            Frame::StreamError(id, error) if stream == Some(id) => return Err(self.on_stream_error(&error)),
+            Event::Digest(id, digest) if stream == Some(id) => self.incoming.on_digest(digest),
+            Event::End(id, end) if stream == Some(id) => return self.on_end(end, reconnect),
+            Event::StreamError(id, error) if stream == Some(id) => return Err(self.on_stream_error(error)),
             // Of a stream that was closed here, or a request, which the connection has refused.
             _ => {}
         }
@@ -92,12 +84,6 @@ impl ChannelSubscription {
             channel = %self.name(), start = opened.start.0, first = opened.first.0, next = opened.next.0,
             epoch = opened.epoch.0, sealed = opened.sealed, "OPENED"
         );
-        self.events.push(if self.was_opened {
-            Event::Resumed { at: opened.start.0 }
-        } else {
-            Event::Opened { log: opened.log, durability: opened.durability }
-        });
-        self.was_opened = true;
     }
 
     /// Takes from the sender where reading begins, and where it ends.
@@ -118,19 +104,19 @@ impl ChannelSubscription {
 
     /// Checks that the channel's payloads are what was asked for. An empty channel may not know yet: the sender is asked
     /// again when the first record arrives.
-    fn check_content(&mut self, opened: &Opened) -> Result<(), StreamFailure> {
+    fn check_content(&mut self, opened: &Opened) -> Result<(), ClientError> {
         let Some(wanted) = &self.content else { return Ok(()) };
         self.is_content_known = match &opened.content {
-            Some(content) => *content == wanted.content,
-            None => wanted.trust,
+            Some(content) => content == wanted,
+            None => self.accepts_undeclared,
         };
         if self.is_content_known || (opened.content.is_none() && opened.next == Offset::ZERO) {
             return Ok(());
         }
-        let error = content_error(opened.content.as_ref(), &wanted.content).about(self.name());
+        let error = ClientError::Content { found: opened.content.clone(), wanted: wanted.clone() };
         self.is_rejected = true;
         self.discard_batches();
-        Err(StreamFailure::Final(error))
+        Err(error)
     }
 
     /// Has the sender report the channel's content and end again, by a seek to the current position.
@@ -147,7 +133,7 @@ impl ChannelSubscription {
         }
     }
 
-    fn on_end(&mut self, end: End, reconnect: &mut Reconnect) -> Result<(), StreamFailure> {
+    fn on_end(&mut self, end: End, reconnect: &mut Reconnect) -> Result<(), ClientError> {
         self.stream = None;
         if self.rollback == Rollback::Possible {
             self.rollback = Rollback::No;
@@ -157,24 +143,24 @@ impl ChannelSubscription {
         if self.pending_seek.take().is_some() {
             self.open_stream(reconnect); // it ended before the SEEK arrived
         } else if end == End::Closed {
-            let text = "the sender closed the stream without a reason";
-            return Err(self.retry_later(Error::new(ErrorKind::Unreachable, text).about(self.name())));
+            self.forget_stream();
+            return Err(ClientError::StreamClosed);
         }
         Ok(())
     }
 
-    fn on_stream_error(&mut self, error: &ErrorFrame) -> StreamFailure {
-        let why = Error::of_code(error.code, error.at, &error.text, self.name());
+    fn on_stream_error(&mut self, error: ErrorFrame) -> ClientError {
         tracing::debug!(channel = %self.name(), code = %error.code, text = error.text, "the stream failed");
         self.forget_stream();
-        if self.is_retryable(error) { StreamFailure::Retryable(why) } else { StreamFailure::Final(why) }
+        ClientError::Refused(ErrorFrame { retryable: self.is_retryable(&error), ..error })
     }
 
-    /// Whether another stream may fare better than the one that ended with `error`.
-    pub(super) fn is_retryable(&self, error: &ErrorFrame) -> bool {
+    /// True if another stream may fare better than the one that ended with `error`.
+    #[doc(hidden)]
+    pub fn is_retryable(&self, error: &ErrorFrame) -> bool {
         error.retryable
             || error.code.is_retryable()
-            || (error.code == ErrorCode::NO_CHANNEL && self.wait)
+            || (error.code == ErrorCode::NO_CHANNEL && self.incoming.wait)
             || matches!(
                 error.code,
                 ErrorCode::IO
@@ -186,25 +172,10 @@ impl ChannelSubscription {
             )
     }
 
-    pub(super) fn retry_later(&mut self, why: Error) -> StreamFailure {
-        self.forget_stream();
-        StreamFailure::Retryable(why)
-    }
-
     /// The peer, or the way from it, broke a rule: nothing more of this stream is given out.
-    pub(super) fn reject(&mut self, error: SubscriptionError) -> StreamFailure {
+    pub(super) fn reject(&mut self, error: SubscriptionError) -> ClientError {
         self.is_rejected = true;
         tracing::warn!(channel = %self.name(), %error, "the sender broke the protocol");
-        match error {
-            SubscriptionError::OtherLog => {
-                let text = error.to_string();
-                StreamFailure::Final(Error::of_code(ErrorCode::OTHER_LOG, None, &text, self.name()))
-            }
-            // Another connection would bring the same records.
-            SubscriptionError::Digest { .. } => {
-                StreamFailure::Final(Error::new(ErrorKind::Damaged, error.to_string()).about(self.name()))
-            }
-            error => StreamFailure::Protocol(error),
-        }
+        ClientError::Subscription(error)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use netchan_proto::wire::{Note, PublishNote};
+use crate::wire::{Note, PublishNote};
 
 /// In the order in which they were stored or sent.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ impl StoredNotes {
         self.0.push_back(note);
     }
 
-    /// Whether the node can have this note if it has the records before `next_sequence`, and all of them are from here.
+    /// True if the node can have this note if it has the records before `next_sequence`, and all of them are from here.
     pub(super) fn allow(&self, note: &Note, next_sequence: u64) -> bool {
         self.0.range(self.last_before(next_sequence)..).any(|stored| stored.note == *note)
     }

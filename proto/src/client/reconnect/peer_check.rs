@@ -1,15 +1,15 @@
 //! Makes sure that a connection leads to one particular member: addresses change hands. If that member refuses to serve, finds out
 //! whether it is the follower of a bucket, which has no logs to miss.
 
-use netchan_proto::bucket::BucketRole;
-use netchan_proto::conn::{Connection, Event as Frame, Peer};
-use netchan_proto::wire::{ListMembers, MemberState, Reply, Request, StreamId};
-use netchan_proto::{ErrorCode, NodeId};
+use crate::bucket::BucketRole;
+use crate::conn::{Connection, Event, Peer};
+use crate::wire::{ListMembers, MemberState, Reply, Request, StreamId};
+use crate::{ErrorCode, NodeId};
 
-/// What becomes of a frame.
+/// The fate of a frame.
 #[derive(Debug)]
 pub(super) enum Checked {
-    Passed(Frame),
+    Passed(Event),
     /// The connection is not ready before the peer has answered.
     Held,
     Stranger,
@@ -34,18 +34,18 @@ impl PeerCheck {
     }
 
     /// `is_first`: nothing has come since the connection is ready.
-    pub(super) fn check(&mut self, frame: Frame, is_first: bool, connection: &mut Connection) -> Checked {
+    pub(super) fn check(&mut self, frame: Event, is_first: bool, connection: &mut Connection) -> Checked {
         if let Some((asked, why)) = &self.refused {
             self.is_follower = match frame {
-                Frame::Reply(id, Reply::Bucket(status)) if id == *asked => {
+                Event::Reply(id, Reply::Bucket(status)) if id == *asked => {
                     status.role == BucketRole::Follower
                 }
-                Frame::StreamError(id, _) if id == *asked => false,
+                Event::StreamError(id, _) if id == *asked => false,
                 _ => return Checked::Held,
             };
             return Checked::Refusing(why.clone());
         }
-        if let Frame::StreamError(_, error) = &frame
+        if let Event::StreamError(_, error) = &frame
             && is_first
             && error.code == ErrorCode::GOING_AWAY
             && let Ok(asked) = connection.request(Request::Bucket)
@@ -55,23 +55,23 @@ impl PeerCheck {
         }
         self.is_follower &= !is_first;
         match (frame, self.asked) {
-            (Frame::Ready(peer), _) if peer.node == NodeId::NONE => {
+            (Event::Ready(peer), _) if peer.node == NodeId::NONE => {
                 let after = NodeId(u128::from_be_bytes(self.expected.0).saturating_sub(1).to_be_bytes());
                 let asked = connection.request(Request::Members(ListMembers { after, channel: None }));
                 self.asked = asked.ok().map(|id| (id, peer));
                 if self.asked.is_some() { Checked::Held } else { Checked::Stranger }
             }
-            (Frame::Ready(peer), _) if peer.node != self.expected => Checked::Stranger,
-            (Frame::Reply(id, Reply::Members(page)), Some((asked, peer))) if id == asked => {
+            (Event::Ready(peer), _) if peer.node != self.expected => Checked::Stranger,
+            (Event::Reply(id, Reply::Members(page)), Some((asked, peer))) if id == asked => {
                 self.asked = None;
                 match page.members.iter().find(|member| member.state == MemberState::Replies) {
                     Some(itself) if itself.node == self.expected => {
-                        Checked::Passed(Frame::Ready(Peer { node: itself.node, ..peer }))
+                        Checked::Passed(Event::Ready(Peer { node: itself.node, ..peer }))
                     }
                     _ => Checked::Stranger,
                 }
             }
-            (Frame::StreamError(id, _), Some((asked, _))) if id == asked => Checked::Stranger,
+            (Event::StreamError(id, _), Some((asked, _))) if id == asked => Checked::Stranger,
             (frame, _) => Checked::Passed(frame),
         }
     }
@@ -79,15 +79,14 @@ impl PeerCheck {
 
 #[cfg(test)]
 mod tests {
+    use crate::conn::ConnectionConfig;
+    use crate::limits::PEER_TIMEOUT;
+    use crate::wire::{MemberInfo, MembersReply};
+    use crate::{Instant, Roles, Side, Timestamp, Token};
     use bytes::{Buf, BufMut};
-    use netchan_proto::conn::ConnectionConfig;
-    use netchan_proto::limits::PEER_TIMEOUT;
-    use netchan_proto::wire::{MemberInfo, MembersReply};
-    use netchan_proto::{Instant, Roles, Side, Timestamp, Token};
 
     use super::*;
     use crate::client::reconnect::Reconnect;
-    use crate::{NodeConfig, NodeCore};
 
     const NOW: Instant = Instant(0);
     const NODE: NodeId = NodeId([7; 16]);
@@ -99,28 +98,29 @@ mod tests {
     }
 
     /// The first frame of a client that expects a node, at one whose handshake has no id.
-    fn first_frame(expected: NodeId) -> Option<Frame> {
+    fn first_frame(expected: NodeId) -> Option<Event> {
         let token = Token::new("secret").ok();
-        let node = NodeCore::new(NodeConfig { token: token.clone(), ..NodeConfig::default() }).unwrap();
-        let mut client = Reconnect::new(&node, Roles::RECEIVES);
-        client.only_to(expected);
-        client.connected(Side::Dialler, false, NOW);
         let config = ConnectionConfig {
             side: Side::Listener,
             node: NODE,
             roles: Roles::RECEIVES,
-            nonce: node.nonce(),
+            nonce: [1; 16],
             token,
             grants: Default::default(),
             trusted: false,
             peer_timeout: PEER_TIMEOUT,
         };
+        let mut client = Reconnect::new(1);
+        client.only_to(expected);
+        let dialler =
+            ConnectionConfig { side: Side::Dialler, node: NodeId::NONE, nonce: [2; 16], ..config.clone() };
+        client.on_connected(dialler, NOW);
         let mut server = Connection::new(config, NOW);
         let first = (0..8).find_map(|_| {
             assert!(!client.is_ready());
             pass(client.connection()?, &mut server);
             while let Some(frame) = server.poll_event(NOW).unwrap() {
-                if let Frame::Request(id, Request::Members(asked)) = frame {
+                if let Event::Request(id, Request::Members(asked)) = frame {
                     let itself = MemberInfo {
                         node: NODE,
                         state: MemberState::Replies,
@@ -134,7 +134,7 @@ mod tests {
                 }
             }
             pass(&mut server, client.connection()?);
-            client.poll_frame(NOW)
+            client.poll_event(NOW)
         });
         first.unwrap().ok()
     }
@@ -142,7 +142,7 @@ mod tests {
     // NC-ALL-002
     #[test]
     fn a_peer_whose_handshake_has_no_id_is_asked_for_it() {
-        assert!(matches!(first_frame(NODE), Some(Frame::Ready(Peer { node: NODE, .. }))));
+        assert!(matches!(first_frame(NODE), Some(Event::Ready(Peer { node: NODE, .. }))));
         assert_eq!([6, 8].map(|other| first_frame(NodeId([other; 16]))), [None, None]);
     }
 }

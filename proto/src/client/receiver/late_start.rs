@@ -1,21 +1,20 @@
-//! The start of a subscription that had to wait for the sender: records sent during the wait are received.
+//! The start of a receiver that had to wait for the sender: records sent during the wait are received.
 //!
 //! A start that depends on when the sender is asked ("new records", "ten minutes ago") counts from when the wait began. That
 //! moment is found by the sender's clock alone, so the clocks of the two machines may differ.
 
 use std::time::Duration;
 
-use netchan_proto::wire::Seek;
-use netchan_proto::{Start, Timestamp};
-
-use super::ChannelSubscription;
+use super::Receiver;
 use crate::client::reconnect::Reconnect;
+use crate::wire::Seek;
+use crate::{Start, Timestamp};
 
-/// How much earlier a cursor begins that is created after a wait: the sender finds its position some time after the wait was
+/// A cursor that is created after a wait begins this much earlier: the sender finds its position some time after the wait was
 /// measured.
 const ALLOWANCE: Duration = Duration::from_secs(1);
 
-/// How long before it is resolved `start` is. `None` if that does not matter.
+/// The age of `start` when it is resolved. `None` if that does not matter.
 fn duration_of(start: &Start) -> Option<Duration> {
     match start {
         Start::Latest => Some(Duration::ZERO),
@@ -24,15 +23,20 @@ fn duration_of(start: &Start) -> Option<Duration> {
     }
 }
 
-/// Where to create a cursor that should have been created at `start` when the wait began.
-pub(super) fn start_before_wait(start: Start, reconnect: &Reconnect) -> Start {
-    match (duration_of(&start), reconnect.waited()) {
-        (Some(before), Some(waited)) => Start::Ago(before.saturating_add(waited).saturating_add(ALLOWANCE)),
-        _ => start,
+impl Reconnect {
+    /// Where to create a cursor that should have been created at `start` when the wait began.
+    #[doc(hidden)]
+    pub fn start_before_wait(&self, start: Start) -> Start {
+        match (duration_of(&start), self.waited()) {
+            (Some(before), Some(waited)) => {
+                Start::Ago(before.saturating_add(waited).saturating_add(ALLOWANCE))
+            }
+            _ => start,
+        }
     }
 }
 
-impl ChannelSubscription {
+impl Receiver {
     /// Notes before OPEN whether `start` had to wait.
     pub(super) fn note_wait(&mut self, start: Start, reconnect: &Reconnect) {
         self.before_wait = reconnect.waited().and(duration_of(&start));

@@ -1,0 +1,27 @@
+//! Turns the failures of proto's clients into the errors that programs see.
+
+use netchan_proto::client::ClientError;
+use netchan_proto::subscription::SubscriptionError;
+use netchan_proto::{ChannelName, ErrorCode};
+
+use crate::core::node::content_error;
+use crate::error::{Error, ErrorKind};
+use crate::machine::connection_error;
+
+pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
+    let kind = match error {
+        ClientError::Connection(error) => return connection_error(error, name),
+        ClientError::Refused(error) => return Error::of_code(error.code, error.at, &error.text, name),
+        ClientError::Content { found, wanted } => return content_error(found.as_ref(), wanted).about(name),
+        ClientError::Recreated | ClientError::Subscription(SubscriptionError::OtherLog) => {
+            return Error::of_code(ErrorCode::OTHER_LOG, None, &error.to_string(), name);
+        }
+        ClientError::Unreachable | ClientError::StreamClosed => ErrorKind::Unreachable,
+        ClientError::Subscription(SubscriptionError::Digest { .. }) => ErrorKind::Damaged,
+        ClientError::Compression(_) | ClientError::RecordsLost { .. } => ErrorKind::Config,
+        ClientError::ForeignRecords { .. } | ClientError::ForeignNote => ErrorKind::Superseded,
+        ClientError::Forgotten { .. } => ErrorKind::Forgotten,
+        _ => ErrorKind::Protocol,
+    };
+    Error::new(kind, error.to_string()).about(name)
+}

@@ -1,0 +1,127 @@
+//! Numbers records, and puts them into batches. A batch is closed when it is full or taken, so batches grow under load, without
+//! a timer.
+
+use std::collections::VecDeque;
+
+use crate::batch::{BatchBuilder, RECORD_PREFIX};
+use crate::wire::{Note, PublishNote};
+use crate::{Offset, RecordRef, Timestamp};
+
+/// Something to send, in order.
+#[derive(Debug)]
+pub enum Queued {
+    /// Records, whose offsets are their sequences.
+    Batch(BatchBuilder),
+    /// A note between two records.
+    Note(PublishNote),
+}
+
+/// Records and notes that were not sent yet. It is apart from the [`Publication`](super::Publication), so that a lock around it
+/// is not held while checksums are computed.
+#[derive(Debug, Default)]
+pub struct Outbox {
+    /// The batch that is being filled, and the queue before it.
+    open: Option<BatchBuilder>,
+    closed: VecDeque<Queued>,
+    next: Option<u64>,
+    bytes: usize,
+    limit: usize,
+}
+
+impl Outbox {
+    /// An outbox that begins with the sequence `next`, if that is known, and allows `limit` unacknowledged bytes.
+    pub fn new(next: Option<u64>, limit: usize) -> Outbox {
+        Outbox { next, limit, ..Outbox::default() }
+    }
+
+    /// Sets the first sequence, unless it is known.
+    pub fn begin(&mut self, next: u64) {
+        self.next.get_or_insert(next);
+    }
+
+    /// The sequence of the next record; `None` until the node has reported it.
+    #[inline]
+    pub fn next_sequence(&self) -> Option<u64> {
+        self.next
+    }
+
+    /// The bytes of all batches that are not acknowledged, taken ones included.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds a [checked](RecordRef::check) record, and returns its sequence. `None` if there is no room or no sequence yet.
+    #[inline]
+    pub fn push(&mut self, record: &RecordRef<'_>) -> Option<u64> {
+        let has_room = self.bytes == 0 || self.bytes + max_cost(record) <= self.limit;
+        let sequence = self.next.filter(|_| has_room)?;
+        self.add(sequence, record);
+        Some(sequence)
+    }
+
+    /// Adds a note between the last record and the next one. Returns false if there is no sequence yet.
+    pub fn note(&mut self, note: Note) -> bool {
+        let Some(next_sequence) = self.next else { return false };
+        self.close_batch();
+        if let Some(Queued::Note(_)) = self.closed.back() {
+            self.closed.pop_back(); // replaced: no record came after it
+        }
+        self.closed.push_back(Queued::Note(PublishNote { next_sequence, note }));
+        true
+    }
+
+    /// Takes the oldest batch or note.
+    pub fn take(&mut self) -> Option<Queued> {
+        self.closed.pop_front().or_else(|| self.open.take().map(Queued::Batch))
+    }
+
+    /// True if there is nothing to take.
+    pub fn is_empty(&self) -> bool {
+        self.closed.is_empty() && self.open.is_none()
+    }
+
+    /// Frees the room of acknowledged batches.
+    pub fn release(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// Drops all that was not taken. It still counts as unacknowledged.
+    pub fn clear(&mut self) {
+        self.open = None;
+        self.closed.clear();
+    }
+
+    #[inline]
+    fn add(&mut self, sequence: u64, record: &RecordRef<'_>) {
+        // The log sets the times of records. In a published batch they only have to rise.
+        let time = |open: &BatchBuilder| Timestamp(i64::try_from(open.len()).unwrap_or(i64::MAX));
+        if self.open.as_ref().is_some_and(|open| !open.fits(time(open), record)) {
+            self.close_batch();
+        }
+        let open = match &mut self.open {
+            Some(open) => open,
+            None => {
+                let open = self.open.insert(BatchBuilder::new(Offset(sequence), None));
+                self.bytes += open.byte_len();
+                open
+            }
+        };
+        let before = open.byte_len();
+        open.push(time(open), record);
+        self.bytes += open.byte_len() - before;
+        self.next = Some(sequence.wrapping_add(1));
+    }
+
+    fn close_batch(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.closed.push_back(Queued::Batch(open));
+        }
+    }
+}
+
+/// The most bytes that a record adds to a batch.
+#[inline]
+fn max_cost(record: &RecordRef<'_>) -> usize {
+    2 * RECORD_PREFIX + record.payload.len() + record.key.map_or(0, <[u8]>::len) + record.headers.len()
+}

@@ -1,0 +1,170 @@
+//! Frames of a publisher's stream: the point at which to continue, acknowledgements, and errors.
+
+use super::{OpenedChannel, Outgoing, Publication, Stream};
+use crate::client::{ClientError, PublisherEvent, Reconnect};
+use crate::conn::{Connection, ConnectionError, Event};
+use crate::wire::{AckLevel, ErrorFrame, PublishAck, PublishNote, PublishOpened};
+use crate::{Durability, ErrorCode, Instant, Offset};
+
+impl Publication {
+    /// Handles a frame of the connection. `next` is the next sequence of the outbox.
+    ///
+    /// # Errors
+    /// The stream or the connection has failed.
+    pub fn on_frame(
+        &mut self,
+        frame: Event,
+        next: Option<u64>,
+        reconnect: &mut Reconnect,
+        now: Instant,
+    ) -> Result<Option<PublisherEvent>, ClientError> {
+        let Some(connection) = reconnect.connection() else { return Ok(None) };
+        let stream = self.stream_id();
+        match frame {
+            Event::Ready(_) => {
+                let id = connection.publish_open(&self.open).ok();
+                self.stream = id.map(|id| Stream { id, is_opened: false, is_closing: false });
+                Ok(None)
+            }
+            Event::PublishOpened(id, opened) if stream == Some(id) => {
+                self.stream = Some(Stream { id, is_opened: true, is_closing: false });
+                reconnect.mark_useful(now);
+                self.on_opened(opened, next, reconnect).map(Some)
+            }
+            Event::PublishAck(id, ack) if stream == Some(id) => {
+                self.on_ack(&ack, connection).map_err(ClientError::Connection)?;
+                reconnect.mark_progress();
+                Ok(Some(PublisherEvent::Acknowledged(ack)))
+            }
+            Event::End(id, _) if stream == Some(id) => Ok(Some(PublisherEvent::Closed)),
+            Event::StreamError(id, error) if stream == Some(id) => Err(self.on_stream_error(error)),
+            // For a stream that was closed here; or a request of the peer, which the connection has refused.
+            _ => Ok(None),
+        }
+    }
+
+    fn on_opened(
+        &mut self,
+        opened: PublishOpened,
+        next: Option<u64>,
+        reconnect: &mut Reconnect,
+    ) -> Result<PublisherEvent, ClientError> {
+        // The log has all records of this producer before this sequence.
+        let reported = opened.next_sequence;
+        tracing::debug!(
+            channel = %self.open.name, producer = %self.open.producer, next = reported,
+            epoch = opened.epoch.0, "PUBLISH_OPENED"
+        );
+        if self.channel.is_some_and(|channel| channel.log != opened.log) {
+            return Err(ClientError::Recreated);
+        }
+        if next.is_some_and(|next| reported > next) {
+            return Err(ClientError::ForeignRecords { next_sequence: reported });
+        }
+        let is_forgotten = self.is_forgotten(&opened);
+        let first_unacked = self.outgoing.iter().find_map(|item| match item {
+            Outgoing::Batch(batch) => Some(batch.first),
+            Outgoing::Note(_) => None,
+        });
+        let first_kept = first_unacked.unwrap_or(self.written);
+        // Checked before the note, which a restore sets back too. No other program lowers the sequence.
+        if self.can_resume && reported < first_kept && !is_forgotten {
+            return Err(ClientError::RecordsLost { count: first_kept - reported });
+        }
+        if self.channel.is_none() {
+            let first = PublishNote { next_sequence: reported, note: opened.note.clone() };
+            self.notes.push(first, reported);
+        } else if !opened.note.bytes().is_empty()
+            && !is_forgotten
+            && !self.notes.allow(&opened.note, reported)
+        {
+            // The sequence numbers alone may look right, and the records of the other program would pass for those of this one.
+            return Err(ClientError::ForeignNote);
+        }
+        if is_forgotten && self.written < self.unsent {
+            return Err(ClientError::Forgotten { in_doubt: self.written..=self.unsent - 1 });
+        }
+        self.channel = Some(OpenedChannel {
+            log: opened.log,
+            durability: opened.durability,
+            unacked_from: opened.known.map_or(Offset::ZERO, |known| known.end),
+        });
+        self.needs_note &= reported == 0 && opened.note.bytes().is_empty();
+        // The node acknowledged these as written, and lost them with its power. They are not kept here any more.
+        let lost = (reported < first_kept && !is_forgotten).then_some(reported..first_kept);
+        if next.is_none() {
+            self.unsent = reported;
+        } else if reported > self.written.max(first_kept) {
+            // Records had arrived, and only their acknowledgements were lost.
+            reconnect.mark_progress();
+        }
+        // PUBLISH_OPENED promises that all records in the log are durable.
+        (self.written, self.durable) = (self.written.max(reported), self.durable.max(reported));
+        self.drop_acknowledged(reported, self.outgoing.len());
+        Ok(PublisherEvent::Opened { opened, lost })
+    }
+
+    /// True if the log may have records of this producer although the node reports none.
+    fn is_forgotten(&self, opened: &PublishOpened) -> bool {
+        let Some(channel) = self.channel.filter(|_| opened.next_sequence == 0) else { return false };
+        match opened.known {
+            Some(known) => known.from > channel.unacked_from,
+            // An older node does not say whom it has forgotten. It does not lose durable records, though.
+            None => self.durable > 0,
+        }
+    }
+
+    fn on_ack(&mut self, ack: &PublishAck, connection: &mut Connection) -> Result<(), ConnectionError> {
+        let end = ack.first_sequence.saturating_add(ack.count);
+        let sent = self.outgoing.iter().take(self.sent).rev().find_map(|item| match item {
+            Outgoing::Batch(batch) => Some(batch.end),
+            Outgoing::Note(_) => None,
+        });
+        if end > sent.unwrap_or(0).max(self.written) {
+            let text = "PUBLISH_ACK for records that were not published";
+            tracing::warn!(channel = %self.open.name, end, "{text}");
+            return Err(connection.close_with(ErrorCode::PROTOCOL, text));
+        }
+        if let (Some(channel), Some(offset)) = (&mut self.channel, ack.first_offset) {
+            channel.unacked_from = channel.unacked_from.max(offset.plus(ack.count));
+        }
+        self.written = self.written.max(end);
+        if ack.level == AckLevel::Durable {
+            self.durable = self.durable.max(end);
+        }
+        tracing::trace!(
+            channel = %self.open.name, first = ack.first_sequence, count = ack.count, level = ?ack.level, "PUBLISH_ACK"
+        );
+        let is_sync = self.channel.is_none_or(|channel| channel.durability == Durability::Sync);
+        let done = if is_sync { self.durable } else { self.written };
+        self.drop_acknowledged(done, self.sent);
+        Ok(())
+    }
+
+    /// Drops those of the first `count` outgoing batches that end at `done` or before, and the notes before them: the node has
+    /// them.
+    fn drop_acknowledged(&mut self, done: u64, count: usize) {
+        let is_done = |item: &Outgoing| matches!(item, Outgoing::Batch(batch) if batch.end <= done);
+        let Some(last) = self.outgoing.iter().take(count).rposition(is_done) else { return };
+        self.sent = self.sent.saturating_sub(last + 1);
+        let freed = self.outgoing.drain(..=last).map(|item| match item {
+            Outgoing::Batch(batch) => batch.cost,
+            Outgoing::Note(_) => 0,
+        });
+        self.freed += freed.sum::<usize>();
+    }
+
+    fn on_stream_error(&mut self, error: ErrorFrame) -> ClientError {
+        tracing::debug!(channel = %self.open.name, code = %error.code, text = error.text, "the stream failed");
+        self.stream = None;
+        // The error answers a batch or a note. A batch before that one may have come before the seal.
+        let mut before_last = self.outgoing.iter().take(self.sent.saturating_sub(1));
+        if error.code == ErrorCode::SEALED
+            && self.sent == self.outgoing.len()
+            && before_last.all(|item| matches!(item, Outgoing::Note(_)))
+        {
+            self.unsent = self.written;
+        }
+        ClientError::Refused(error)
+    }
+}

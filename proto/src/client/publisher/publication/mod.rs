@@ -1,0 +1,232 @@
+//! Sends batches and notes, keeps them until they are acknowledged, and sends them again on the next connection.
+
+mod frames;
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::outbox::Queued;
+use super::stored_notes::StoredNotes;
+use crate::batch::{BatchBuilder, Stamp};
+use crate::client::Reconnect;
+use crate::wire::{Note, PublishNote, PublishOpen, StreamId};
+use crate::{Durability, Epoch, LogId, Offset, ProducerId};
+
+/// Steps that one [`Publication::send`] takes before it yields.
+const SEND_BUDGET: usize = 256;
+
+/// Notes that the node may not have stored yet. It syncs its log for each, and may refuse the 64th (spec NC-PUB-031).
+const MAX_NOTES: usize = 32;
+
+/// A batch that is not acknowledged.
+#[derive(derive_more::Debug)]
+struct UnackedBatch {
+    /// The first sequence in it, and the first after it.
+    first: u64,
+    end: u64,
+    /// Its size as the outbox has counted it.
+    cost: usize,
+    #[debug("{} bytes", bytes.len())]
+    bytes: Bytes,
+}
+
+#[derive(Debug)]
+enum Outgoing {
+    Batch(UnackedBatch),
+    Note(PublishNote),
+}
+
+/// The publisher's stream on the current connection.
+#[derive(Clone, Copy, Debug)]
+struct Stream {
+    id: StreamId,
+    is_opened: bool,
+    /// PUBLISH_CLOSE was sent.
+    is_closing: bool,
+}
+
+/// The channel according to PUBLISH_OPENED.
+#[derive(Clone, Copy, Debug)]
+struct OpenedChannel {
+    log: LogId,
+    durability: Durability,
+    /// If a record that was sent and is not acknowledged is in the log, then at or after this offset.
+    unacked_from: Offset,
+}
+
+/// The half of a publisher that faces the connection.
+#[derive(Debug)]
+pub struct Publication {
+    open: PublishOpen,
+    /// `None` until publishing has begun.
+    channel: Option<OpenedChannel>,
+    stream: Option<Stream>,
+    /// Batches and notes that were taken from the outbox and are not acknowledged, in order.
+    outgoing: VecDeque<Outgoing>,
+    /// The number of those that were sent on this connection, and the sent bytes of the next.
+    sent: usize,
+    sent_bytes: usize,
+    /// The first sequences that are not durable, not written, and never sent.
+    durable: u64,
+    written: u64,
+    unsent: u64,
+    /// Bytes of acknowledged batches that the outbox still counts.
+    freed: usize,
+    /// The node must store a note before the first record. By it, a later run can tell whether the node has forgotten this
+    /// producer, or never knew it.
+    needs_note: bool,
+    notes: StoredNotes,
+    /// A later run finds out where to continue, so that this one can end where records are missing.
+    can_resume: bool,
+}
+
+impl Publication {
+    /// A publication without a stream. With `resume`, the producer may have published before.
+    pub fn new(open: PublishOpen, resume: bool) -> Publication {
+        Publication {
+            open,
+            channel: None,
+            stream: None,
+            outgoing: VecDeque::new(),
+            sent: 0,
+            sent_bytes: 0,
+            durable: 0,
+            written: 0,
+            unsent: 0,
+            freed: 0,
+            needs_note: resume,
+            notes: StoredNotes::default(),
+            can_resume: resume,
+        }
+    }
+
+    /// The stream on the current connection.
+    pub fn stream_id(&self) -> Option<StreamId> {
+        self.stream.map(|stream| stream.id)
+    }
+
+    /// True while PUBLISH_OPEN is unanswered.
+    pub fn is_opening(&self) -> bool {
+        self.stream.is_some_and(|stream| !stream.is_opened)
+    }
+
+    /// The first sequence that is not known to be durable.
+    pub fn durable(&self) -> u64 {
+        self.durable
+    }
+
+    /// The first sequence that cannot be in the log.
+    pub fn unsent(&self) -> u64 {
+        self.unsent
+    }
+
+    /// True if it keeps records that are not acknowledged.
+    pub fn has_records(&self) -> bool {
+        self.outgoing.iter().any(|item| matches!(item, Outgoing::Batch(_)))
+    }
+
+    /// True if it keeps neither records nor notes.
+    pub fn is_empty(&self) -> bool {
+        self.outgoing.is_empty()
+    }
+
+    /// The bytes that were acknowledged since the last call, for the outbox to release.
+    pub fn take_freed(&mut self) -> usize {
+        std::mem::take(&mut self.freed)
+    }
+
+    /// Sends unacknowledged batches and then those from `take`, as far as room and credit allow.
+    /// Returns true if there is more to send at once.
+    pub fn send(&mut self, reconnect: &mut Reconnect, mut take: impl FnMut() -> Option<Queued>) -> bool {
+        let Some(Stream { id, is_opened: true, is_closing: false }) = self.stream else { return false };
+        for _ in 0..SEND_BUDGET {
+            let Some(connection) = reconnect.connection() else { return false };
+            let room = connection.room(id);
+            if room == 0 {
+                return false;
+            }
+            match self.outgoing.get(self.sent) {
+                Some(Outgoing::Note(_)) if count_notes(self.outgoing.iter().take(self.sent)) >= MAX_NOTES => {
+                    return false;
+                }
+                Some(Outgoing::Batch(batch)) => {
+                    let end = batch.bytes.len().min(self.sent_bytes + room);
+                    connection.publish(id, batch.bytes.slice(self.sent_bytes..end));
+                    self.unsent = self.unsent.max(batch.end);
+                    self.sent_bytes = end;
+                    if end == batch.bytes.len() {
+                        (self.sent, self.sent_bytes) = (self.sent + 1, 0);
+                    }
+                }
+                Some(Outgoing::Note(note)) => {
+                    connection.publish_note(id, note);
+                    self.sent += 1;
+                }
+                None => match take() {
+                    Some(Queued::Batch(batch)) => {
+                        if std::mem::take(&mut self.needs_note) {
+                            let next_sequence = batch.base_offset().0;
+                            self.push_note(PublishNote { next_sequence, note: Note::default() });
+                        }
+                        let batch = UnackedBatch::new(batch, &self.open.producer);
+                        self.outgoing.push_back(Outgoing::Batch(batch));
+                    }
+                    Some(Queued::Note(note)) => {
+                        self.needs_note = false;
+                        self.push_note(note);
+                    }
+                    None => return false,
+                },
+            }
+        }
+        true
+    }
+
+    /// Adds a note. It replaces the last one if there is no record between them.
+    fn push_note(&mut self, note: PublishNote) {
+        if let Some(Outgoing::Note(_)) = self.outgoing.back() {
+            self.outgoing.pop_back();
+            self.sent = self.sent.min(self.outgoing.len());
+        }
+        self.notes.push(note.clone(), self.written);
+        self.outgoing.push_back(Outgoing::Note(note));
+    }
+
+    /// Closes the stream if it is open and everything was sent on it.
+    pub fn close(&mut self, reconnect: &mut Reconnect) {
+        if let Some(stream @ Stream { is_opened: true, is_closing: false, .. }) = &mut self.stream
+            && self.sent == self.outgoing.len()
+            && let Some(connection) = reconnect.connection()
+        {
+            stream.is_closing = true;
+            connection.publish_close(stream.id);
+        }
+    }
+
+    /// The stream is gone: all that was sent on it is sent again on the next one.
+    pub fn forget_stream(&mut self) {
+        self.stream = None;
+        (self.sent, self.sent_bytes) = (0, 0);
+    }
+
+    /// Drops all that is not acknowledged.
+    pub fn clear(&mut self) {
+        self.forget_stream();
+        self.outgoing.clear();
+    }
+}
+
+/// The notes among sent items that the node may not have stored yet. An acknowledged record removes all notes before it.
+fn count_notes<'a>(sent: impl Iterator<Item = &'a Outgoing>) -> usize {
+    sent.filter(|item| matches!(item, Outgoing::Note(_))).count()
+}
+
+impl UnackedBatch {
+    fn new(batch: BatchBuilder, producer: &ProducerId) -> UnackedBatch {
+        let (first, end, cost) = (batch.base_offset().0, batch.next_offset().0, batch.byte_len());
+        let stamp =
+            Stamp { seed: &producer.0, epoch: Epoch(0), durable_offset: Offset::ZERO, previous_crc: 0 };
+        UnackedBatch { first, end, cost, bytes: batch.finish(stamp).1 }
+    }
+}
