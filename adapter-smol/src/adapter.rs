@@ -1,15 +1,16 @@
-//! Implements the node's `Runtime` with smol.
+//! Implements the node's `Runtime` with the executor of smol, and the sockets and timers of async-io.
 
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant as Moment;
 
+use async_io::Async;
 use bytes::BytesMut;
 use netchan_node::core::location::listen_at;
 use netchan_node::reply::oneshot;
@@ -75,18 +76,18 @@ impl Runtime for Smol {
     }
 
     fn pair() -> io::Result<(Stream, Stream)> {
-        let (near, far) = smol::net::unix::UnixStream::pair()?;
-        Ok((Stream::new(near), Stream::new(far)))
+        let (near, far) = Async::<UnixStream>::pair()?;
+        Ok((Stream::unix(near), Stream::unix(far)))
     }
 
     fn listen(addresses: &[SocketAddr]) -> io::Result<(Listener, SocketAddr)> {
         let listener = TcpListener::bind(addresses)?;
         let address = listener.local_addr()?;
-        Ok((smol::net::TcpListener::try_from(listener)?.into(), address))
+        Ok((Listener::Tcp(Arc::new(Async::new(listener)?)), address))
     }
 
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
-        let socket = Arc::new(smol::Async::<UdpSocket>::bind(address)?);
+        let socket = Arc::new(Async::<UdpSocket>::bind(address)?);
         let sending = Arc::clone(&socket);
         Ok(Datagrams {
             address: socket.get_ref().local_addr()?,
@@ -106,7 +107,7 @@ impl Runtime for Smol {
 
     fn listen_unix(path: &Path) -> io::Result<Option<Listener>> {
         let listener = listen_at(path, |path| UnixListener::bind(path))?;
-        Ok(Some(Listener::Socket(listener.try_into()?)))
+        Ok(Some(Listener::Socket(Async::new(listener)?)))
     }
 
     fn accept(listener: &Arc<Listener>, keepalive: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {
@@ -182,7 +183,7 @@ impl Future for Spawned {
 #[derive(Debug)]
 pub struct Clock {
     began: Moment,
-    timer: Option<(Moment, smol::Timer)>,
+    timer: Option<(Moment, async_io::Timer)>,
 }
 
 impl Timer for Clock {
@@ -194,9 +195,9 @@ impl Timer for Clock {
         let Some(deadline) = deadline else { return Poll::Pending };
         let deadline = self.began + deadline.since(Instant::default()).min(FAR_FUTURE);
         loop {
-            let (set, timer) = self.timer.get_or_insert_with(|| (deadline, smol::Timer::at(deadline)));
+            let (set, timer) = self.timer.get_or_insert_with(|| (deadline, async_io::Timer::at(deadline)));
             if deadline < *set {
-                (*set, *timer) = (deadline, smol::Timer::at(deadline));
+                (*set, *timer) = (deadline, async_io::Timer::at(deadline));
             }
             ready!(Pin::new(timer).poll(cx));
             let expired = *set;

@@ -1,40 +1,65 @@
-//! TCP and Unix sockets, and other byte streams.
+//! TCP and Unix sockets on the reactor of async-io, and other byte streams.
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use async_io::Async;
 use bytes::BytesMut;
 use netchan_node::Remote;
 use netchan_node::core::location::SocketPath;
 use netchan_node::driver::{Accepted, Keepalive, ReadSize, write_vectored};
 use netchan_proto::conn::Outbound;
 use smol::io::{AsyncRead, AsyncWrite};
-use smol::net::unix::{UnixListener, UnixStream};
-use smol::net::{TcpListener, TcpStream};
 
 /// A byte stream: any type that implements `AsyncRead` and `AsyncWrite`.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
 
+/// The kinds of streams. Sockets keep their type, because closing an `Async` only flushes it.
+enum Transport {
+    Tcp(Async<TcpStream>),
+    Unix(Async<UnixStream>),
+    Other(Box<dyn ByteStream>),
+}
+
+impl Transport {
+    fn bytes(&mut self) -> Pin<&mut dyn ByteStream> {
+        Pin::new(match self {
+            Transport::Tcp(socket) => socket,
+            Transport::Unix(socket) => socket,
+            Transport::Other(bytes) => &mut **bytes,
+        })
+    }
+}
+
 /// A byte stream, and how much to read from it at a time.
 pub struct Stream {
-    bytes: Box<dyn ByteStream>,
+    transport: Transport,
     read_size: ReadSize,
 }
 
 impl Stream {
     pub(crate) fn new(bytes: impl ByteStream) -> Stream {
-        Stream { bytes: Box::new(bytes), read_size: ReadSize::default() }
+        Stream { transport: Transport::Other(Box::new(bytes)), read_size: ReadSize::default() }
+    }
+
+    pub(crate) fn unix(socket: Async<UnixStream>) -> Stream {
+        Stream { transport: Transport::Unix(socket), read_size: ReadSize::default() }
+    }
+
+    fn tcp(socket: Async<TcpStream>, keepalive: Keepalive) -> Stream {
+        Stream { transport: Transport::Tcp(keepalive.set_on(socket)), read_size: ReadSize::default() }
     }
 
     pub(crate) fn poll_read(&mut self, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let Stream { bytes, read_size } = self;
-        read_size.poll_read(into, |buffer| Pin::new(bytes).poll_read(cx, buffer))
+        self.read_size.poll_read(into, |buffer| self.transport.bytes().poll_read(cx, buffer))
     }
 
     pub(crate) fn poll_write(
@@ -42,15 +67,19 @@ impl Stream {
         from: &mut Outbound,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        write_vectored(from, |slices| Pin::new(&mut self.bytes).poll_write_vectored(cx, slices))
+        write_vectored(from, |slices| self.transport.bytes().poll_write_vectored(cx, slices))
     }
 
     pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.bytes).poll_flush(cx)
+        self.transport.bytes().poll_flush(cx)
     }
 
     pub(crate) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.bytes).poll_close(cx)
+        match &mut self.transport {
+            Transport::Tcp(socket) => Poll::Ready(socket.get_ref().shutdown(Shutdown::Write)),
+            Transport::Unix(socket) => Poll::Ready(socket.get_ref().shutdown(Shutdown::Write)),
+            Transport::Other(bytes) => Pin::new(bytes).poll_close(cx),
+        }
     }
 }
 
@@ -64,9 +93,9 @@ impl fmt::Debug for Stream {
 #[derive(Debug)]
 pub enum Listener {
     /// From other machines.
-    Tcp(TcpListener),
+    Tcp(Arc<Async<TcpListener>>),
     /// From programs on this machine.
-    Socket(UnixListener),
+    Socket(Async<UnixListener>),
 }
 
 impl Listener {
@@ -75,33 +104,36 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, address) = listener.accept().await?;
-                Ok(Accepted { stream: Stream::new(keepalive.set_on(stream)), address: Some(address) })
+                Ok(Accepted { stream: Stream::tcp(stream, keepalive), address: Some(address) })
             }
             Listener::Socket(listener) => {
-                Ok(Accepted { stream: Stream::new(listener.accept().await?.0), address: None })
+                Ok(Accepted { stream: Stream::unix(listener.accept().await?.0), address: None })
             }
         }
     }
 }
 
-impl From<TcpListener> for Listener {
-    fn from(listener: TcpListener) -> Listener {
-        Listener::Tcp(listener)
+impl From<smol::net::TcpListener> for Listener {
+    fn from(listener: smol::net::TcpListener) -> Listener {
+        Listener::Tcp(listener.into())
     }
 }
 
 /// The addresses of a host.
 pub(crate) async fn resolve(remote: Remote) -> io::Result<Vec<SocketAddr>> {
-    smol::net::resolve((&*remote.host, remote.port)).await
+    match remote.host.parse() {
+        Ok(ip) => Ok(vec![SocketAddr::new(ip, remote.port)]),
+        Err(_) => smol::unblock(move || Ok((&*remote.host, remote.port).to_socket_addrs()?.collect())).await,
+    }
 }
 
 /// Connects to an address.
 pub(crate) async fn connect(address: SocketAddr, keepalive: Keepalive) -> io::Result<Stream> {
-    Ok(Stream::new(keepalive.set_on(TcpStream::connect(address).await?)))
+    Ok(Stream::tcp(Async::<TcpStream>::connect(address).await?, keepalive))
 }
 
 /// Connects to the program that holds a data directory.
 pub(crate) async fn connect_unix(path: PathBuf) -> io::Result<Stream> {
     let socket = SocketPath::new(&path)?;
-    Ok(Stream::new(UnixStream::connect(socket.path()).await?))
+    Ok(Stream::unix(Async::<UnixStream>::connect(socket.path()).await?))
 }
