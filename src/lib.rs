@@ -84,5 +84,6 @@ pub mod std {
 #[doc = include_str!("../docs/library.md")]
 #[doc = include_str!("../docs/workers.md")]
 #[doc = include_str!("../docs/cluster.md")]
+#[doc = include_str!("../docs/adapters.md")]
 #[cfg_attr(feature = "bucket", doc = include_str!("../docs/bucket.md"))]
 struct Pages;
