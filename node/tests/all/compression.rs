@@ -6,7 +6,7 @@ use netchan_proto::batch::{BatchBuilder, BatchHeader, HEADER_LEN, Stamp};
 use netchan_proto::conn::{ConnectionConfig, Event};
 use netchan_proto::crc::crc32c;
 use netchan_proto::subscription::Subscription;
-use netchan_proto::wire::{End, GapReason, Open, Request, SettingsChange};
+use netchan_proto::wire::{End, GapReason, Open, PublishOpen, Request, SettingsChange};
 use netchan_proto::{
     AsRecord, Compression, Epoch, ErrorCode, Filter, Offset, ProducerId, Roles, Settings, Side, Start,
     Timestamp,
@@ -178,4 +178,28 @@ fn a_compression_that_the_node_lacks_is_refused() {
     assert_eq!(code, (!Compression::Zstd.is_known()).then_some(ErrorCode::UNSUPPORTED));
     let id = link.read("old", Start::Earliest);
     assert!(link.reader(id).opened.is_some(), "the connection continues");
+}
+
+/// NC-PUB-038
+#[test]
+fn a_publisher_creates_no_channel_with_a_compression_that_the_node_lacks() {
+    let node = TestNode::new();
+    node.log("old");
+    let mut link = Link::new(&node);
+    for (channel, is_served) in [("new", Compression::Zstd.is_known()), ("old", true)] {
+        let open = PublishOpen {
+            name: name(channel),
+            create: true,
+            durability: None,
+            producer: ProducerId([1; 16]),
+            content: None,
+            partitions: None,
+            settings: Settings::default().compression(Compression::Zstd),
+        };
+        let id = link.peer.publish_open(&open).unwrap();
+        link.pump();
+        let code = link.stream_error(id).map(|error| error.code);
+        assert_eq!(code, (!is_served).then_some(ErrorCode::UNSUPPORTED), "{channel}");
+        assert_eq!(node.store.contains(&open.name), is_served);
+    }
 }

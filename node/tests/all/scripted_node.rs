@@ -94,6 +94,8 @@ pub(crate) struct ScriptedNode {
     pub making: bool,
     pub asked: Vec<Open>,
     pub opens: usize,
+    /// The sequence number in each note, and that of the next record when it came.
+    pub notes: Vec<(u64, u64)>,
     held: Vec<Event>,
     pub connection: Option<Connection>,
     readers: Vec<Reader>,
@@ -127,6 +129,7 @@ impl ScriptedNode {
             making: false,
             asked: Vec::new(),
             opens: 0,
+            notes: Vec::new(),
             held: Vec::new(),
             connection: None,
             readers: Vec::new(),
@@ -269,6 +272,7 @@ impl ScriptedNode {
                 let writer = self.writers.iter().find(|writer| writer.stream == id).unwrap();
                 let producer = self.producers.get_mut(&writer.producer).unwrap();
                 assert!(writer.inflow.is_between_batches(), "a note within a batch");
+                self.notes.push((note.next_sequence, producer.next));
                 producer.note = note.note;
             }
             Event::PublishCloseRequest(id) => {

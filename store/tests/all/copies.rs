@@ -138,6 +138,7 @@ fn two_copies_that_both_go_on_never_take_a_position_of_the_other_for_their_own()
 }
 
 /// A sender that is started for each line has hundreds of epochs a day, and only the last 256 are remembered.
+/// NC-POS-012
 #[test]
 fn a_position_of_a_forgotten_epoch_is_valid_if_the_record_before_it_has_that_epoch() {
     let clock = clock();

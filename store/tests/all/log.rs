@@ -280,6 +280,7 @@ fn starts_are_found_by_offset_count_and_position() {
     assert!(matches!(log.resolve(&Start::Resume(other)), Err(LogError::OtherLog { .. })));
 }
 
+/// NC-POS-006
 #[test]
 fn timestamps_strictly_increase_over_a_clock_that_jumps_back_and_a_restart() {
     let disk = SimDisk::new(1);

@@ -28,6 +28,7 @@ fn during_sync(disk: &HookedDisk, store: &Store, log: &Log) -> Option<[u64; 3]> 
     *seen.lock().unwrap()
 }
 
+/// NC-POS-011
 #[test]
 fn in_sync_mode_nothing_shows_during_the_sync_but_to_who_waits_for_it_to_be_written() {
     let (disk, store, log) = made(Durability::Sync);
@@ -41,6 +42,7 @@ fn in_sync_mode_nothing_shows_during_the_sync_but_to_who_waits_for_it_to_be_writ
     assert_eq!(log.visible(), Offset(4));
 }
 
+/// NC-POS-011
 #[test]
 fn in_the_other_modes_the_first_of_an_epoch_shows_after_its_sync_and_what_follows_before_one() {
     for durability in [Durability::Os, Durability::Interval] {

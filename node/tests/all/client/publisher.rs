@@ -71,6 +71,23 @@ fn each_record_arrives_once_after_a_cut_at_any_byte() {
     }
 }
 
+/// NC-PUB-015
+#[test]
+fn a_publisher_opens_another_stream_only_after_it_has_lost_the_last() {
+    let (mut core, _handle, sender) = publisher(options());
+    let (mut peer, mut wire) = (ScriptedNode::new(), Wire::new());
+    for connections in 1..=2 {
+        // At first PUBLISH_OPEN stays unanswered.
+        for making in [true, true, false, false] {
+            peer.making = making;
+            send(&sender, 0..1);
+            wire.run(&mut core, &mut peer);
+        }
+        assert_eq!((peer.opens, peer.published().len()), (connections, 4 * connections));
+        peer.disconnect();
+    }
+}
+
 #[test]
 fn records_that_are_sent_again_are_stored_once() {
     // The node has everything, but reports only what it had when the connection was made again.

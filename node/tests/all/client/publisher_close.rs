@@ -101,6 +101,7 @@ fn resuming_continues_from_the_stored_sequence() {
     assert_eq!(peer.published(), numbers(0..10));
 }
 
+/// NC-PUB-030
 #[test]
 fn a_note_stays_between_its_records_after_a_cut_at_any_byte() {
     let play = |wire: &mut Wire| {
@@ -114,6 +115,7 @@ fn a_note_stays_between_its_records_after_a_cut_at_any_byte() {
         wire.run(&mut core, &mut peer);
         assert!(core.is_over());
         assert_eq!(&peer.producers[&PRODUCER].note.bytes()[..], b"4");
+        assert!(peer.notes.iter().all(|(noted, next)| noted == next), "{:?}", peer.notes);
         peer.published()
     };
     let mut whole = Wire::new();

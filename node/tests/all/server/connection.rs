@@ -1,14 +1,18 @@
 //! A served connection: tokens, roles, who connects, requests, shutdown and faults.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Buf;
 use netchan_node::{
-    ConnectingMachine, DialOut, DisconnectReason, ErrorKind, Machine, NodeConfig, NodeCore, Served,
+    ConnectingMachine, DialOut, DisconnectReason, ErrorKind, Machine, NodeConfig, NodeCore, ReceiverCore,
+    ReceiverOptions, Served,
 };
 use netchan_proto::conn::{ConnectionConfig, ConnectionError, Event};
 use netchan_proto::limits::MAX_LIST;
-use netchan_proto::wire::{Done, ErrorFrame, List, NamePrefix, Reply, Request, Roles, StreamId};
+use netchan_proto::wire::{
+    Done, ErrorFrame, FrameHeader, List, Message, NamePrefix, PREFACE, Reply, Request, Roles, StreamId,
+};
 use netchan_proto::{ChannelName, ErrorCode, Instant, LogInfo, Offset, Side, Start, Token};
 
 use crate::test_node::{Link, TestNode, append, batch, name, peer_config};
@@ -57,6 +61,7 @@ fn done(link: &mut Link, id: StreamId) -> Result<Done, ErrorFrame> {
         .unwrap()
 }
 
+/// NC-STR-032, NC-STR-033, NC-STR-034
 #[test]
 fn stat_list_seal_and_delete_are_answered() {
     let node = TestNode::new();
@@ -77,6 +82,8 @@ fn stat_list_seal_and_delete_are_answered() {
     let again = link.peer.request(Request::Seal(name("orders/eu"))).unwrap();
     assert_eq!(done(&mut link, again), Ok(Done { final_offset: Some(Offset(3)) }));
     assert!(stat(&mut link, "orders/eu").unwrap().sealed);
+    let missing = link.peer.request(Request::Seal(name("none"))).unwrap();
+    assert_eq!(done(&mut link, missing).unwrap_err().code, ErrorCode::NO_CHANNEL);
 
     let delete = link.peer.request(Request::Delete(name("other"))).unwrap();
     assert_eq!(done(&mut link, delete), Ok(Done { final_offset: None }));
@@ -85,6 +92,7 @@ fn stat_list_seal_and_delete_are_answered() {
     assert_eq!(list(&mut link, None, "").1, ["orders/eu", "orders/us"]);
 }
 
+/// NC-STR-032
 #[test]
 fn a_long_list_comes_in_pages() {
     let node = TestNode::new();
@@ -127,6 +135,37 @@ fn a_peer_without_a_valid_token_is_rejected() {
         };
         assert!(matches!(code, ErrorCode::AUTH_FAILED | ErrorCode::AUTH_REQUIRED), "{code}");
     }
+}
+
+/// NC-HSK-009
+#[test]
+fn each_connection_has_a_new_nonce_on_both_sides() {
+    let mut nonces = BTreeSet::new();
+    let mut note_nonce = |said: &[u8]| {
+        let (header, rest) = said[PREFACE.len()..].split_first_chunk().unwrap();
+        let header = FrameHeader::decode(header).unwrap();
+        match Message::decode(&header, rest[..header.len as usize].to_vec().into()).unwrap() {
+            Message::Hello(hello) => nonces.insert(hello.nonce),
+            Message::Welcome(welcome) => nonces.insert(welcome.nonce),
+            other => panic!("{other:?}"),
+        }
+    };
+    for _ in 0..2 {
+        let node = NodeCore::new(NodeConfig::default()).unwrap();
+        let mut receiver = ReceiverCore::new(&node, ReceiverOptions::new(name("my_log")));
+        for _ in 0..2 {
+            let served = Served::new(&node, Side::Listener, false, Instant(0));
+            let mut link = Link::between(served, peer_config(Side::Dialler));
+            link.pump();
+            note_nonce(&link.said);
+
+            receiver.connected(Side::Dialler, false, Instant(0));
+            let outbound = receiver.connection().unwrap().outbound();
+            note_nonce(&outbound.copy_to_bytes(outbound.remaining()));
+            receiver.disconnected(DisconnectReason::Eof, Instant(0));
+        }
+    }
+    assert_eq!(nonces.len(), 8);
 }
 
 #[test]
@@ -181,6 +220,7 @@ fn a_node_does_not_connect_again_after_a_final_refusal() {
     assert_eq!(dial_out.deadline(), None);
 }
 
+/// NC-STR-038
 #[test]
 fn a_peer_can_do_only_what_its_announced_roles_allow() {
     let node = TestNode::new();
@@ -202,6 +242,7 @@ fn a_peer_can_do_only_what_its_announced_roles_allow() {
     assert_eq!(link.publish_opened(id).next_sequence, 0);
 }
 
+/// NC-STR-006
 #[test]
 fn a_node_without_channels_refuses_requests() {
     let node = NodeCore::new(NodeConfig { seed: Some(1), ..NodeConfig::default() }).unwrap();
@@ -210,9 +251,12 @@ fn a_node_without_channels_refuses_requests() {
     link.pump();
     let id = link.read("my_log", Start::Earliest);
     assert_eq!(link.reader(id).error.as_ref().unwrap().code, ErrorCode::DENIED);
-    assert!(stat(&mut link, "my_log").is_err());
+    assert_eq!(stat(&mut link, "my_log").unwrap_err().code, ErrorCode::DENIED);
+    let id = link.publish_open("my_log", 1);
+    assert_eq!(link.stream_error(id).unwrap().code, ErrorCode::DENIED);
 }
 
+/// NC-ERR-013
 #[test]
 fn a_stopping_node_sends_all_records_before_it_closes() {
     let node = TestNode::new();
@@ -240,6 +284,7 @@ fn a_stopping_node_sends_all_records_before_it_closes() {
     assert_eq!(link.machine.deadline(), None);
 }
 
+/// NC-ERR-012
 #[test]
 fn a_stopping_node_closes_when_its_drain_time_is_over() {
     let node = TestNode::new();

@@ -3,14 +3,17 @@
 mod admin;
 mod connection;
 mod cursors;
+mod durability;
 mod existing;
 mod filters;
 mod limits;
+mod notes;
 mod partitions;
 mod publishing;
 mod reading;
 mod refused_batches;
 mod rights;
+mod seeks;
 mod sharing;
 mod status;
 mod waiting;

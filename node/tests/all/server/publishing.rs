@@ -1,6 +1,7 @@
-//! Streams that publish: acknowledgements, credit, sequences and notes.
+//! Streams that publish: acknowledgements, credit and sequences.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ fn durable(first_sequence: u64, count: u64, first_offset: Option<u64>) -> Publis
     }
 }
 
+/// NC-PUB-017, NC-PUB-018, NC-PUB-019
 #[test]
 fn published_records_are_appended_and_acknowledged_with_their_offsets() {
     let node = TestNode::new();
@@ -65,6 +67,7 @@ fn records_are_not_acknowledged_before_they_are_synced() {
     assert_eq!(link.acks(id), [durable(0, 1, Some(0))]);
 }
 
+/// NC-PUB-023
 #[test]
 fn a_failed_sync_is_reported_as_an_error() {
     let node = TestNode::new();
@@ -82,6 +85,7 @@ fn a_failed_sync_is_reported_as_an_error() {
     assert_eq!(payloads(&node, "my_log"), ["a", "b"]);
 }
 
+/// NC-PUB-005, NC-PUB-013, NC-PUB-014, NC-PUB-020, NC-PUB-021
 #[test]
 fn records_sent_again_after_a_reconnect_are_stored_once() {
     let node = TestNode::new();
@@ -124,6 +128,19 @@ fn an_older_stream_of_the_same_producer_is_superseded() {
     assert_eq!(payloads(&node, "my_log"), ["a", "b"]);
 }
 
+/// NC-PUB-008
+#[test]
+fn published_records_get_their_times_from_the_node() {
+    let node = TestNode::new();
+    let mut link = Link::new(&node);
+    let id = link.publish_open("my_log", 1);
+    node.clock.0.store(5_000_000_000, Ordering::Relaxed);
+    // Their own times are 0 and 1.
+    link.publish(id, batch(1, 0, &[b"a", b"b"]));
+    let info = node.log("my_log").info();
+    assert_eq!([info.first_time, info.last_time].map(|time| time.0 / 1_000_000_000), [5, 5]);
+}
+
 #[test]
 fn each_producer_has_its_own_sequences() {
     let node = TestNode::new();
@@ -135,6 +152,7 @@ fn each_producer_has_its_own_sequences() {
     assert_eq!(payloads(&node, "my_log"), ["a", "b", "c"]);
 }
 
+/// NC-PUB-017, NC-PUB-018
 #[test]
 fn weaker_modes_acknowledge_written_then_durable() {
     for durability in [Durability::Os, Durability::Interval] {
@@ -176,6 +194,7 @@ fn weaker_modes_sync_at_most_once_a_second() {
     }
 }
 
+/// NC-PUB-002, NC-PUB-004
 #[test]
 fn a_publisher_creates_the_channel_with_the_requested_durability() {
     let node = TestNode::new();
@@ -202,6 +221,7 @@ fn a_publisher_creates_the_channel_with_the_requested_durability() {
     assert_eq!(link.publish_opened(again).durability, Durability::Os, "an existing channel stays as it is");
 }
 
+/// NC-PUB-004, NC-PUB-037
 #[test]
 fn a_publisher_creates_the_channel_with_its_settings_and_the_node_chooses_the_others() {
     let chosen = LogOptions {
@@ -234,49 +254,18 @@ fn a_publisher_creates_the_channel_with_its_settings_and_the_node_chooses_the_ot
         assert_eq!((options.retention, options.unsealable), (retention, true), "{channel}");
         assert_eq!(options.durability, Durability::Os, "{channel}: that of the frame");
     }
+    let settings = open.settings.clone().partitions(Partitions::new(2).ok());
+    link.peer
+        .publish_open(&PublishOpen { name: name("whole"), durability: None, settings, ..open.clone() })
+        .unwrap();
+    link.pump();
+    let options = node.log("whole").settings().unwrap().options;
+    assert_eq!((options.durability, options.partitions), (Durability::Interval, None));
     open.settings = Settings::default().ceiling(None);
     link.peer.publish_open(&open).unwrap();
     link.pump();
     let kept = node.log("new").settings().unwrap().options.retention;
     assert_eq!(kept, retention, "an existing channel stays as it is");
-}
-
-#[test]
-fn a_note_is_stored_between_the_records_around_it() {
-    let node = TestNode::new();
-    let mut link = Link::new(&node);
-    let id = link.publish_open("my_log", 1);
-    assert!(link.publish_opened(id).note.bytes().is_empty());
-    let note = |sequence, text: &'static str| PublishNote {
-        next_sequence: sequence,
-        note: Note::new(text).unwrap(),
-    };
-    link.commits = None;
-    link.publish(id, batch(1, 0, &[b"a"]));
-    link.hold_jobs = true;
-    link.peer.publish_note(id, &note(1, "after a"));
-    link.publish(id, batch(1, 1, &[b"b"]));
-    let log = node.log("my_log");
-    assert_eq!(log.queued(), Offset(1), "b overtook the note");
-    link.hold_jobs = false;
-    link.jobs.pop_front().unwrap().run();
-    assert_eq!(log.durable(), Offset(1), "the note is kept before what it is about");
-    link.pump();
-    assert_eq!(log.queued(), Offset(2));
-    node.commit();
-    let disk = node.disk.clone();
-    drop((link, log));
-    disk.crash();
-    drop(node);
-    let node = TestNode::on(disk, None, |_| ());
-    let mut link = Link::new(&node);
-    let id = link.publish_open("my_log", 1);
-    let opened = link.publish_opened(id);
-    assert_eq!((opened.next_sequence, &opened.note.bytes()[..]), (2, &b"after a"[..]));
-    let other = link.publish_open("my_log", 2);
-    assert!(link.publish_opened(other).note.bytes().is_empty());
-    node.core.delete(&name("my_log")).unwrap();
-    assert!(node.store.state().scan(b"note/").is_empty(), "notes go with their channel");
 }
 
 #[test]
@@ -379,6 +368,7 @@ fn a_failed_publisher_releases_the_large_batch_permission() {
     assert!(link.peer.room(two) > 0);
 }
 
+/// NC-PUB-003
 #[test]
 fn publishing_to_a_sealed_channel_fails_with_sealed() {
     let node = TestNode::new();
@@ -419,6 +409,7 @@ fn deleting_a_channel_ends_a_publisher_that_sends_nothing() {
     }
 }
 
+/// NC-PUB-028
 #[test]
 fn close_is_answered_after_the_last_acknowledgement() {
     let node = TestNode::new();
@@ -435,6 +426,22 @@ fn close_is_answered_after_the_last_acknowledgement() {
     assert_eq!(link.end_of(id), Some(End::Closed));
 }
 
+/// NC-PUB-029
+#[test]
+fn a_close_within_a_batch_is_a_protocol_error() {
+    let node = TestNode::new();
+    let mut link = Link::new(&node);
+    let whole = batch(1, 0, &[b"a"]);
+    for len in [1, whole.len() - 1] {
+        let id = link.publish_open("my_log", 1);
+        link.publish(id, whole.slice(..len));
+        link.peer.publish_close(id);
+        link.pump();
+        assert_eq!(link.stream_error(id).unwrap().code, ErrorCode::PROTOCOL);
+    }
+}
+
+/// NC-PUB-010, NC-PUB-011
 #[test]
 fn damaged_batches_and_sequence_gaps_end_the_stream() {
     let node = TestNode::new();

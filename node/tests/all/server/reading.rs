@@ -1,4 +1,4 @@
-//! Streams that read: starts, gaps, credit, seeks and ends.
+//! Streams that read: starts, gaps, credit and ends.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ fn until(end: u64) -> Vec<u64> {
     (0..end).collect()
 }
 
+/// NC-POS-003, NC-POS-004, NC-STR-036
 #[test]
 fn every_kind_of_start_begins_at_the_right_offset() {
     let node = TestNode::new();
@@ -54,6 +55,7 @@ fn every_kind_of_start_begins_at_the_right_offset() {
     }
 }
 
+/// NC-STR-009
 #[test]
 fn new_records_are_sent_as_soon_as_they_are_visible() {
     let node = TestNode::new();
@@ -74,6 +76,7 @@ fn new_records_are_sent_as_soon_as_they_are_visible() {
     assert_eq!(link.reader(id).offsets(), until(53));
 }
 
+/// NC-STR-003, NC-STR-007
 #[test]
 fn a_reader_can_wait_for_a_channel_to_be_created() {
     let node = TestNode::new();
@@ -93,6 +96,7 @@ fn a_reader_can_wait_for_a_channel_to_be_created() {
     assert_eq!(link.reader(id).waiting, 1);
 }
 
+/// NC-STR-002, NC-STR-007
 #[test]
 fn a_missing_channel_is_an_error_for_a_reader_that_does_not_wait() {
     let node = TestNode::new();
@@ -103,19 +107,21 @@ fn a_missing_channel_is_an_error_for_a_reader_that_does_not_wait() {
     assert!(error.text.contains("nothing"));
 }
 
+/// NC-POS-005, NC-POS-007
 #[test]
 fn invalid_starts_are_refused_with_their_code() {
     let node = TestNode::new();
     let log = node.log("my_log");
     node.fill(&log, 3, false);
     let other = Position { log: LogId([9; 16]), epoch: Epoch(1), offset: Offset(1) };
-    for (start, code) in [
-        (Start::Offset(Offset(4)), ErrorCode::OFFSET_BEYOND_END),
-        (Start::Resume(other), ErrorCode::OTHER_LOG),
+    for (start, code, at) in [
+        (Start::Offset(Offset(4)), ErrorCode::OFFSET_BEYOND_END, Some(Offset(3))),
+        (Start::Resume(other), ErrorCode::OTHER_LOG, None),
     ] {
         let mut link = Link::new(&node);
         let id = link.read("my_log", start);
-        assert_eq!(link.reader(id).error.as_ref().unwrap().code, code);
+        let error = link.reader(id).error.as_ref().unwrap();
+        assert_eq!((error.code, error.at), (code, at));
     }
 }
 
@@ -224,6 +230,7 @@ fn frames_end_at_batch_boundaries_if_credit_allows() {
     }
 }
 
+/// NC-POS-004, NC-POS-016
 #[test]
 fn records_removed_before_the_start_are_reported_as_a_gap() {
     let node = uncached_node();
@@ -246,6 +253,7 @@ fn records_removed_before_the_start_are_reported_as_a_gap() {
     assert_eq!(reader.offsets(), (first.0..200).collect::<Vec<_>>());
 }
 
+/// NC-POS-016
 #[test]
 fn records_removed_while_reading_are_reported_as_a_gap() {
     let node = uncached_node();
@@ -326,6 +334,7 @@ fn the_next_read_is_made_while_one_is_being_sent() {
     assert_eq!(link.reader(id).offsets(), until(60));
 }
 
+/// NC-POS-016
 #[test]
 fn damage_is_reported_as_a_gap_and_reading_continues() {
     let node = uncached_node();
@@ -355,6 +364,7 @@ fn damage_is_reported_as_a_gap_and_reading_continues() {
     assert_eq!(reader.offsets(), (0..3).chain(4..40).collect::<Vec<_>>());
 }
 
+/// NC-POS-004, NC-POS-009
 #[test]
 fn a_rollback_is_reported_once() {
     let node = TestNode::new();
@@ -432,28 +442,7 @@ fn a_rollback_is_reported_even_after_retention_has_passed_it() {
     assert_eq!(reader.got[0].0, first.0);
 }
 
-#[test]
-fn seeks_are_answered_in_order() {
-    let node = TestNode::new();
-    let log = node.log("my_log");
-    node.fill(&log, 20, true);
-    let mut link = Link::new(&node);
-    let id = link.read("my_log", Start::Earliest);
-    link.seek(id, Start::Offset(Offset(15)));
-    link.pump();
-    link.seek(id, Start::Earliest);
-    link.seek(id, Start::Last(2));
-    link.seek(id, Start::Offset(Offset(19)));
-    link.pump();
-    let reader = link.reader(id);
-    assert_eq!(reader.seeked, [1, 2, 3, 4]);
-    let expected: Vec<u64> = (0..20).chain(15..20).chain(19..20).collect();
-    assert_eq!(reader.offsets(), expected);
-    append(&log, "on");
-    link.pump();
-    assert_eq!(link.reader(id).got.last().unwrap().0, 20);
-}
-
+/// NC-STR-028
 #[test]
 fn nothing_is_sent_after_a_close_is_answered() {
     let node = TestNode::new();
@@ -469,14 +458,15 @@ fn nothing_is_sent_after_a_close_is_answered() {
     assert_eq!(link.reader(id).got.len(), 2);
 }
 
+/// NC-STR-023, NC-STR-039
 #[test]
 fn a_sealed_channel_ends_the_stream_after_the_last_record() {
-    // NC-STR-039
     let node = TestNode::new();
     let log = node.log("my_log");
     node.fill(&log, 4, true);
     let mut link = Link::new(&node);
     let (early, tail) = (link.read("my_log", Start::Earliest), link.read("my_log", Start::Latest));
+    assert_eq!((link.reader(early).end, link.reader(tail).end), (None, None));
     append(&log, "last");
     log.seal().unwrap();
     link.pump();

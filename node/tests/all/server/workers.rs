@@ -5,17 +5,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use netchan_node::{Job, Machine};
 use netchan_proto::batch::known_headers::{CALL, CallId};
-use netchan_proto::conn::Event;
+use netchan_proto::conn::{ConnectionConfig, Event};
 use netchan_proto::groups::MessageFlow;
 use netchan_proto::groups::message::JobMessage;
 use netchan_proto::limits::{BACKOFF_MAX, MAX_CALLS, RETURN_TIME};
 use netchan_proto::wire::{
     Assign, Call, CursorKey, CursorSet, CursorTake, Cursors, End, ErrorFrame, Request, StreamId, Work,
 };
-use netchan_proto::{AsRecord, CursorName, ErrorCode, NewRecord, Offset, Record, Start, Timestamp};
+use netchan_proto::{
+    AsRecord, CursorName, ErrorCode, NewRecord, Offset, Record, Roles, Side, Start, Timestamp,
+};
 use netchan_store::disk::SimDisk;
 
-use crate::test_node::{Link, TestNode, append, name};
+use crate::test_node::{Link, TestNode, append, name, peer_config};
 
 const CREDIT: u64 = 1 << 20;
 
@@ -100,6 +102,19 @@ fn key() -> CursorKey {
 fn is_moved(error: Option<ErrorFrame>) {
     let error = error.expect("the stream has ended");
     assert_eq!((error.code, error.retryable), (ErrorCode::CURSOR_MOVED, true));
+}
+
+/// NC-STR-038
+#[test]
+fn a_worker_needs_the_role_of_a_receiver_and_a_caller_that_of_a_publisher() {
+    let node = TestNode::new();
+    node.log("jobs");
+    let denied = Some(ErrorCode::DENIED);
+    for (roles, codes) in [(Roles::RECEIVES, [None, denied]), (Roles::PUBLISHES, [denied, None])] {
+        let mut link = Link::of(&node, ConnectionConfig { roles, ..peer_config(Side::Dialler) });
+        let streams = [work(&mut link, "a", Assign::Any), call(&mut link, "workers")];
+        assert_eq!(streams.map(|stream| link.stream_error(stream.id()).map(|error| error.code)), codes);
+    }
 }
 
 /// NC-WRK-007

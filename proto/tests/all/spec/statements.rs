@@ -33,22 +33,15 @@ fn stated() -> BTreeMap<String, String> {
     stated
 }
 
-/// Statements that no test cites, with their reasons; and those listed as tested without a citation.
-fn untested() -> (BTreeMap<String, String>, BTreeSet<String>) {
+/// Statements that no test cites. Each has a reason.
+fn untested() -> BTreeSet<String> {
     let text = fs::read_to_string(root().join("spec/untested.md")).unwrap();
-    let (mut reasons, mut uncited, mut is_uncited) = (BTreeMap::new(), BTreeSet::new(), false);
-    for line in text.lines() {
-        if let Some(heading) = line.strip_prefix("## ") {
-            is_uncited = heading.to_lowercase().contains("without a citation");
-        } else if let Some((id, reason)) = line.strip_prefix("- ").and_then(|line| line.split_once(": ")) {
-            assert!(!reason.trim().is_empty(), "{id} has no reason");
-            reasons.insert(id.to_owned(), reason.to_owned());
-            if is_uncited {
-                uncited.insert(id.to_owned());
-            }
-        }
+    let mut untested = BTreeSet::new();
+    for (id, reason) in text.lines().filter_map(|line| line.strip_prefix("- ")?.split_once(": ")) {
+        assert!(!reason.trim().is_empty(), "{id} has no reason");
+        untested.insert(id.to_owned());
     }
-    (reasons, uncited)
+    untested
 }
 
 /// The statements that tests cite, with one of the files.
@@ -90,11 +83,11 @@ fn tests_of<'a>(path: &Path, text: &'a str) -> &'a str {
 
 #[test]
 fn every_statement_is_cited_or_listed_as_untested() {
-    let (stated, (untested, _), cited) = (stated(), untested(), cited());
+    let (stated, untested, cited) = (stated(), untested(), cited());
     assert!(stated.len() > 150, "only {} statements were found", stated.len());
     let missing: Vec<_> = stated
         .iter()
-        .filter(|(id, _)| !cited.contains_key(*id) && !untested.contains_key(*id))
+        .filter(|(id, _)| !cited.contains_key(*id) && !untested.contains(*id))
         .map(|(id, page)| format!("{id} of {page}"))
         .collect();
     assert!(missing.is_empty(), "neither tested nor in spec/untested.md: {missing:#?}");
@@ -102,20 +95,16 @@ fn every_statement_is_cited_or_listed_as_untested() {
 
 #[test]
 fn tests_only_cite_existing_statements() {
-    let (stated, (untested, _), cited) = (stated(), untested(), cited());
+    let (stated, untested, cited) = (stated(), untested(), cited());
     let unknown: Vec<_> = cited.iter().filter(|(id, _)| !stated.contains_key(*id)).collect();
     assert!(unknown.is_empty(), "cited and not stated: {unknown:#?}");
-    let unknown: Vec<_> = untested.keys().filter(|id| !stated.contains_key(*id)).collect();
+    let unknown: Vec<_> = untested.iter().filter(|id| !stated.contains_key(*id)).collect();
     assert!(unknown.is_empty(), "in spec/untested.md and not stated: {unknown:#?}");
 }
 
 #[test]
 fn statements_listed_as_untested_are_not_cited() {
-    let ((untested, uncited), cited) = (untested(), cited());
-    let wrong: Vec<_> = untested
-        .keys()
-        .filter(|id| !uncited.contains(*id))
-        .filter_map(|id| Some((id, cited.get(id)?)))
-        .collect();
+    let (untested, cited) = (untested(), cited());
+    let wrong: Vec<_> = untested.iter().filter_map(|id| Some((id, cited.get(id)?))).collect();
     assert!(wrong.is_empty(), "tested, so not to be listed in spec/untested.md: {wrong:#?}");
 }
