@@ -81,7 +81,7 @@ impl FromStr for Remote {
             return Err(refuse(text, "expected one address, not a list"));
         }
         let (host, port) = match text.strip_prefix('[') {
-            Some(rest) => rest.split_once("]:").filter(|(host, _)| host.contains(':')),
+            Some(rest) => rest.split_once("]:").filter(|(host, _)| is_ipv6(host)),
             None => text.split_once(':').filter(|(_, port)| !port.contains(':')),
         }
         .ok_or_else(|| match text.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
@@ -106,6 +106,11 @@ impl FromStr for Remote {
         };
         Ok(Remote { host: host.to_owned(), port })
     }
+}
+
+/// Returns whether a host is an IPv6 address, which may have a zone.
+fn is_ipv6(host: &str) -> bool {
+    host.split_once('%').map_or(host, |(address, _)| address).parse::<Ipv6Addr>().is_ok()
 }
 
 /// A channel, on this machine or on another node.
@@ -457,6 +462,7 @@ mod tests {
             "::1:4747/x",
             "[::1]/x",
             "[host]:1/x",
+            "[host:2]:1/x",
             "host:1/",
             "host:1/a//b",
             "@node/x",
