@@ -3,8 +3,6 @@
 use std::io::{self, Read};
 
 const MARK: &[u8] = b"\xef\xbb\xbf";
-/// Bytes of one read of UTF-16.
-const READ: usize = 64 << 10;
 
 /// What the first bytes of an input show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +117,25 @@ impl<R: Read> Utf8Reader<R> {
         Utf8Reader { input, state: State::Start, rest: Vec::new(), text: Vec::new(), position: 0 }
     }
 
+    /// Decides on the encoding, unless the next bytes may still show UTF-16. So a short line of a pipe does not wait for the next.
+    fn detect(&mut self, is_end: bool) {
+        let is_undecided = matches!(
+            self.rest[..],
+            [0..=0x7f | 0xfe | 0xff]
+                | [1..=0x7f, 0]
+                | [0, 1..=0x7f]
+                | [1..=0x7f, 0, 1..=0x7f]
+                | [0, 1..=0x7f, 0]
+        );
+        if let Some(Kind::Utf16 { is_big_endian, mark }) = Kind::of(&self.rest) {
+            self.state = State::Utf16 { is_big_endian };
+            self.rest.drain(..mark);
+        } else if is_end || !is_undecided {
+            self.state = if is_end { State::End } else { State::AsIs };
+            self.text = std::mem::take(&mut self.rest);
+        }
+    }
+
     /// Turns whole characters of `rest` into text; all of it at the end of the input.
     fn convert(&mut self, is_big_endian: bool, is_end: bool) {
         let unit = |pair: &[u8]| {
@@ -147,7 +164,7 @@ impl<R: Read> Utf8Reader<R> {
 impl<R: Read> Read for Utf8Reader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         loop {
-            if self.position < self.text.len() {
+            if self.position < self.text.len() || into.is_empty() {
                 let count = (&self.text[self.position..]).read(into)?;
                 self.position += count;
                 return Ok(count);
@@ -155,29 +172,18 @@ impl<R: Read> Read for Utf8Reader<R> {
             match self.state {
                 State::AsIs => return self.input.read(into),
                 State::End => return Ok(0),
-                State::Start => {
-                    let read = self.input.read(into)?;
-                    let Some(Kind::Utf16 { is_big_endian, mark }) = Kind::of(&into[..read]) else {
-                        self.state = State::AsIs;
-                        return Ok(read);
-                    };
-                    self.state = State::Utf16 { is_big_endian };
-                    self.rest.extend_from_slice(&into[mark..read]);
-                    self.convert(is_big_endian, false);
-                }
-                State::Utf16 { is_big_endian } => {
-                    let old = self.rest.len();
-                    self.rest.resize(old + READ, 0);
-                    let read = self.input.read(&mut self.rest[old..]);
-                    self.rest.truncate(old + *read.as_ref().unwrap_or(&0));
-                    if read? == 0 {
-                        self.state = State::End;
-                        self.convert(is_big_endian, true);
-                        // What is left was replaced.
-                        self.rest.clear();
-                    } else {
-                        self.convert(is_big_endian, false);
-                    }
+                State::Start | State::Utf16 { .. } => {}
+            }
+            let read = self.input.read(into)?;
+            self.rest.extend_from_slice(&into[..read]);
+            let is_end = read == 0;
+            if let State::Start = self.state {
+                self.detect(is_end);
+            }
+            if let State::Utf16 { is_big_endian } = self.state {
+                self.convert(is_big_endian, is_end);
+                if is_end {
+                    self.state = State::End;
                 }
             }
         }
@@ -188,13 +194,12 @@ impl<R: Read> Read for Utf8Reader<R> {
 mod tests {
     use super::*;
 
-    /// Returns at most `.1` bytes per read after the first, which returns four.
-    struct Slowly<'a>(&'a [u8], usize, bool);
+    /// Returns at most `.1` bytes per read.
+    struct Slowly<'a>(&'a [u8], usize);
 
     impl Read for Slowly<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-            let most = if std::mem::replace(&mut self.2, true) { self.1 } else { 4 };
-            let count = self.0.len().min(most).min(into.len());
+            let count = self.0.len().min(self.1).min(into.len());
             into[..count].copy_from_slice(&self.0[..count]);
             self.0 = &self.0[count..];
             Ok(count)
@@ -214,7 +219,7 @@ mod tests {
                 let input = utf16(&format!("{mark}{text}"), is_big_endian);
                 for step in [1, 3, 1000] {
                     let mut found = String::new();
-                    Utf8Reader::new(Slowly(&input, step, false)).read_to_string(&mut found).unwrap();
+                    Utf8Reader::new(Slowly(&input, step)).read_to_string(&mut found).unwrap();
                     assert_eq!(found, text, "{is_big_endian} {mark:?} {step}");
                 }
             }
@@ -233,6 +238,13 @@ mod tests {
             Utf8Reader::new(input).read_to_end(&mut found).unwrap();
             assert_eq!(found, input);
         }
+    }
+
+    #[test]
+    fn a_short_first_line_is_returned_without_another_read() {
+        let mut reader = Utf8Reader::new(Slowly(b"a\nb\n", 2));
+        assert_eq!(reader.read(&mut []).unwrap(), 0);
+        assert_eq!((reader.read(&mut [0; 8]).unwrap(), reader.input.0), (2, &b"b\n"[..]));
     }
 
     #[test]
