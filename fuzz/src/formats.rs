@@ -30,7 +30,7 @@ pub fn message(data: &[u8]) {
     let mut input = Operations::new(data);
     let kind = FrameType(input.byte());
     let stream = StreamId(u32::from(input.byte() & 3));
-    let payload = Bytes::copy_from_slice(input.bytes(usize::MAX));
+    let payload = Bytes::copy_from_slice(input.rest());
     let Ok(len) = u32::try_from(payload.len()) else { return };
     let header = FrameHeader { len, kind, stream };
     if let Ok(message) = Message::decode(&header, payload) {
@@ -67,7 +67,7 @@ pub fn compressed(data: &[u8]) {
     let mut input = Operations::new(data);
     let codec = if input.byte() & 1 == 0 { Compression::Lz4 } else { Compression::Zstd };
     let (claims, at, with) = (input.long() as usize % (2 * MAX_BODY), input.word(), input.byte());
-    let rest = input.bytes(usize::MAX);
+    let rest = input.rest();
     walk(&with_valid_checksums(rest, codec));
     if let Ok(raw) = codec.decompress(rest, claims, MAX_BODY) {
         assert_eq!(raw.len(), claims);

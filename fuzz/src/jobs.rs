@@ -15,7 +15,7 @@ use crate::Operations;
 pub fn job_messages(data: &[u8]) {
     let mut input = Operations::new(data);
     let len = usize::from(input.byte()).max(1);
-    let bytes = input.bytes(usize::MAX);
+    let bytes = input.rest();
     let mut messages = JobMessages::default();
     let (mut at, mut arrived) = (0, 0);
     for range in bytes.chunks(len) {
@@ -54,12 +54,9 @@ pub fn group(data: &[u8]) {
     };
     let (steps, position) = (input.bytes(16), Offset(u64::from(input.byte())));
     let (mut now, wall) = (Instant(0), Timestamp(1_767_225_600_000_000_000));
-    let Some(mut group) = Group::restore(
-        assign,
-        position,
-        input.bytes(usize::MAX),
-        RestoredAt { now, wall, ..RestoredAt::default() },
-    ) else {
+    let Some(mut group) =
+        Group::restore(assign, position, input.rest(), RestoredAt { now, wall, ..RestoredAt::default() })
+    else {
         return;
     };
     assert!(group.position() >= position && group.next() >= group.position());

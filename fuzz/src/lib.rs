@@ -3,27 +3,47 @@
 //! `fuzz/run` runs them with libFuzzer; `fuzz/tests/replay.rs` replays the committed corpora in every test
 //! run.
 
+mod address;
 mod bucket;
 mod connection;
 mod csv;
+mod encoding;
 mod filter;
 mod formats;
 mod jobs;
+mod json;
 mod members;
 mod pattern;
+mod pipes;
+mod position;
 mod recovery;
+mod relay;
 mod subscription;
+mod template;
+mod time;
+mod tls;
 
+use std::borrow::Cow;
+use std::io::{self, Read};
+
+pub use address::address;
 pub use bucket::bucket;
 pub use connection::{connection, handshake};
 pub use csv::csv;
+pub use encoding::encoding;
 pub use filter::filter;
 pub use formats::{batch, batch_stream, compressed, frame, message};
 pub use jobs::{group, job_messages};
+pub use json::json_fields;
 pub use members::members;
 pub use pattern::pattern;
+pub use position::position_file;
 pub use recovery::recovery;
+pub use relay::relay;
 pub use subscription::subscription;
+pub use template::template;
+pub use time::time_formats;
+pub use tls::tls_detection;
 
 /// The name of a target, which is also the folder of its corpus, and its function.
 pub type Target = (&'static str, fn(&[u8]));
@@ -46,6 +66,14 @@ pub const TARGETS: &[Target] = &[
     ("group", group),
     ("csv", csv),
     ("bucket", bucket),
+    ("json_fields", json_fields),
+    ("encoding", encoding),
+    ("time_formats", time_formats),
+    ("template", template),
+    ("position_file", position_file),
+    ("address", address),
+    ("relay", relay),
+    ("tls_detection", tls_detection),
 ];
 
 /// An input that is read as a list of numbers and byte strings. After its end, all of them are zero or empty.
@@ -79,5 +107,31 @@ impl<'a> Operations<'a> {
         let (taken, rest) = self.rest.split_at(count.min(self.rest.len()));
         self.rest = rest;
         taken
+    }
+
+    pub(crate) fn rest(&mut self) -> &'a [u8] {
+        self.bytes(usize::MAX)
+    }
+
+    /// The size of reads, from 1 to 256.
+    pub(crate) fn step(&mut self) -> usize {
+        usize::from(self.byte()) + 1
+    }
+
+    /// The text up to the next newline, which is dropped.
+    pub(crate) fn line(&mut self) -> Cow<'a, str> {
+        let line = self.bytes(self.rest.iter().take_while(|byte| **byte != b'\n').count());
+        self.byte();
+        String::from_utf8_lossy(line)
+    }
+}
+
+/// A reader that gives at most so many bytes at a time.
+pub(crate) struct Trickle<R>(R, usize);
+
+impl<R: Read> Read for Trickle<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let most = into.len().min(self.1);
+        self.0.read(&mut into[..most])
     }
 }

@@ -12,6 +12,8 @@ pub(crate) mod cluster;
 mod connect;
 mod delete;
 mod dial;
+#[doc(hidden)]
+pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
 mod lan;
 mod member_list;

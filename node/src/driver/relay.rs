@@ -345,7 +345,7 @@ async fn look_up<Rt: Runtime>(
     }
 }
 
-fn poll_write_all<Rt: Runtime>(
+pub(super) fn poll_write_all<Rt: Runtime>(
     to: &mut TlsStream<Rt>,
     from: &mut Outbound,
     cx: &mut Context<'_>,
@@ -360,9 +360,9 @@ fn poll_write_all<Rt: Runtime>(
 
 /// The bytes on their way in one direction.
 #[derive(Default)]
-struct Direction {
+pub(super) struct Direction {
     /// They begin with a frame, or with the rest of one.
-    unread: BytesMut,
+    pub(super) unread: BytesMut,
     /// Bytes that the current frame still lacks. 0 between two frames.
     missing: usize,
     unwritten: Outbound,
@@ -371,7 +371,7 @@ struct Direction {
 }
 
 /// What comes next in a direction.
-enum Piece {
+pub(super) enum Piece {
     /// Any part of frames that are passed on.
     Passed(BytesMut),
     /// A whole frame that is not.
@@ -380,7 +380,7 @@ enum Piece {
 
 impl Direction {
     /// Takes what has arrived up to the next frame that `is_own`, or that frame once it is complete.
-    fn next(&mut self, is_own: impl Fn(&FrameHeader) -> bool) -> Option<Piece> {
+    pub(super) fn next(&mut self, is_own: impl Fn(&FrameHeader) -> bool) -> Option<Piece> {
         let mut passed = 0;
         loop {
             let part = self.missing.min(self.unread.len() - passed);

@@ -43,7 +43,7 @@ pub use self::event::Event;
 pub use self::exporter::Exporter;
 pub use self::file::is_cut_off;
 pub use self::options::{Options, Output};
-pub use self::position::{first_run_began, positions_in_partitions};
+pub use self::position::{first_run_began, positions_in_partitions, resave_position};
 
 #[cfg(test)]
 mod tests;

@@ -142,14 +142,16 @@ impl PositionFile {
     /// It cannot be read, is no position file, or belongs to another channel or pattern.
     pub(crate) fn load(&self) -> Result<Option<Saved>> {
         let path = self.path.display();
-        let text = match fs::read(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                return Err(error).with_context(|| format!("the position file {path} cannot be read"));
-            }
-        };
-        let value: Value = serde_json::from_slice(&text).unwrap_or_default();
+        match fs::read(&self.path) {
+            Ok(text) => self.parse(&text),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("the position file {path} cannot be read")),
+        }
+    }
+
+    fn parse(&self, text: &[u8]) -> Result<Option<Saved>> {
+        let path = self.path.display();
+        let value: Value = serde_json::from_slice(text).unwrap_or_default();
         if began(&value, self.began_here.is_some()).is_some() {
             return Ok(None);
         }
@@ -244,7 +246,12 @@ impl PositionFile {
     /// # Errors
     /// It cannot be written.
     pub(crate) fn save(&self, saved: &Saved, synced: bool) -> Result<bool> {
-        let Some(mut value) = self.to_json(saved) else { return Ok(false) };
+        let Some(value) = self.content(saved) else { return Ok(false) };
+        self.replace(&value, synced).map(|()| true)
+    }
+
+    fn content(&self, saved: &Saved) -> Option<Value> {
+        let mut value = self.to_json(saved)?;
         if saved.is_closed {
             value["closed"] = true.into();
         }
@@ -259,7 +266,7 @@ impl PositionFile {
         if let Some(filter) = &self.filter {
             value["filter"] = filter.as_str().into();
         }
-        self.replace(&value, synced).map(|()| true)
+        Some(value)
     }
 
     /// Saves when a first run began, until its node names the position of that time.
@@ -331,6 +338,14 @@ pub fn first_run_began(path: &Path, is_here: bool) -> Option<Timestamp> {
 pub fn positions_in_partitions(path: &Path, channel: &ChannelName) -> Option<ChannelPositions> {
     let saved = PositionFile::new(path, Scope::Pattern(format!("{channel}@*"))).load().ok()??;
     Some(saved.positions).filter(|positions| !positions.is_empty())
+}
+
+/// For the fuzz target: the positions in a file with this content, and the content that saving them would write.
+#[doc(hidden)]
+pub fn resave_position(selection: &Selection, content: &[u8]) -> Option<(ChannelPositions, Value)> {
+    let file = PositionFile::new(Path::new(""), Scope::of(selection).ok()?);
+    let saved = file.parse(content).ok()??;
+    file.content(&saved).map(|content| (saved.positions, content))
 }
 
 fn began(saved: &Value, is_here: bool) -> Option<Timestamp> {
