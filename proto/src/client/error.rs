@@ -96,6 +96,12 @@ impl ClientError {
 pub fn is_final(error: &ConnectionError) -> bool {
     matches!(
         error.code(),
-        Some(ErrorCode::VERSION | ErrorCode::AUTH_REQUIRED | ErrorCode::AUTH_FAILED | ErrorCode::DENIED)
+        Some(
+            ErrorCode::VERSION
+                | ErrorCode::AUTH_REQUIRED
+                | ErrorCode::AUTH_FAILED
+                | ErrorCode::DENIED
+                | ErrorCode::UNSUPPORTED
+        )
     )
 }
