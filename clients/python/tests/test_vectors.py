@@ -22,6 +22,7 @@ VECTORS = json.loads((ROOT / "spec/vectors.json").read_text())
 PRODUCER = bytes.fromhex(VECTORS["producer"])
 ONLY_SENT = {"HELLO", "OPEN", "CLOSE", "PUBLISH_OPEN", "PUBLISH", "PUBLISH_CLOSE", "SEAL", "WORK", "CALL"}
 RECEIVED = {kind for kind in Type if kind.name not in {*ONLY_SENT, "CURSOR_TAKE", "CURSOR_COMMIT", "GREASE"}}
+RECEIVED -= {Type.CREATE, Type.DESCRIPTION}  # settings are neither sent nor read
 WORDS = {"Sync": 0, "Interval": 1, "Os": 2, "Retention": 1, "Written": 1, "Durable": 2, "Token": 1}
 WORDS |= {"Dialler": 1, "Listener": 2, "WATCH": 0x34, "STAT": 0x28, **Code.__members__, **Type.__members__}
 

@@ -65,6 +65,14 @@ class Driver:
             with self._lock:
                 self._session.finish(error)
                 self._notify()
+            # The application may never ask, as after Ctrl-C or without `close`.
+            if count := self._session.unacknowledged:
+                logger.error(
+                    "%s: the last %d records may be lost: %s",
+                    self._endpoint.target,
+                    count,
+                    self._session.error,
+                )
 
     async def _use_connection(self) -> Exception:
         """Connect, and return the reason for which the connection has ended."""

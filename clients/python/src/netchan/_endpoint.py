@@ -16,7 +16,7 @@ class Options(TypedDict, total=False):
     """Keyword arguments of every sender, receiver, worker and caller."""
 
     token: str | bytes | None
-    """The secret that the node has too."""
+    """The secret that the node has too. White space around text is ignored, as in a token's file."""
     tls: bool | None
     """By default, TLS is used beyond loopback, and with any of the three files below."""
     tls_ca: str | os.PathLike[str] | None
@@ -42,6 +42,7 @@ class Endpoint:
         self.target = target
         self.host, self.port, self.channel = match[1] or match[2], int(match[3]), match[4]
         token = options.get("token")
+        token = token.strip() if isinstance(token, str) else token
         self.token = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
         if self.token == b"":
             raise ValueError("the token is empty")
@@ -68,6 +69,8 @@ def _tls_context(host: str, options: Options) -> ssl.SSLContext | None:
             raise ValueError("tls_ca and tls_cert cannot be used with tls=False")
     elif wanted is False or (wanted is None and _is_loopback(host)):
         return None
+    for path in filter(None, (authorities, certificate, options.get("tls_key"))):
+        os.stat(path)  # the error of `ssl` would not name a missing file
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.set_alpn_protocols(["netchan/1"])

@@ -22,7 +22,13 @@ S = TypeVar("S", bound=Session)
 T = TypeVar("T")
 # A step that a front end repeats, with the lock held, until it returns something other than False.
 Poll: TypeAlias = Callable[[], T | Literal[False]]
+# Seconds for which a sender still waits for acknowledgements after Ctrl-C or cancellation.
+INTERRUPT_GRACE = 2.0
 logger = logging.getLogger("netchan")
+
+
+class HandlerTypeError(TypeError):
+    """A handler for the other front end. It would fail every job, so it ends the worker."""
 
 
 class Handle(Generic[S]):
@@ -142,6 +148,9 @@ class WorkerBase(Handle[WorkerSession]):
         with self._lock:
             self._session.done(lease, result)
 
+    def _ends_worker(self, error: BaseException) -> bool:
+        return isinstance(error, HandlerTypeError) or not isinstance(error, Exception)
+
     @contextmanager
     def _answering_exceptions(self, lease: Lease) -> Iterator[None]:
         try:
@@ -149,7 +158,7 @@ class WorkerBase(Handle[WorkerSession]):
         except BaseException as error:
             with self._lock:
                 self._session.failed(lease, error)
-            if not isinstance(error, Exception):
+            if self._ends_worker(error):
                 self.stop()
                 raise
             if not isinstance(error, Reject | Later):
@@ -158,14 +167,21 @@ class WorkerBase(Handle[WorkerSession]):
 
 class CallerBase(Handle[CallerSession]):
     def __init__(
-        self, target: str, *, group: str = "workers", in_memory: bool = False, **options: Unpack[Options]
+        self,
+        target: str,
+        *,
+        group: str = "workers",
+        in_memory: bool = False,
+        create: bool = True,
+        **options: Unpack[Options],
     ) -> None:
-        """Call the workers of `group` on the existing channel `HOST:PORT/NAME`.
+        """Call the workers of `group` on `HOST:PORT/NAME`. With `create`, a missing channel is created.
 
         With `in_memory` the node does not store the jobs: calls are faster, but fail with the connection.
         """
         endpoint, identity = Endpoint(target, options), secrets.randbits(64)
-        self._attach(endpoint, CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory))
+        session = CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory, create=create)
+        self._attach(endpoint, session)
 
     @contextmanager
     def _calling(self, payload: Bytes, key: Bytes | None, headers: Headers) -> Iterator[Call]:

@@ -1,18 +1,31 @@
 """The asyncio front end. Each object connects in `async with` or `open`, and belongs to that event loop."""
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Self
 
 from ._driver import Driver
-from ._handles import CallerBase, Handle, Poll, ReceiverBase, S, SenderBase, T, WorkerBase
+from ._handles import (
+    INTERRUPT_GRACE,
+    CallerBase,
+    Handle,
+    HandlerTypeError,
+    Poll,
+    ReceiverBase,
+    S,
+    SenderBase,
+    T,
+    WorkerBase,
+)
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
 from .core.receiver import ReceiverSession
 from .core.sender import SenderSession
 from .core.worker import Job, WorkerSession
-from .errors import Closed
+from .errors import Closed, Error
 
 __all__ = ["Caller", "Receiver", "Sender", "Worker"]
 _RECORDS_PER_TURN = 1024
@@ -69,10 +82,15 @@ class _Async(Handle[S]):
         return await self.open()
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
+        if not isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
+            return await self.close()
+        try:
+            with suppress(Error):  # the driver logs the loss
+                await self._wait(
+                    lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements"
+                )
+        finally:
             await self._abort()
-        else:
-            await self.close()
 
 
 class Sender(SenderBase, _Async[SenderSession]):
@@ -148,13 +166,25 @@ class Worker(WorkerBase, _Async[WorkerSession]):
         async def work() -> None:
             while lease := await self._wait(self._poll_job, None, "a job"):
                 with self._answering_exceptions(lease):
-                    self._done(lease, await handler(lease.job))
+                    if not inspect.isawaitable(result := handler(lease.job)):
+                        raise HandlerTypeError("the handler is not `async def`; use `netchan.Worker` for it")
+                    self._done(lease, await result)
                 await asyncio.sleep(0)  # lets the answer leave, even if the handler never waits
 
         self._session.start(concurrency)
-        async with self, asyncio.TaskGroup() as tasks:
-            for _ in range(concurrency):
-                tasks.create_task(work())
+        try:
+            async with self, asyncio.TaskGroup() as tasks:
+                for _ in range(concurrency):
+                    tasks.create_task(work())
+        except Closed:
+            if self._session.error:  # else it was stopped before the node answered
+                raise
+
+    def _ends_worker(self, error: BaseException) -> bool:
+        # A handler also gets this exception from another task that it awaits.
+        if isinstance(error, asyncio.CancelledError) and (task := asyncio.current_task()):
+            return task.cancelling() > 0
+        return super()._ends_worker(error)
 
 
 class Caller(CallerBase, _Async[CallerSession]):

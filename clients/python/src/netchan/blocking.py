@@ -5,22 +5,50 @@ A thread of its own serves the connection, so records flow and leases are renewe
 
 import asyncio
 import atexit
+import inspect
 import math
+import os
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
-from typing import Self
+from typing import Any, Self
+from weakref import WeakSet
 
 from ._driver import Driver
 from ._endpoint import Endpoint
-from ._handles import CallerBase, Handle, Poll, ReceiverBase, S, SenderBase, T, WorkerBase
+from ._handles import (
+    INTERRUPT_GRACE,
+    CallerBase,
+    Handle,
+    HandlerTypeError,
+    Poll,
+    ReceiverBase,
+    S,
+    SenderBase,
+    T,
+    WorkerBase,
+)
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
 from .core.receiver import ReceiverSession
 from .core.sender import SenderSession
 from .core.worker import Job, WorkerSession
+from .errors import Closed, Error
+
+_LOCK_TIMEOUT = 10.0
+_objects: "WeakSet[_Blocking[Any]]" = WeakSet()
+
+
+def _end_inherited_objects() -> None:
+    for inherited in _objects:
+        inherited._end_in_child()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_end_inherited_objects)
 
 
 class _Blocking(Handle[S]):
@@ -36,11 +64,18 @@ class _Blocking(Handle[S]):
 
         self._thread = threading.Thread(target=serve, name=task.get_name(), daemon=True)
         self._thread.start()
+        _objects.add(self)
         try:
             self._wait(lambda: session.accepted, endpoint.open_timeout, "the node")
         except BaseException:
             self._abort()
             raise
+
+    def _end_in_child(self) -> None:
+        """End the copy that `fork` has made. Its thread and its records stay with the parent."""
+        self._lock, self._error_reported = threading.Lock(), True
+        self._session.wake = lambda: None
+        self._session.finish(Closed("it belongs to the parent process; create another one after `fork`"))
 
     def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
         deadline = math.inf if timeout is None else time.monotonic() + timeout
@@ -60,6 +95,11 @@ class _Blocking(Handle[S]):
 
     def close(self) -> None:
         """Wait up to `close_timeout` for the node to acknowledge all records or answers, and disconnect."""
+        if not self._lock.acquire(timeout=_LOCK_TIMEOUT):
+            raise RuntimeError(
+                "`close` cannot interrupt another method; in a signal handler, call `sys.exit`"
+            )
+        self._lock.release()
         try:
             with self._lock:
                 self._session.close()
@@ -71,10 +111,13 @@ class _Blocking(Handle[S]):
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if isinstance(error, KeyboardInterrupt):
+        if not isinstance(error, KeyboardInterrupt):
+            return self.close()
+        try:
+            with suppress(Error):  # the driver logs the loss
+                self._wait(lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements")
+        finally:
             self._abort()
-        else:
-            self.close()
 
 
 class Sender(SenderBase, _Blocking[SenderSession]):
@@ -150,7 +193,10 @@ class Worker(WorkerBase, _Blocking[WorkerSession]):
         def work() -> None:
             while lease := self._wait(self._poll_job, None, "a job"):
                 with self._answering_exceptions(lease):
-                    self._done(lease, handler(lease.job))
+                    if inspect.iscoroutine(result := handler(lease.job)):
+                        result.close()
+                        raise HandlerTypeError("the handler is `async def`; use `netchan.aio.Worker` for it")
+                    self._done(lease, result)
 
         with self._lock:
             self._session.start(concurrency)

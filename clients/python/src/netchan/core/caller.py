@@ -5,11 +5,11 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Literal
 
-from ..errors import CallFailed, ProtocolError, printable
+from ..errors import CallFailed, ProtocolError, Refused, printable
 from .batch import Bytes, Headers, encode_tagged, pairs
 from .connection import Connection
 from .fields import encode_channel, encode_cursor
-from .frames import Type
+from .frames import Frame, Numbers, Type, unexpected
 from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
 from .stream import WINDOW, Stream
 
@@ -33,7 +33,13 @@ class Call:
 
 class CallerSession(MessageSession):
     def __init__(
-        self, channel: str, identity: int, *, group: str = "workers", in_memory: bool = False
+        self,
+        channel: str,
+        identity: int,
+        *,
+        group: str = "workers",
+        in_memory: bool = False,
+        create: bool = False,
     ) -> None:
         super().__init__(identity)
         self._opening = struct.pack("<Q", WINDOW) + encode_channel(channel) + encode_cursor(group)
@@ -42,6 +48,8 @@ class CallerSession(MessageSession):
         self._unsent: OrderedDict[int, Call] = OrderedDict()
         self._sent: dict[int, Call] = {}
         self._end: int | None = None  # of the channel, as told on this stream
+        if create:
+            self._request(Type.CREATE, encode_channel(channel) + bytes(1))  # no settings
 
     def call(self, payload: Bytes, key: Bytes | None = None, headers: Headers = ()) -> Call:
         self.check()
@@ -59,8 +67,15 @@ class CallerSession(MessageSession):
             self._stream.output += encode(Kind.CANCEL, call.number)
             self.wake()
 
-    def _open(self, connection: Connection) -> Stream:
-        return Stream(connection, Type.CALL, self._opening, WINDOW)
+    def _on_reply(self, kind: Type, reply: Frame) -> None:
+        match reply:
+            case Refused() | Numbers(Type.DESCRIPTION):
+                pass  # the channel may exist although the token cannot create it; CALL will tell
+            case _:
+                raise unexpected(reply)
+
+    def _open(self, connection: Connection) -> Stream | None:
+        return None if self._requests else Stream(connection, Type.CALL, self._opening, WINDOW)
 
     def _on_opened(self, stream: Stream, now: float) -> None:
         if self._lost_streams:

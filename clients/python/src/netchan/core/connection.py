@@ -137,7 +137,7 @@ class Connection:
         elif stream > (self._last_own if stream % 2 else self._last_foreign):
             raise ProtocolError(f"stream {stream} was never opened")
         is_open = stream in self._streams
-        if kind in (Type.END, Type.ERROR, Type.DONE, Type.CURSOR_REPLY):
+        if kind in (Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY):
             self._streams.discard(stream)
         return is_open
 

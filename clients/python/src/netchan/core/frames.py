@@ -40,8 +40,10 @@ class Type(IntEnum):
     PUBLISH = 0x22
     PUBLISH_ACK = 0x23
     PUBLISH_CLOSE = 0x25
+    CREATE = 0x26
     SEAL = 0x2C
     DONE = 0x2E
+    DESCRIPTION = 0x37
     CURSOR_TAKE = 0x38
     CURSOR_COMMIT = 0x39
     CURSOR_REPLY = 0x3C
@@ -222,6 +224,9 @@ def _read(kind: int, reader: Reader) -> Frame:
                 known = struct.unpack("<QQ", value)
                 reader.require(NO_OFFSET not in known)
             return PublishOpened(log, epoch, durability, sequence, credit, known)
+        case Type.DESCRIPTION:  # only its arrival matters
+            reader.take(reader.left)
+            return Numbers(kind, ())
         case Type.CURSOR_REPLY:
             reader.require(reader.text("<B", 255) and reader.text("<B", 64))
             generation, _taken, _created, _moved, count = reader.unpack("<QQqqH")

@@ -98,22 +98,26 @@ class ReceiverSession(Session):
             except IndexError:
                 if not self._queue:
                     return None
-            content, after = self._queue.popleft()
+            content, after = self._queue[0]
             if isinstance(content, Exception):
-                self._queued_events -= 1
-                self._taken = after
                 if isinstance(content, Truncated):
                     self._last_time = -math.inf
+                del self._queue[0]
+                self._queued_events -= 1
+                self._taken = after
                 raise content
             try:
-                self.ready += self._decode(*content)
+                records, size = self._decode(*content), content[0].size
             except ProtocolError as error:
                 self._discard()
                 self._fail(error)
                 return None
+            del self._queue[0]
+            self.ready += records
             self._taken = after
-            self._queued_bytes -= content[0].size
-            self._freed_bytes += content[0].size
+            self._last_time = records[-1].time_ns if records else self._last_time
+            self._queued_bytes -= size
+            self._freed_bytes += size
             if self._freed_bytes >= WINDOW // 4 or not self._queue:
                 self._freed_bytes = 0
                 self.wake()  # for credit
@@ -124,12 +128,8 @@ class ReceiverSession(Session):
         records, first = batch.decode_records(header, body), self._taken.offset
         if header.offset < first or header.time < self._not_before:
             records = [each for each in records if each.offset >= first and each.time_ns >= self._not_before]
-        if records:
-            if records[0].time_ns <= self._last_time:
-                raise ProtocolError(
-                    f"the record at offset {records[0].offset} is older than the one before it"
-                )
-            self._last_time = records[-1].time_ns
+        if records and records[0].time_ns <= self._last_time:
+            raise ProtocolError(f"the record at offset {records[0].offset} is older than the one before it")
         return records
 
     def commit(self) -> Request | None:

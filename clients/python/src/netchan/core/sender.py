@@ -49,6 +49,10 @@ class SenderSession(Session):
         self._floor = 0  # F of NC-PUB-035
         self._closing = False
 
+    @property
+    def unacknowledged(self) -> int:
+        return self.queued - self.acknowledged
+
     def send(self, payload: batch.Bytes, key: batch.Bytes | None = None, headers: batch.Headers = ()) -> bool:
         """Queue a record. Return false, and do nothing, if the queue is full."""
         if self.finished or self._closing:
@@ -61,9 +65,9 @@ class SenderSession(Session):
         elif self._record_bytes + len(record) > BATCH_TARGET:
             self._close_batch()
             record = batch.as_first(record)
-        self._records.append(record)
         self._record_bytes += len(record)
         self.queued += 1
+        self._records.append(record)
         return True
 
     def seal(self) -> Request:
@@ -82,9 +86,10 @@ class SenderSession(Session):
     def _close_batch(self) -> None:
         first = self.queued - len(self._records)
         data = batch.encode(self._producer, first, self._records)
-        self._unsent.append(_Batch(first, self.queued, data))
+        closed = _Batch(first, self.queued, data)
         self._batch_bytes += len(data)
         self._records, self._record_bytes = [], 0
+        self._unsent.append(closed)
 
     def _release(self, end: int, keep: int = 0) -> None:
         """Drop the batches before the sequence number `end`, while the queue has over `keep` bytes."""

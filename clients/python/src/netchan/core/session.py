@@ -6,6 +6,9 @@
 4. When the byte stream ends, or `failure` is set, close it. Call `disconnected`, and wait as long as it says.
 
 Times are seconds of a monotonic clock. A session is not thread-safe.
+
+CPython raises KeyboardInterrupt at calls and in loops. So methods for the application's thread compute first,
+and then change the state with no call in between.
 """
 
 import math
@@ -53,6 +56,11 @@ class Session(ABC):
     @property
     def deadline(self) -> float:
         return self._connection.deadline if self._connection and not self.failure else math.inf
+
+    @property
+    def unacknowledged(self) -> int:
+        """The number of records that would be in doubt if the session ended now."""
+        return 0
 
     def connected(self, connection: Connection) -> None:
         self._connection, self.failure = connection, None
@@ -113,6 +121,8 @@ class Session(ABC):
     def finish(self, error: Exception | None = None) -> None:
         """End at once."""
         if not self.finished:
+            if not error and self.unacknowledged:
+                error = Closed(f"it was closed with {self.unacknowledged} unacknowledged records")
             self.finished, self.error = True, error
             self.wake()
 
