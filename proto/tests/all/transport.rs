@@ -108,7 +108,7 @@ fn proofs_cover_the_certificate_only_if_a_side_has_no_exporter() {
             "{dialler:?}, {listener:?}"
         );
         assert_eq!(pair.dialler.is_ready() && pair.listener.is_ready(), expected.is_none());
-        assert!(seen.dialler_error.iter().all(netchan_proto::client::is_final));
+        assert!(seen.dialler_error.iter().all(netchan_proto::client::parts::is_final));
     }
 }
 

@@ -46,6 +46,13 @@ pub struct Case {
     pub(crate) steps: Vec<Line>,
 }
 
+impl Case {
+    /// The word `positive` or `negative`, and the name.
+    pub fn listed(&self) -> String {
+        format!("{} {self}", if self.is_negative { "negative" } else { "positive" })
+    }
+}
+
 impl fmt::Display for Case {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}/{} {}", self.profile, self.statement, self.title)

@@ -105,7 +105,7 @@ pub enum Peer {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// Selects the cases whose names contain one of these texts. If it is empty, all run.
+    /// Selects the cases whose [lines in the list](Case::listed) contain one of these texts. If it is empty, all run.
     pub only: Vec<String>,
     /// The features whose cases are skipped.
     pub without: Vec<Feature>,
@@ -132,7 +132,8 @@ impl Default for Options {
 impl Options {
     /// Returns true if [`only`](Self::only) includes the case.
     pub fn selects(&self, case: &Case) -> bool {
-        self.only.is_empty() || self.only.iter().any(|part| case.to_string().contains(part))
+        let listed = case.listed();
+        self.only.is_empty() || self.only.iter().any(|part| listed.contains(part))
     }
 }
 

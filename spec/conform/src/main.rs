@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use netchan_conform::{Feature, Options, Peer, cases};
+use netchan_conform::{Feature, Options, Peer, Verdict, cases};
 
 /// Test an implementation of the netchan protocol against its specification
 #[derive(Parser)]
@@ -17,7 +17,7 @@ use netchan_conform::{Feature, Options, Peer, cases};
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Select the cases whose names contain TEXT, such as `receiver/` or `NC-HSK`; can be repeated
+    /// Select the cases whose lines in `list` contain TEXT, such as `positive receiver/` or `NC-HSK`; can be repeated
     #[arg(long, global = true, value_name = "TEXT")]
     only: Vec<String>,
     /// Also write the results to FILE as JUnit XML
@@ -82,13 +82,18 @@ fn run(arguments: Arguments) -> Result<ExitCode, String> {
         }
         Command::List => {
             for case in cases().iter().filter(|case| options.selects(case)) {
-                print(format_args!("{} {case}", if case.is_negative { "negative" } else { "positive" }));
+                print(case.listed());
             }
             return Ok(ExitCode::SUCCESS);
         }
     };
 
     let report = netchan_conform::run(&peer, &options, |outcome| print(outcome));
+    for outcome in &report.outcomes {
+        if let Verdict::Failed { reason, .. } = &outcome.verdict {
+            print(format_args!("failed: {}: {reason}", outcome.case.listed()));
+        }
+    }
     print(&report);
     if let Some(path) = arguments.junit {
         let written = File::create(&path).and_then(|file| report.write_junit(BufWriter::new(file)));

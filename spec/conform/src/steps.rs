@@ -40,8 +40,10 @@ pub(crate) fn run(case: &Case, peer: &Peer, options: &Options) -> Verdict {
         Err(Stop::Skipped(reason)) => Verdict::Skipped { reason },
         Err(Stop::Failed(reason)) => {
             let stack: String = run.stack.iter().rev().map(|source| format!("at {source}\n")).collect();
+            let transcript = run.context.transcript.to_string();
+            let _ = run.pause(); // a driver may close its socket before it says why
             let stderr = run.driver.as_ref().map(Driver::stderr).unwrap_or_default();
-            Verdict::Failed { reason, details: format!("{stack}\n{}{stderr}", run.context.transcript) }
+            Verdict::Failed { reason, details: format!("{stack}\n{transcript}{stderr}") }
         }
     }
 }
