@@ -5,6 +5,7 @@ Each measurement has a new server on loopback and a new client process, and the 
 
 import argparse
 import asyncio
+import gc
 import itertools
 import multiprocessing
 import os
@@ -217,6 +218,7 @@ def measure(client: Client, run: Run) -> dict[str, float]:
 
     if client.fast_crc == (crc.crc32c is crc.portable):
         raise RuntimeError("the wrong CRC is in use; install google-crc32c")
+    gc.freeze()  # or each client would pay for collections that scan the modules of the others
     client.function(run)
     return run.rates
 
@@ -242,6 +244,7 @@ def main() -> None:
 
     columns: dict[str, dict[Client, list[float]]] = defaultdict(lambda: defaultdict(list))
     for _, size, client in itertools.product(range(options.rounds), options.sizes, CLIENTS):
+        print(f"{client.name}: {size} B", file=sys.stderr)
         with (
             serving(getattr(options, client.server), SERVERS[client.server]) as port,
             multiprocessing.get_context("spawn").Pool(1) as process,

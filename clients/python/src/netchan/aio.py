@@ -130,7 +130,9 @@ class Receiver(ReceiverBase, _Async[ReceiverSession]):
         return self
 
     async def __anext__(self) -> Record:
-        if record := self._session.next_record() or await self.recv():
+        if ready := self._session.ready:
+            return ready.popleft()
+        if record := await self.recv():
             return record
         raise StopAsyncIteration
 

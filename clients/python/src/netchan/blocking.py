@@ -111,10 +111,6 @@ class Receiver(ReceiverBase, _Blocking[ReceiverSession]):
 
     def recv(self, timeout: float | None = None) -> Record | None:
         """Return the next record, or None at the end. It can go on after `Gap`, `Truncated` and `Timeout`."""
-        try:
-            return self._session.ready.popleft()
-        except IndexError:
-            pass
         return self._wait(self._poll_record, timeout, "a record")
 
     def recv_batch(self, timeout: float | None = None) -> list[Record]:
@@ -132,6 +128,10 @@ class Receiver(ReceiverBase, _Blocking[ReceiverSession]):
         return self
 
     def __next__(self) -> Record:
+        try:
+            return self._session.ready.popleft()
+        except IndexError:
+            pass
         if record := self.recv():
             return record
         raise StopIteration
