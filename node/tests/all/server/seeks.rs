@@ -54,7 +54,7 @@ fn the_answer_to_a_seek_has_the_epoch_of_the_record_before_it() {
         (resume(new, 5), 5, new),
         // These two are rolled back, to the offsets 3 and 6.
         (resume(old, 5), 5, old),
-        (resume(Epoch(u32::MAX), 9), 9, new),
+        (resume(new, 9), 9, new),
     ] {
         link.events.clear();
         link.peer.seek(id, &Seek { seek_id: 1, start });
