@@ -16,6 +16,9 @@ const SOURCES: &[&str] = &[
     "adapter-std/src",
 ];
 
+/// Only the fuzz targets call the functions of this file, which has no handle.
+const FOR_FUZZING: &str = "node/src/driver/fuzzing.rs";
+
 /// A public function that returns a future.
 #[derive(Debug)]
 pub(crate) struct Listed {
@@ -81,7 +84,7 @@ fn read(path: &Path, into: &mut Vec<String>) {
         let mut entries: Vec<_> = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).collect();
         entries.sort();
         entries.iter().for_each(|entry| read(entry, into));
-    } else if path.extension().is_some_and(|extension| extension == "rs") {
+    } else if path.extension().is_some_and(|extension| extension == "rs") && !path.ends_with(FOR_FUZZING) {
         into.push(fs::read_to_string(path).unwrap());
     }
 }
