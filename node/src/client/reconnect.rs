@@ -122,7 +122,7 @@ impl Reconnect {
         Some((why, wait))
     }
 
-    /// Whether the token was refused, and another one is being tried.
+    /// Returns true if the token was refused, and another one is being tried.
     pub(crate) fn tries_other_token(&self) -> bool {
         self.token.is_renewed()
     }

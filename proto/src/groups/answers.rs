@@ -104,7 +104,7 @@ impl Group {
         is_done
     }
 
-    /// Whether [`take_dead`](Self::take_dead) returns one.
+    /// Returns true if a job waits for [`take_dead`](Self::take_dead).
     #[must_use]
     pub fn has_dead(&self) -> bool {
         !self.dead.is_empty()

@@ -108,32 +108,32 @@ impl Group {
         }
     }
 
-    /// Whether `worker` holds the job `number`.
+    /// Returns true if `worker` holds the job `number`.
     #[must_use]
     pub fn holds(&self, worker: WorkerId, number: u64) -> bool {
         let state = self.jobs.get(&number).map(|job| job.state);
         matches!(state, Some(State::Held { by, .. }) if by == worker)
     }
 
-    /// Whether `worker` may hold another job.
+    /// Returns true if `worker` may hold another job.
     #[must_use]
     pub fn has_room(&self, worker: WorkerId) -> bool {
         self.workers.has_room(worker)
     }
 
-    /// Whether there is such a worker.
+    /// Returns true if `worker` is in the group.
     #[must_use]
     pub fn has_worker(&self, worker: WorkerId) -> bool {
         self.workers.get(worker).is_some()
     }
 
-    /// Whether `worker` holds a job.
+    /// Returns true if `worker` holds a job.
     #[must_use]
     pub fn holds_any(&self, worker: WorkerId) -> bool {
         self.workers.get(worker).is_some_and(Worker::holds_any)
     }
 
-    /// Whether a job is ready for `worker`, or records before `end` are to be looked at.
+    /// Returns true if a job is ready for `worker`, or records before `end` are to be looked at.
     #[must_use]
     pub fn has_jobs(&self, worker: WorkerId, end: Offset) -> bool {
         self.workers.has_ready(worker)
@@ -159,7 +159,7 @@ impl Group {
         }
     }
 
-    /// Whether `worker` gets no jobs for now, since too much is on its way to it. Others are woken for those that any may get.
+    /// A busy `worker` gets no jobs for now, since too much is on its way to it. Others are woken for those that any may get.
     pub fn set_busy(&mut self, worker: WorkerId, is_busy: bool) {
         self.workers.set_busy(worker, is_busy);
     }

@@ -18,7 +18,7 @@ pub fn contact_time(assign: Assign, lease: Duration) -> Duration {
 }
 
 impl Group {
-    /// What `worker` had on earlier connections and has not named by now did not reach it: it is handed out again, and has not failed.
+    /// Hands out again the jobs of earlier connections that `worker` has not named. They did not reach it, so they have not failed.
     pub(super) fn take_back(&mut self, worker: WorkerId) {
         let Some(holder) = self.workers.take_returning(worker) else { return };
         let is_its = |(_, number): &&(Instant, u64)| {
@@ -126,7 +126,7 @@ impl Group {
         }
     }
 
-    /// Whether a job is [waiting](Self::waiting) in its worker.
+    /// Returns true if a job is [waiting](Self::waiting) in its worker.
     #[must_use]
     pub fn is_waiting(&self, number: u64) -> bool {
         self.jobs.get(&number).is_some_and(|job| job.is_waiting)

@@ -144,7 +144,7 @@ impl<L: PinnedLog> RetentionPins<L> {
         unpinned.iter().for_each(|log| log.trim_soon());
     }
 
-    /// Whether a cursor pins records of `log` before `before`. If so, the log is trimmed once none does. All records of a queue
+    /// Returns true if a cursor pins records of `log` before `before`. If so, the log is trimmed once none does. All records of a queue
     /// are pinned until it has a group.
     pub(crate) fn is_pinned(&self, log: &Arc<L>, before: Offset, is_queue: bool) -> bool {
         let mut table = locked(&self.0);
