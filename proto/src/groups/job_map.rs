@@ -16,6 +16,9 @@ pub(super) fn shrink<T>(jobs: &mut JobMap<T>) {
     }
 }
 
+/// Consecutive numbers that lie side by side in the map. Jobs come and go in order, so one cache miss serves several.
+const NEIGHBOURS: u64 = 8;
+
 /// Fibonacci hashing, folded so that numbers with equal low bits are spread too.
 #[derive(Debug, Default)]
 pub(super) struct NumberHasher(u64);
@@ -26,10 +29,13 @@ impl Hasher for NumberHasher {
     }
 
     fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0 ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.0 = self.0.rotate_left(8) ^ number;
     }
 
     fn finish(&self) -> u64 {
-        self.0 ^ (self.0 >> 32)
+        let (block, within) =
+            ((self.0 / NEIGHBOURS).wrapping_mul(0x9e37_79b9_7f4a_7c15), self.0 % NEIGHBOURS);
+        // The map takes the place from the lowest bits, and tells neighbours apart by the highest.
+        block ^ (block >> 32) ^ within ^ within.rotate_right(NEIGHBOURS.ilog2())
     }
 }

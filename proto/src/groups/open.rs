@@ -4,7 +4,8 @@
 //! many records wait.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::btree_map::Entry;
+use std::ops::{Bound, Range};
 
 use crate::types::Instant;
 
@@ -30,14 +31,15 @@ pub(super) struct Open {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Run {
-    end: u64,
+    start: u64,
     open: Open,
 }
 
 /// The records that are not finished.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OpenRecords {
-    /// By the first offset of each. None is empty or overlaps another one, and those that touch each other differ.
+    /// By the end of each, which stays the same while its records are finished in order.
+    /// None is empty or overlaps another one, and those that touch each other differ.
     runs: BTreeMap<u64, Run>,
     /// The number of records in all runs.
     len: u64,
@@ -58,85 +60,81 @@ impl OpenRecords {
 
     /// The first one.
     pub(super) fn first(&self) -> Option<u64> {
-        self.runs.keys().next().copied()
+        self.runs.values().next().map(|run| run.start)
     }
 
     /// The first one that is not before `offset`.
     pub(super) fn first_from(&self, offset: u64) -> Option<u64> {
-        let is_in_run = self.get(offset).is_some();
-        if is_in_run { Some(offset) } else { self.runs.range(offset..).next().map(|(from, _)| *from) }
+        self.run_from(offset).map(|run| run.start.max(offset))
     }
 
     /// What is known of the record; `None` if it is finished.
     pub(super) fn get(&self, offset: u64) -> Option<Open> {
-        let (_, run) = self.runs.range(..=offset).next_back()?;
-        (offset < run.end).then_some(run.open)
+        self.run_from(offset).filter(|run| run.start <= offset).map(|run| run.open)
+    }
+
+    /// The run with `offset`, or else the next one.
+    fn run_from(&self, offset: u64) -> Option<&Run> {
+        self.runs.range(after(offset)).next().map(|(_, run)| run)
     }
 
     /// All runs, in ascending order.
     pub(super) fn runs(&self) -> impl Iterator<Item = (Range<u64>, Open)> {
-        self.runs.iter().map(|(from, run)| (*from..run.end, run.open))
+        self.runs.iter().map(|(end, run)| (run.start..*end, run.open))
     }
 
     /// These are open.
     pub(super) fn set(&mut self, range: Range<u64>, open: Open) {
-        // Records are mostly handed out in order.
-        if let Some(last) = self.runs.values_mut().next_back()
-            && *last == (Run { end: range.start, open })
-            && !range.is_empty()
-        {
-            self.len += range.end - range.start;
-            last.end = range.end;
+        if range.is_empty() {
             return;
         }
-        if range.is_empty() || (range.end - range.start == 1 && self.get(range.start) == Some(open)) {
+        // Records are mostly handed out in order.
+        if let Some(last) = self.runs.last_entry()
+            && (*last.key(), last.get().open) == (range.start, open)
+        {
+            self.len += range.end - range.start;
+            let run = last.remove();
+            self.runs.insert(range.end, run);
+            return;
+        }
+        if range.end - range.start == 1 && self.get(range.start) == Some(open) {
             return;
         }
         self.remove(range.clone());
         self.len += range.end - range.start;
-        let mut end = range.end;
-        if let Some(after) = self.runs.get(&end).copied().filter(|after| after.open == open) {
-            self.runs.remove(&end);
-            end = after.end;
-        }
-        match self.runs.range_mut(..range.start).next_back() {
-            Some((_, before)) if before.end == range.start && before.open == open => before.end = end,
-            _ => drop(self.runs.insert(range.start, Run { end, open })),
+        let start = match self.runs.entry(range.start) {
+            Entry::Occupied(before) if before.get().open == open => before.remove().start,
+            _ => range.start,
+        };
+        match self.runs.range_mut(after(range.end)).next() {
+            Some((_, next)) if *next == (Run { start: range.end, open }) => next.start = start,
+            _ => drop(self.runs.insert(range.end, Run { start, open })),
         }
     }
 
     /// These are finished.
-    pub(super) fn remove(&mut self, range: Range<u64>) {
-        if range.is_empty() {
-            return;
-        }
-        // Records are mostly finished in order.
-        if let Some(first) = self.runs.first_entry()
-            && *first.key() == range.start
-            && first.get().end > range.end
+    pub(super) fn remove(&mut self, mut range: Range<u64>) {
+        while !range.is_empty()
+            && let Some((&end, run)) = self.runs.range_mut(after(range.start)).next()
+            && run.start < range.end
         {
-            self.len -= range.end - range.start;
-            let rest = first.remove();
-            self.runs.insert(range.end, rest);
-            return;
-        }
-        let mut rest = None;
-        if let Some((_, before)) = self.runs.range_mut(..range.start).next_back()
-            && before.end > range.start
-        {
-            self.len -= before.end.min(range.end) - range.start;
-            rest = Some(*before);
-            before.end = range.start;
-        }
-        while let Some((from, run)) = self.runs.range(range.clone()).next().map(|(from, run)| (*from, *run)) {
-            self.len -= run.end.min(range.end) - from;
-            self.runs.remove(&from);
-            rest = Some(run);
-        }
-        if let Some(rest) = rest.filter(|rest| rest.end > range.end) {
-            self.runs.insert(range.end, rest);
+            let whole = *run;
+            self.len -= end.min(range.end) - whole.start.max(range.start);
+            if end > range.end {
+                run.start = range.end;
+            } else {
+                self.runs.remove(&end);
+            }
+            if whole.start < range.start {
+                self.runs.insert(range.start, whole);
+            }
+            range.start = end;
         }
     }
+}
+
+fn after(offset: u64) -> (Bound<u64>, Bound<u64>) {
+    (Bound::Excluded(offset), Bound::Unbounded)
 }
 
 #[cfg(test)]

@@ -196,7 +196,10 @@ impl WorkQueue {
 
     /// Has the leases of all jobs renewed from now on, until they are answered.
     pub(crate) fn renew_leases(&self) {
-        self.renews.store(true, Ordering::Relaxed);
+        // A store for each job would take the cache line from the other threads.
+        if !self.renews.load(Ordering::Relaxed) {
+            self.renews.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Ready when the job that was taken with this `id` is lost, or answered.
