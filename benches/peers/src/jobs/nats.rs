@@ -99,30 +99,34 @@ impl Core {
         })
     }
 
-    /// Answers requests until it is dropped.
-    async fn answer(&self) -> Result<tokio::task::JoinHandle<()>> {
-        let mut requests = self.worker.queue_subscribe("calls", "workers".into()).await?;
-        self.worker.flush().await?;
+    /// Answers requests until the task is aborted. The subject is new each time: the server learns late that a worker
+    /// has ended, and what it sends there until then is lost.
+    async fn answer(&self) -> Result<(async_nats::Subject, tokio::task::JoinHandle<()>)> {
+        let subject = async_nats::Subject::from(self.worker.new_inbox());
+        let mut requests = self.worker.queue_subscribe(subject.clone(), "workers".into()).await?;
         let worker = self.worker.clone();
-        Ok(tokio::spawn(async move {
+        let working = tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 if let Some(reply) = request.reply {
                     let _ = worker.publish(reply, request.payload).await;
                 }
             }
-        }))
+        });
+        // Unlike a flush, an answer shows that the server has the subscription.
+        self.worker.request(subject.clone(), "".into()).await?;
+        Ok((subject, working))
     }
 }
 
 impl Queue for Core {
     async fn work(&self, jobs: usize) -> Result<()> {
-        let working = self.answer().await?;
+        let (subject, working) = self.answer().await?;
         let mut calls = futures_util::stream::FuturesUnordered::new();
         for _ in 0..jobs {
             if calls.len() == AT_ONCE {
                 calls.next().await.transpose()?;
             }
-            calls.push(self.caller.request("calls", vec![b'x'; SIZE].into()));
+            calls.push(self.caller.request(subject.clone(), vec![b'x'; SIZE].into()));
         }
         while calls.next().await.transpose()?.is_some() {}
         working.abort();
@@ -131,10 +135,10 @@ impl Queue for Core {
     }
 
     async fn call(&self, calls: usize, times: &mut Vec<Duration>) -> Result<()> {
-        let working = self.answer().await?;
+        let (subject, working) = self.answer().await?;
         for _ in 0..calls {
             let began = Instant::now();
-            self.caller.request("calls", vec![b'x'; SIZE].into()).await?;
+            self.caller.request(subject.clone(), vec![b'x'; SIZE].into()).await?;
             times.push(began.elapsed());
         }
         working.abort();
