@@ -9,6 +9,7 @@ mod sim;
 
 use std::fmt;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 pub use real::RealDisk;
@@ -151,6 +152,13 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// The disk's error.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Has the system begin to write these bytes to the disk, so that the next [`sync`](Self::sync) ends sooner. It makes nothing durable.
+    ///
+    /// # Errors
+    /// The disk's error, which counts as that of a sync.
+    fn start_writeback(&self, _bytes: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// Makes all writes through this handle durable, and the file's length.
     ///
     /// # Errors

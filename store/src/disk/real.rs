@@ -228,6 +228,24 @@ impl DiskFile for RealFile {
         self.0.set_len(len)
     }
 
+    #[cfg(target_os = "linux")]
+    fn start_writeback(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
+        let (Ok(start), Ok(end)) = (i64::try_from(bytes.start), i64::try_from(bytes.end)) else {
+            return Ok(());
+        };
+        let file = std::os::fd::AsRawFd::as_raw_fd(&self.0);
+        #[allow(
+            unsafe_code,
+            reason = "rustix lacks the call, which makes a stream of 1 KiB records a tenth faster or more"
+        )]
+        // SAFETY: it takes numbers and no pointer, and the file is open while `self` is borrowed.
+        let status = unsafe { libc::sync_file_range(file, start, end - start, libc::SYNC_FILE_RANGE_WRITE) };
+        // Other errors say that the call is not available, as in some sandboxes.
+        let is_of_disk =
+            |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT));
+        (status != 0).then(io::Error::last_os_error).filter(is_of_disk).map_or(Ok(()), Err)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.0.sync_data()
     }

@@ -17,12 +17,15 @@ use super::state::{Refusal, SpaceLimit};
 use super::tail::StoredBatch;
 use super::waiters::wake_all;
 use super::writer::{WriteFailure, Writer, fatal, retryable};
+use crate::disk::DiskFile;
 use crate::error::is_shortage;
 use crate::sync::locked;
 use crate::{StoreError, WhenFull, reserve};
 
 /// About the most bytes of batches written at once, and covered by one sync.
 const GROUP_BYTES: usize = 4 << 20;
+/// A group that is synced is written in pieces of about this size. The disk takes one while the next is copied.
+const PIECE_BYTES: u64 = 512 << 10;
 
 impl CommitTarget for LogCore {
     fn commit(&self, effort: Effort, now: Timestamp) -> Option<Effort> {
@@ -247,7 +250,7 @@ impl Writer {
     ) -> Result<(), WriteFailure> {
         if let Some(last) = batches.last() {
             let epoch = last.header.epoch;
-            self.write_batches(log, batches, now)?;
+            self.write_batches(log, batches, sync, now)?;
             if !sync {
                 self.arm_timer(log, now);
             } else if self.options.durability != Durability::Sync && epoch <= self.synced_epoch {
@@ -268,6 +271,7 @@ impl Writer {
         &mut self,
         log: &LogCore,
         batches: &[StoredBatch],
+        sync: bool,
         now: Timestamp,
     ) -> Result<(), WriteFailure> {
         let Some(last) = batches.last() else { return Ok(()) };
@@ -276,9 +280,11 @@ impl Writer {
         let len: u64 = parts.iter().map(|part| part.len() as u64).sum();
         parts.extend(self.zeros_after(len));
         let file = self.open_file(log)?;
-        let mut written = file.write_all_at(&parts, self.pos);
+        let (done, at) =
+            if sync { write_pieces(&*file, &parts[..batches.len() - 1], self.pos)? } else { (0, self.pos) };
+        let mut written = file.write_all_at(&parts[done..], at);
         if parts.len() > batches.len() && written.as_ref().is_err_and(is_shortage) {
-            written = file.write_all_at(&parts[..batches.len()], self.pos); // they may fit without the zeros
+            written = file.write_all_at(&parts[done..batches.len()], at); // they may fit without the zeros
         }
         // A write that lacks space loses nothing that was written before, and can be repeated. Only a sync cannot.
         written.map_err(retryable("writing"))?;
@@ -399,4 +405,22 @@ impl Writer {
     fn describe(&self, failure: &WriteFailure) -> Arc<str> {
         format!("{} {}: {}", failure.action, self.segment.path, failure.source).into()
     }
+}
+
+/// Writes as many whole pieces as `parts` have, and starts their writeback. Returns the number of parts written, and their end.
+fn write_pieces(
+    file: &dyn DiskFile,
+    parts: &[IoSlice<'_>],
+    mut at: u64,
+) -> Result<(usize, u64), WriteFailure> {
+    let (mut done, mut end) = (0, at);
+    for (index, part) in parts.iter().enumerate() {
+        end += part.len() as u64;
+        if end - at >= PIECE_BYTES {
+            file.write_all_at(&parts[done..=index], at).map_err(retryable("writing"))?;
+            file.start_writeback(at..end).map_err(fatal("syncing"))?;
+            (done, at) = (index + 1, end);
+        }
+    }
+    Ok((done, at))
 }

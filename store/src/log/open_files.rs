@@ -130,6 +130,10 @@ impl<L: Evict + Send + Sync> DiskFile for CountedFile<L> {
         self.file.set_len(len)
     }
 
+    fn start_writeback(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
+        self.file.start_writeback(bytes)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }

@@ -43,3 +43,4 @@ mod state_log;
 mod truncation;
 mod verify;
 mod visibility;
+mod writeback;

@@ -15,11 +15,18 @@ pub(crate) struct HookedDisk {
     hook: Mutex<Option<(String, Hook)>>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
+    on_writeback: Arc<Mutex<Option<Hook>>>,
 }
 
 impl HookedDisk {
     pub(crate) fn new(disk: SimDisk) -> HookedDisk {
-        HookedDisk { disk, hook: Mutex::default(), on_sync: Arc::default(), on_write: Arc::default() }
+        HookedDisk {
+            disk,
+            hook: Mutex::default(),
+            on_sync: Arc::default(),
+            on_write: Arc::default(),
+            on_writeback: Arc::default(),
+        }
     }
 
     /// Lets it happen once, before the next file is opened whose path ends like that. An error of it is the opening's.
@@ -30,6 +37,11 @@ impl HookedDisk {
     /// Lets it happen once, before a file is synced next.
     pub(crate) fn on_sync(&self, hook: impl FnOnce() + Send + 'static) {
         *self.on_sync.lock().unwrap() = Some(well(hook));
+    }
+
+    /// Runs `hook` in place of the next start of a writeback.
+    pub(crate) fn on_writeback(&self, hook: impl FnOnce() -> Result<()> + Send + 'static) {
+        *self.on_writeback.lock().unwrap() = Some(Box::new(hook));
     }
 
     /// Has the next sync wait until something is sent or the sender is dropped. The receiver is told when the sync has begun.
@@ -75,7 +87,7 @@ impl Disk for HookedDisk {
         hook.map_or(Ok(()), |(_, hook)| hook())?;
         let file = self.disk.open(path, how)?;
         let (on_sync, on_write) = (Arc::clone(&self.on_sync), Arc::clone(&self.on_write));
-        Ok(Arc::new(File { file, on_sync, on_write }))
+        Ok(Arc::new(File { file, on_sync, on_write, on_writeback: Arc::clone(&self.on_writeback) }))
     }
     fn size(&self, path: &str) -> Result<u64> {
         self.disk.size(path)
@@ -104,6 +116,7 @@ struct File {
     file: Arc<dyn DiskFile>,
     on_sync: Arc<Mutex<Option<Hook>>>,
     on_write: Arc<Mutex<Option<Hook>>>,
+    on_writeback: Arc<Mutex<Option<Hook>>>,
 }
 
 impl fmt::Debug for File {
@@ -126,6 +139,10 @@ impl DiskFile for File {
     }
     fn set_len(&self, len: u64) -> Result<()> {
         self.file.set_len(len)
+    }
+    fn start_writeback(&self, _: std::ops::Range<u64>) -> Result<()> {
+        let hook = self.on_writeback.lock().unwrap().take();
+        hook.map_or(Ok(()), |hook| hook())
     }
     fn sync(&self) -> Result<()> {
         let hook = self.on_sync.lock().unwrap().take();
