@@ -16,7 +16,7 @@ use crate::api::PatternBuilder;
 use crate::api::blocking::BlockingRuntime;
 use crate::api::failure::Failure;
 use crate::api::handles::Handles;
-use crate::api::receiver::{at_once, take_arrived};
+use crate::api::receiver::{at_once, out_of_line, take_arrived};
 use crate::api::time_limit::time_left;
 use crate::api::{Receiver, blocking};
 use crate::client::pattern::{ChannelPositions, Received};
@@ -72,8 +72,25 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     ///
     /// # Errors
     /// Like `recv`.
-    #[inline]
+    #[inline(always)]
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Error>> {
+        match self.next_arrived() {
+            Some(received) => Poll::Ready(Ok(Some(received))),
+            None => out_of_line(|| self.poll_recv_slow(cx)),
+        }
+    }
+
+    /// The next record, if it needs no work on the connection.
+    #[inline(always)]
+    fn next_arrived(&mut self) -> Option<Received> {
+        let (None, PatternDriver::One(driver)) = (&self.pending_error, self.driver.get_mut().ok()?) else {
+            return None;
+        };
+        let (channel, view) = driver.machine.next_view(driver.now)?;
+        Some(Received { channel: channel.clone(), record: view.to_record() })
+    }
+
+    fn poll_recv_slow(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Error>> {
         loop {
             if let Some(next) = self.try_next() {
                 return Poll::Ready(next);
@@ -115,12 +132,10 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
         if self.pending_error.is_some() {
             return self.pending_error.take().map(Err);
         }
-        let driver = self.driver();
-        if let PatternDriver::One(driver) = driver
-            && let Some((channel, view)) = driver.machine.next_view(driver.now)
-        {
-            return Some(Ok(Some(Received { channel: channel.clone(), record: view.to_record() })));
+        if let Some(received) = self.next_arrived() {
+            return Some(Ok(Some(received)));
         }
+        let driver = self.driver();
         match driver.next() {
             Next::Record(received) => Some(Ok(Some(received))),
             Next::Error(error) if driver.has_ended() => Some(Err(self.failure.set(error))),

@@ -100,7 +100,7 @@ impl<Rt: Runtime> Receiver<Rt> {
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         match self.next_view() {
             Some(view) => Poll::Ready(Ok(Some(view.to_record()))),
-            None => self.poll_recv_slow(cx),
+            None => out_of_line(|| self.poll_recv_slow(cx)),
         }
     }
 
@@ -110,7 +110,6 @@ impl<Rt: Runtime> Receiver<Rt> {
         if self.pending_error.is_some() { None } else { self.driver().machine.next_view() }
     }
 
-    #[inline(never)]
     fn poll_recv_slow(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
         loop {
             if let Some(next) = self.try_next() {
@@ -345,6 +344,20 @@ impl<Rt: Runtime> Stream for Receiver<Rt> {
         let next = ready!(receiver.poll_recv(cx));
         Poll::Ready(receiver.failure.item(next))
     }
+}
+
+/// Calls a slow path that has memory of its own for its result. If the fast path shared that, its record would be stored field by
+/// field and loaded in larger pieces, which stalls the processor for longer than decoding takes.
+#[inline(always)]
+pub(crate) fn out_of_line<T>(slow: impl FnOnce() -> Poll<T>) -> Poll<T> {
+    #[cold]
+    #[inline(never)]
+    fn call<T>(slow: impl FnOnce() -> Poll<T>, result: &mut Poll<T>) {
+        *result = slow();
+    }
+    let mut result = Poll::Pending;
+    call(slow, &mut result);
+    result
 }
 
 /// What `poll` returns without waiting.
