@@ -39,6 +39,8 @@ impl Runtime for Smol {
     type Timer = Clock;
     type TaskHandle = Spawned;
 
+    const WRITES_ON_ANY_THREAD: bool = true;
+
     fn new() -> Smol {
         Smol(Moment::now())
     }

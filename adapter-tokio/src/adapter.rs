@@ -41,6 +41,8 @@ impl Runtime for Tokio {
     type Timer = Sleeper;
     type TaskHandle = Spawned;
 
+    const WRITES_ON_ANY_THREAD: bool = true;
+
     fn new() -> Tokio {
         Tokio(Clock::new())
     }

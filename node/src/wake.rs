@@ -112,6 +112,15 @@ impl<T> Mailbox<T> {
         message
     }
 
+    /// The message, if there is exactly one. It stays in the mailbox.
+    pub(crate) fn peek_only(&self) -> Option<T>
+    where
+        T: Copy,
+    {
+        let messages = lock(&self.messages);
+        messages.front().copied().filter(|_| messages.len() == 1)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.messages).is_empty()
     }

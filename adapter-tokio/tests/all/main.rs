@@ -1,6 +1,7 @@
 //! The tests of the adapter for tokio, in one binary.
 
 mod channels;
+mod delivery;
 mod handles;
 mod remote;
 mod runtimes;

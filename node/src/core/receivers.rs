@@ -212,6 +212,11 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    /// True if the log has no other receiver, and no task waits for any. Never blocks, and is false in case of doubt.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.registry.state.try_lock().is_ok_and(|state| state.receivers.len() == 1 && state.waits.is_empty())
+    }
+
     /// The next offset beyond `asked` that a task waits for this receiver to reach.
     pub(crate) fn next_awaited(&self, asked: Offset) -> Option<Offset> {
         if !self.can_confirm || self.registry.last_target.load(Ordering::SeqCst) <= asked.0 {

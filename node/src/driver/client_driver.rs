@@ -93,10 +93,18 @@ impl<Rt: Runtime> ClientLink<Rt> {
                 return self.lost(machine, DisconnectReason::Moved);
             }
             Link::Up(driver) => {
+                if let Some(connection) = machine.connection() {
+                    self.runtime.spare_buffers.lend(connection);
+                }
                 return match driver.poll_turn(machine, cx) {
                     Poll::Ready(Ok(())) => Poll::Ready(()),
                     Poll::Ready(Err(lost)) => self.lost(machine, lost),
-                    Poll::Pending => self.poll_successor(machine, cx),
+                    Poll::Pending => {
+                        if let Some(connection) = machine.connection() {
+                            self.runtime.spare_buffers.collect(connection);
+                        }
+                        self.poll_successor(machine, cx)
+                    }
                 };
             }
         }

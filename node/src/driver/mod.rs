@@ -12,6 +12,7 @@ pub(crate) mod cluster;
 mod connect;
 mod delete;
 mod dial;
+mod direct_send;
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg_attr(not(feature = "lan"), path = "no_lan.rs")]
@@ -24,6 +25,7 @@ pub(crate) mod read_size;
 mod relay;
 pub(crate) mod roster;
 pub(crate) mod runtime;
+mod spare_buffers;
 pub(crate) mod stream_driver;
 pub(crate) mod tasks;
 pub(crate) mod tls;

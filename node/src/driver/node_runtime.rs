@@ -34,12 +34,13 @@ use crate::core::{held, location};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
 use crate::driver::member_list::Named;
+use crate::driver::spare_buffers::SpareBuffers;
 use crate::driver::stream_driver::StreamDriver;
 use crate::driver::tasks::Tasks;
 use crate::driver::tls::{Security, Tls, TlsSettings, TlsStream};
 use crate::driver::vanished::PeerWatch;
 use crate::driver::waiting::{pause, within};
-use crate::driver::{Accepted, Connected, Connector, Datagrams, Keepalive, Runtime, Timer};
+use crate::driver::{Accepted, Connected, Connector, Datagrams, Keepalive, Runtime, Timer, direct_send};
 use crate::error::{Error, ErrorKind};
 use crate::machine::DisconnectReason;
 use crate::server::Served;
@@ -119,6 +120,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     /// A warning that no member can be reached was given.
     has_warned: AtomicBool,
     peers: PeerWatch,
+    pub(super) spare_buffers: SpareBuffers,
     tls: Tls,
     /// Cloned for each rejected connection that still gets its error.
     turned_away: Arc<()>,
@@ -177,6 +179,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             looks_around: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
             peers: PeerWatch::default(),
+            spare_buffers: SpareBuffers::default(),
             tls,
             turned_away: Arc::default(),
             stop: Mutex::default(),
@@ -358,8 +361,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 self.pass_on(stream, address, permit)
             }
             Ok(permit) => {
-                let served = self.driven(served().with_permit(permit), stream);
-                self.spawn_served(address, async move { drop(served.await) });
+                let driver = StreamDriver::<Rt>::new(stream, self.runtime.timer());
+                self.spawn_served(address, direct_send::serve(served().with_permit(permit), driver));
             }
             Err(why) => {
                 let counters = node.stats().accepts();

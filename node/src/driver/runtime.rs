@@ -191,7 +191,7 @@ pub trait TaskHandle: Future<Output = ()> + Send + Unpin + 'static {
 /// The `poll_*` functions are only called from futures that were passed to [`run`](Self::run) or
 /// [`spawn`](Self::spawn), and each poll of such a future polls everything that it waits for. An
 /// implementation without a runtime relies on this: it collects what was pending in one poll, and waits for
-/// that.
+/// that. The exception is [`WRITES_ON_ANY_THREAD`](Self::WRITES_ON_ANY_THREAD).
 pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     /// What methods return to the program: a future, or the result itself.
     type Output<T: Send + 'static>;
@@ -205,6 +205,10 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
     type Timer: Timer;
     /// A spawned task.
     type TaskHandle: TaskHandle;
+
+    /// True if any thread may call [`poll_write`](Self::poll_write) and [`poll_flush`](Self::poll_flush) for an
+    /// [accepted](Self::accept) stream, also from within a waker. That saves a live record one wake-up.
+    const WRITES_ON_ANY_THREAD: bool = false;
 
     /// The runtime of one node. The node's clock starts now.
     fn new() -> Self;

@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::io;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::BytesMut;
 use netchan_proto::conn::{Connection, ConnectionError};
@@ -87,8 +87,18 @@ impl<Rt: Runtime> StreamDriver<Rt> {
         machine: &mut impl Machine,
         cx: &mut Context<'_>,
     ) -> Poll<DisconnectReason> {
+        self.poll_drive_with(machine, cx.waker(), cx)
+    }
+
+    /// As [`poll_drive`](Self::poll_drive), but the machine gets `waker`, which must wake the task.
+    pub(super) fn poll_drive_with(
+        &mut self,
+        machine: &mut impl Machine,
+        waker: &Waker,
+        cx: &mut Context<'_>,
+    ) -> Poll<DisconnectReason> {
         for _ in 0..TURNS {
-            work::<Rt>(machine, self.timer.now(), cx);
+            work::<Rt>(machine, self.timer.now(), &mut Context::from_waker(waker));
             match self.poll_turn(machine, cx) {
                 Poll::Ready(Ok(())) => {}
                 Poll::Ready(Err(lost)) => return Poll::Ready(lost),

@@ -9,6 +9,7 @@
 //!
 //! DATA frames end where batches end as far as credit allows: a receiver need not copy a batch that comes in one frame.
 
+mod newest;
 mod waiting;
 
 use std::sync::Arc;
@@ -249,7 +250,9 @@ impl LogSender {
         let Some(run) = &mut self.run else { return Flow::Continue };
         let (sent, done) = run.send(self.stream, room, &mut turn.shared.connection);
         if sent == 0 {
-            let blocks_others = room.by_credit && turn.shared.read_memory.has_waiters();
+            let memory = &turn.shared.read_memory;
+            let blocks_others =
+                room.by_credit && (memory.has_waiters() || (self.is_cached() && memory.is_contended()));
             if blocks_others || turn.shared.must_release_reads(room.by_credit) {
                 self.release_run(turn.shared);
                 turn.has_moved = true;
@@ -398,7 +401,8 @@ impl LogSender {
             return Flow::Pause;
         }
         let was_queued = turn.shared.read_memory.is_queued(self.stream);
-        let Some(permit) = turn.shared.read_memory.take(self.stream, turn.shared.readers) else {
+        let wanted = self.wanted(turn.shared);
+        let Some(permit) = turn.shared.read_memory.take(self.stream, turn.shared.readers, wanted) else {
             // A stream that is newly queued makes the others check whether to release theirs.
             turn.has_moved |= !was_queued;
             return Flow::Pause;

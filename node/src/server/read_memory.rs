@@ -125,10 +125,12 @@ impl ReadMemory {
         self.rate = rate;
     }
 
-    /// Memory for a read that is sent next, for one of `readers` streams. `None`: the stream is queued.
-    pub(super) fn take(&mut self, stream: StreamId, readers: usize) -> Option<ReadPermit> {
+    /// Memory for a read that is sent next, for one of `readers` streams. The stream can send `wanted` bytes of it. `None`: it is
+    /// queued.
+    pub(super) fn take(&mut self, stream: StreamId, readers: usize, wanted: usize) -> Option<ReadPermit> {
+        let max = wanted.clamp(MIN_READ_BYTES, MAX_DIRECT_READ_BYTES).next_power_of_two();
         let is_next = self.queue.front().is_none_or(|first| *first == stream);
-        if is_next && let Some(permit) = self.reserve(readers, MAX_DIRECT_READ_BYTES) {
+        if is_next && let Some(permit) = self.reserve(readers, max) {
             self.queue.pop_front();
             self.needs_others = false;
             return Some(permit);
@@ -151,6 +153,12 @@ impl ReadMemory {
     /// Whether a stream waits for memory that other connections hold.
     pub(super) fn is_starved(&self) -> bool {
         self.needs_others && self.has_waiters()
+    }
+
+    /// True if other connections hold several reads. Data that waits for credit then leaves the processor's cache, and makes the
+    /// reads of all smaller: reading it later is cheaper.
+    pub(super) fn is_contended(&self) -> bool {
+        self.budget.held().saturating_sub(self.held()) > MAX_READ_BYTES
     }
 
     /// Bytes that are held.
@@ -212,17 +220,17 @@ mod tests {
     #[test]
     fn streams_get_memory_in_the_order_in_which_they_asked() {
         let mut memory = unlimited();
-        let a = memory.take(StreamId(1), 1).unwrap();
+        let a = memory.take(StreamId(1), 1, usize::MAX).unwrap();
         let b = memory.take_spare(1).unwrap();
-        assert!(memory.take(StreamId(3), 1).is_none());
-        assert!(memory.take(StreamId(5), 1).is_none());
+        assert!(memory.take(StreamId(3), 1, usize::MAX).is_none());
+        assert!(memory.take(StreamId(5), 1, usize::MAX).is_none());
         drop(a);
-        assert!(memory.take(StreamId(1), 1).is_none(), "others came first");
+        assert!(memory.take(StreamId(1), 1, usize::MAX).is_none(), "others came first");
         assert!(memory.take_spare(1).is_none());
-        let c = memory.take(StreamId(3), 1).unwrap();
+        let c = memory.take(StreamId(3), 1, usize::MAX).unwrap();
         drop((b, c));
         memory.forget(StreamId(5));
-        assert!(memory.take(StreamId(1), 1).is_some());
+        assert!(memory.take(StreamId(1), 1, usize::MAX).is_some());
         assert!(!memory.has_waiters());
         assert!(memory.take_spare(1).is_some());
     }
@@ -245,12 +253,13 @@ mod tests {
         let first = limited(MEMORY);
         let budget = first.budget.clone();
         let mut all: Vec<ReadMemory> = (0..500).map(|_| ReadMemory::new(&budget)).collect();
-        let held: Vec<ReadPermit> = all.iter_mut().filter_map(|memory| memory.take(StreamId(1), 1)).collect();
+        let held: Vec<ReadPermit> =
+            all.iter_mut().filter_map(|memory| memory.take(StreamId(1), 1, usize::MAX)).collect();
         assert!(held.len() > 15 && budget.held() <= MEMORY);
         assert!(all.last().unwrap().is_starved() && budget.is_short());
         drop(held);
         assert_eq!(budget.held(), 0);
-        assert!(all.last_mut().unwrap().take(StreamId(1), 1).is_some());
+        assert!(all.last_mut().unwrap().take(StreamId(1), 1, usize::MAX).is_some());
         assert!(!all.last().unwrap().is_starved());
         assert!(first.reserve(1, MAX_READ_BYTES).is_some());
     }
@@ -258,7 +267,7 @@ mod tests {
     #[test]
     fn data_counts_as_held_until_its_last_slice_is_dropped() {
         let mut memory = unlimited();
-        let mut permit = memory.take(StreamId(1), 1).unwrap();
+        let mut permit = memory.take(StreamId(1), 1, usize::MAX).unwrap();
         assert_eq!(memory.budget.held(), MAX_DIRECT_READ_BYTES);
         let data = permit.keep(Bytes::from(vec![7; 5000]));
         assert_eq!((memory.budget.held(), memory.held.load(Ordering::Acquire)), (5000, 5000));
@@ -289,7 +298,7 @@ mod tests {
         let _wait = memory.budget.wait_for_memory();
         assert!(memory.take_spare(1).is_none());
         memory.set_rate(1 << 30);
-        let sent = memory.take(StreamId(1), 1).unwrap();
+        let sent = memory.take(StreamId(1), 1, usize::MAX).unwrap();
         let ahead = memory.take_spare(1).unwrap();
         assert_eq!((sent.size, ahead.size), (MAX_DIRECT_READ_BYTES, MAX_READ_BYTES));
         drop(ahead);

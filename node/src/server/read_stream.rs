@@ -385,6 +385,17 @@ impl ReadStream {
         }
     }
 
+    /// Sends the batch that it has waited for, if it is the log's only receiver: writing to many would hold up the next commit.
+    pub(super) fn send_newest(&mut self, shared: &mut Shared) -> Option<()> {
+        let State::Sending(sender) = &mut self.state else { return None };
+        let (bytes, header) = sender.newest(shared)?;
+        // After the read, so that a wait for this batch is seen. Its AWAIT has to come first.
+        self.registration.as_ref().filter(|registration| registration.is_alone())?;
+        sender.send_newest(bytes, &header, shared);
+        self.on_credit(shared);
+        Some(())
+    }
+
     /// Opens the log if the channel exists by now.
     fn check_channel(&mut self, shared: &mut Shared) -> Step {
         let Some(store) = &self.store else { return Step::Idle };

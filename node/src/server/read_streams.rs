@@ -176,6 +176,13 @@ impl ReadStreams {
         shared.driver.wake();
     }
 
+    /// Lets a stream send one batch outside its turn, if it alone has something to do.
+    pub(super) fn send_newest(&mut self, shared: &mut Shared) -> Option<()> {
+        let are_asleep = self.due.is_empty() && self.active.is_empty() && self.waiting.is_empty();
+        let id = self.woken.peek_only().filter(|_| are_asleep)?;
+        self.streams.get_mut(&id)?.stream.send_newest(shared)
+    }
+
     fn take_woken(&mut self, shared: &Shared) {
         while let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= shared.now) {
             self.wake(id);

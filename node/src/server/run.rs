@@ -113,6 +113,15 @@ impl Run {
         (count, done)
     }
 
+    /// The first byte that was not sent, for unfiltered batches that were read from `offset` on.
+    pub(super) fn unsent(&self, offset: Offset) -> BytePosition {
+        match self.sent_to {
+            Some(offset) if self.batch_left == 0 => BytePosition::start_of(offset),
+            Some(offset) => BytePosition { offset, skip: self.batch.len - self.batch_left },
+            None => BytePosition { offset, skip: self.sent },
+        }
+    }
+
     /// Removes the first `count` bytes. Returns the batches that end in them.
     pub(super) fn advance(&mut self, mut count: usize) -> SentBatches {
         self.sent += count;

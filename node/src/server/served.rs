@@ -169,6 +169,16 @@ impl Served {
         self.ended.as_ref().map(|ended| &ended.why)
     }
 
+    /// Queues a batch that was just committed, if the connection has nothing else to do. Returns true if it did. `work` must follow.
+    pub(crate) fn send_newest(&mut self) -> bool {
+        let Shared { node, connection, .. } = &self.shared;
+        // The role in a bucket is behind a lock.
+        node.replica().is_none()
+            && (self.is_trusted || self.tokens_version == node.tokens().version())
+            && !connection.has_outbound()
+            && self.readers.send_newest(&mut self.shared).is_some()
+    }
+
     /// If the node stops: ends the connection once it has nothing more to do, or its time is up.
     fn drain(&mut self) {
         if let Some(drain) = self.shared.node.shutdown_drain() {

@@ -22,6 +22,8 @@ pub(super) struct Input {
     #[debug("{}", full.len())]
     full: VecDeque<BytesMut>,
     max_full: usize,
+    /// `bytes` was given up, and nothing was read since.
+    is_given_up: bool,
     read_size: usize,
     /// The limit for buffered bytes.
     limit: usize,
@@ -35,6 +37,7 @@ impl Default for Input {
             bytes: BytesMut::new(),
             full: VecDeque::new(),
             max_full: MAX_FULL_BUFFERS,
+            is_given_up: false,
             read_size: MIN_READ,
             limit: MAX_READ,
             frame_len: 0,
@@ -45,13 +48,15 @@ impl Default for Input {
 impl Input {
     /// The buffer to read into, with spare capacity.
     pub(super) fn room(&mut self) -> &mut BytesMut {
+        self.is_given_up = false;
         let missing = self.frame_len.saturating_sub(self.bytes.len()).next_power_of_two();
         let size = self.read_size.max(missing).min(self.limit);
         if self.bytes.is_empty() && self.bytes.capacity() > 4 * size {
             self.bytes = BytesMut::new();
         }
         let is_full = self.bytes.capacity() - self.bytes.len() < size / 2;
-        if is_full && !self.bytes.try_reclaim(size) {
+        // Less than `size`, so that a buffer can be used again with the start of a frame in it.
+        if is_full && !self.bytes.try_reclaim(size / 4 * 3) {
             self.replace_full(size);
         }
         &mut self.bytes
@@ -69,7 +74,11 @@ impl Input {
         let mut next = free.unwrap_or_else(|| BytesMut::with_capacity(held + size));
         next.extend_from_slice(&self.bytes);
         self.bytes.clear();
-        self.full.push_back(std::mem::replace(&mut self.bytes, next));
+        let mut full = std::mem::replace(&mut self.bytes, next);
+        // One that no record refers to was too small.
+        if !full.try_reclaim(full.capacity() + 1) {
+            self.full.push_back(full);
+        }
         if self.full.len() > self.max_full {
             self.full.pop_front();
         }
@@ -125,6 +134,24 @@ impl Input {
     pub(super) fn read_would_block(&mut self) {
         if self.bytes.is_empty() && self.read_size == MIN_READ {
             self.bytes = BytesMut::new();
+        }
+    }
+
+    /// Gives up a buffer of the largest size, if it is empty and no record refers to it.
+    pub(super) fn take_spare(&mut self) -> Option<BytesMut> {
+        let is_spare = self.bytes.is_empty() && self.bytes.try_reclaim(MAX_READ);
+        self.is_given_up |= is_spare;
+        is_spare.then(|| std::mem::take(&mut self.bytes))
+    }
+
+    /// Continues in a spare buffer, if the next read needs a large one.
+    pub(super) fn use_spare(&mut self, spare: impl FnOnce() -> Option<BytesMut>) {
+        if std::mem::take(&mut self.is_given_up)
+            && self.read_size >= MIN_REUSED
+            && let Some(spare) = spare()
+        {
+            self.bytes = spare;
+            self.bytes.clear();
         }
     }
 
@@ -201,6 +228,33 @@ mod tests {
             held.push_back((0, input.take(usize::MAX)));
         }
         assert!(input.full.is_empty(), "with a limit, no buffer is kept");
+    }
+
+    #[test]
+    fn a_buffer_goes_to_another_connection_only_when_nothing_in_it_is_needed() {
+        let mut input = Input { read_size: MAX_READ, ..Input::default() };
+        read(&mut input, MAX_READ / 2);
+        assert!(input.take_spare().is_none(), "it has unparsed bytes");
+        input.use_spare(|| unreachable!("it has a buffer"));
+        let records = input.take(usize::MAX);
+        assert!(input.take_spare().is_none(), "records refer to it");
+        let address = records.as_ptr();
+        drop(records);
+        let spare = input.take_spare();
+        assert_eq!(input.bytes.capacity(), 0);
+        input.use_spare(|| spare);
+        assert_eq!(input.room().as_ptr(), address);
+    }
+
+    #[test]
+    fn one_buffer_is_enough_for_a_program_that_keeps_no_records() {
+        let mut input = Input::default();
+        for _ in 0..30 {
+            let free = input.room().spare_capacity_mut().len();
+            read(&mut input, free);
+            input.take(input.bytes().len() - 1000);
+            assert!(input.full.is_empty());
+        }
     }
 
     // NC-LIM-008

@@ -229,6 +229,18 @@ impl Connection {
         self.input.read_would_block();
     }
 
+    /// Gives up a large read buffer that is not in use, so that another connection can have it meanwhile.
+    #[doc(hidden)]
+    pub fn take_spare_buffer(&mut self) -> Option<BytesMut> {
+        self.input.take_spare()
+    }
+
+    /// Calls `spare` for a buffer in place of the one that was given up, if the next read needs it.
+    #[doc(hidden)]
+    pub fn use_spare_buffer(&mut self, spare: impl FnOnce() -> Option<BytesMut>) {
+        self.input.use_spare(spare);
+    }
+
     /// Whether to read from the socket. False while a complete frame is unhandled, while the peer does not
     /// read its replies, and beyond the [`limit`](Self::limit).
     pub fn wants_read(&self) -> bool {

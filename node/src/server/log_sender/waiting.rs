@@ -43,13 +43,26 @@ impl LogSender {
         }
     }
 
+    /// True if its batches come straight from the page cache, so that a read costs little.
+    pub(super) fn is_cached(&self) -> bool {
+        self.filter.is_none() && !self.reads_ahead
+    }
+
+    /// The most bytes that are worth reading: no more than its credit, if it would release the rest.
+    pub(super) fn wanted(&self, shared: &Shared) -> usize {
+        let credit = usize::try_from(shared.connection.credit(self.stream)).ok();
+        credit
+            .filter(|_| self.is_cached() && shared.read_memory.is_contended())
+            .map_or(usize::MAX, |credit| credit.saturating_add(self.next.skip))
+    }
+
     /// Releases the memory of what was read. What was sent of it is remembered, and not sent again.
     pub(super) fn release_run(&mut self, shared: &Shared) {
         self.ahead = None;
         self.loading = None;
         let Some(run) = self.run.take() else { return };
         let Some((filter, _)) = self.filter.as_mut().zip(run.filtered) else {
-            self.next.skip = run.sent;
+            self.next = run.unsent(self.next.offset);
             return;
         };
         // Filtering again from another offset would write other bytes, so the rest of a batch that was begun is kept.
