@@ -21,12 +21,12 @@ impl Process {
         format!("/proc/{}/{file}", self.0.id())
     }
 
-    /// User and system time of all threads so far.
+    /// User and system time of all threads so far, and of the children that have ended.
     pub fn cpu_seconds(&self) -> Result<f64> {
         let stat = fs::read_to_string(self.path("stat"))?;
-        // The second field is the name, which may contain spaces. The times are fields 14 and 15.
+        // The second field is the name, which may contain spaces. The times are fields 14 to 17.
         let (_, fields) = stat.rsplit_once(')').context("unexpected process statistics")?;
-        let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<f64>);
+        let ticks = fields.split_whitespace().skip(11).take(4).map(str::parse::<f64>);
         Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
     }
 

@@ -1,5 +1,5 @@
-//! The servers of the other systems. Each gets a temporary directory and free ports on loopback, and otherwise
-//! keeps its default settings.
+//! The servers. Each gets a temporary directory and free ports on loopback, and otherwise keeps its default
+//! settings.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -19,8 +19,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 pub enum Program {
     Beanstalkd,
     Nats,
+    /// With a sync before each acknowledgement.
+    NatsSyncing,
+    Netchan,
     RabbitMq,
     Redis,
+    /// With a sync before each acknowledgement.
+    RedisSyncing,
 }
 
 /// A running server. Dropping it kills it and removes its data.
@@ -35,9 +40,10 @@ impl Program {
     pub fn name(self) -> &'static str {
         match self {
             Program::Beanstalkd => "beanstalkd",
-            Program::Nats => "nats-server",
+            Program::Nats | Program::NatsSyncing => "nats-server",
+            Program::Netchan => "netchan",
             Program::RabbitMq => "rabbitmq-server",
-            Program::Redis => "redis-server",
+            Program::Redis | Program::RedisSyncing => "redis-server",
         }
     }
 
@@ -57,7 +63,27 @@ impl Program {
             Program::Nats => {
                 command.args(["--addr", HOST, "--port", &port, "--jetstream", "--store_dir", "."])
             }
+            Program::NatsSyncing => {
+                fs::write(
+                    dir.path().join("nats.conf"),
+                    "jetstream { store_dir: \".\", sync_interval: always }\n",
+                )?;
+                command.args(["--addr", HOST, "--port", &port, "--config", "nats.conf"])
+            }
+            Program::Netchan => {
+                command.args(["serve", "--listen", &address.to_string(), "--data-dir", "data"])
+            }
             Program::Redis => command.args(["--bind", HOST, "--port", &port]),
+            Program::RedisSyncing => command.args([
+                "--bind",
+                HOST,
+                "--port",
+                &port,
+                "--appendonly",
+                "yes",
+                "--appendfsync",
+                "always",
+            ]),
             Program::RabbitMq => {
                 epmd = Some(confine_erlang(&mut command)?);
                 configure_rabbitmq(&mut command, dir.path(), address)?

@@ -46,7 +46,7 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "SIZES", value_delimiter = ',', value_parser = size, default_value = "100,1K")]
     pub(crate) size: Vec<u64>,
     /// Duration of each measurement in seconds
-    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = number)]
+    #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = number)]
     pub(crate) seconds: f64,
     /// Number of runs
     #[arg(long, value_name = "N", default_value = "5")]

@@ -33,6 +33,9 @@ fn throughput_is_compared_with_the_limits_of_the_same_run() {
             assert!(runs.iter().all(|run| run["of_write_sync"].as_f64().unwrap() > 0.0), "{row}");
         }
     }
+    let first = |what, figure: &str| row(&all, what)["runs"][0][figure].as_f64().unwrap();
+    let of_disk = first("stream", "mb_per_s") / first("write 4 MiB + fdatasync", "mb_per_s");
+    assert!((first("stream", "of_write_sync") - of_disk).abs() < 1e-6);
     assert_eq!(row(&all, "fan-out")["count"], 3);
     assert!(row(&all, "memcpy")["medians"]["mb_per_s"].as_f64().unwrap() > 0.0);
     assert!(row(&all, "fdatasync of 4 KiB")["medians"]["per_s"].as_f64().unwrap() > 0.0);

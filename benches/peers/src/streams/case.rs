@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// The key that a filter passes.
 pub const WANTED_KEY: usize = 42;
+/// The longest time for which a backlog is sent, or delays are measured. Neither depends on writeback.
+pub const SHORT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -79,6 +81,10 @@ pub struct Setup {
 }
 
 impl Setup {
+    pub fn sending_time(&self) -> Duration {
+        if self.work.reads_backlog() { self.duration.min(SHORT) } else { self.duration }
+    }
+
     /// Each receiver has a connection of its own.
     pub fn receivers(&self) -> usize {
         if self.work == Work::FanOut { 100 } else { 1 }

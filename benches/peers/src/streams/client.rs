@@ -4,6 +4,7 @@
 //! for an empty line: when it is ready, and with its [`Summary`]. Its use of CPU and memory is read at these stops.
 
 use std::io::{self, BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -70,10 +71,9 @@ pub struct Client {
 
 impl Client {
     /// Starts a client, and waits until it is ready.
-    pub fn start(system: &str, side: Side, setup: &Setup) -> Result<Client> {
+    pub fn start((program, system): (&Path, &str), side: Side, setup: &Setup) -> Result<Client> {
         let task = serde_json::to_string(&Task { system: system.into(), side, setup: setup.clone() })?;
-        // Unlike the program's path, this is still the same program after a rebuild.
-        let mut command = Command::new("/proc/self/exe");
+        let mut command = Command::new(program);
         command.args(["client", &task]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = Process::spawn(&mut command)?;
         let output = BufReader::new(process.0.stdout.take().context("no pipe from the client")?);

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use serde::Serialize;
 use tempfile::TempDir;
 
-use super::case::{Case, Setup, Work};
+use super::case::{Case, SHORT, Setup, Work};
 use super::client::{Client, Side, Summary};
 use super::systems::System;
 use crate::process::Process;
@@ -51,7 +51,7 @@ impl<'a> Series<'a> {
         duration: Duration,
         server: &'a mut Option<Server>,
     ) -> Series<'a> {
-        let records = case.pace.map(|pace| (pace as f64 * duration.as_secs_f64()) as u64);
+        let records = case.pace.map(|pace| (pace as f64 * duration.min(SHORT).as_secs_f64()) as u64);
         Series { system, case, duration, records, dir: None, server }
     }
 
@@ -100,7 +100,7 @@ impl<'a> Series<'a> {
 }
 
 fn run(system: &dyn System, setup: &Setup, server: Option<&Process>) -> Result<Sample> {
-    let start = |side| Client::start(system.about().id, side, setup);
+    let start = |side| Client::start(system.clients(), side, setup);
     let sender = start(Side::Sender)?;
     // No system should pay for the writes and deletions that the one before it left to the kernel.
     rustix::fs::syncfs(File::open(&setup.dir)?)?;

@@ -32,7 +32,7 @@ use self::measure::Series;
 use self::report::{Outcome, Report, Table};
 use self::sink::Sink;
 use self::source::Source;
-use self::systems::{SYSTEMS, System};
+use self::systems::{Baseline, SYSTEMS, System};
 use crate::server::{Program, Server};
 
 #[derive(clap::Args)]
@@ -47,8 +47,11 @@ pub struct Options {
     #[arg(long, default_value = "5")]
     runs: NonZero<usize>,
     /// Duration of one measurement
-    #[arg(long, default_value = "0.7", value_parser = parse_seconds)]
+    #[arg(long, default_value = "5", value_parser = parse_seconds)]
     seconds: Duration,
+    /// Also measure the netchan of this build of the comparison; `run` builds it if this is a commit
+    #[arg(long, value_name = "PROGRAM")]
+    baseline: Vec<PathBuf>,
     /// Directory for peers.md, peers.json and peers.svg
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/target/results"))]
     out: PathBuf,
@@ -67,7 +70,10 @@ fn parse_seconds(text: &str) -> Result<Duration> {
 impl Options {
     fn systems(&self) -> impl Iterator<Item = &'static dyn System> {
         let is_chosen = |id| self.systems.is_empty() || self.systems.iter().any(|chosen| chosen == id);
-        SYSTEMS.into_iter().filter(move |system| is_chosen(system.about().id))
+        SYSTEMS.into_iter().filter(move |system| is_chosen(system.about().id)).flat_map(|system| {
+            let builds = self.baseline.iter().filter(move |_| system.about().is_embedded_netchan());
+            std::iter::once(system).chain(builds.map(move |program| Baseline::of(system, program)))
+        })
     }
 
     /// The servers that the chosen systems need.

@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 
 use super::case::{Setup, Work};
 use super::client::{Summary, now, stop_with};
-use super::source::{DUE, LAST, SENT};
+use super::source::{DUE, LAST, MARK, SENT};
 
 pub struct Sink<'a> {
     setup: &'a Setup,
@@ -29,9 +29,7 @@ impl Sink<'_> {
                 summary.from_due.extend(tally.from_due);
             }
             // Reading is faster than writing, so one pass over a backlog can be too short to time.
-            if !setup.work.reads_backlog()
-                || Duration::from_nanos(now() - summary.began) >= setup.duration / 2
-            {
+            if !setup.work.reads_backlog() || Duration::from_nanos(now() - summary.began) >= setup.duration {
                 break;
             }
         }
@@ -91,7 +89,7 @@ impl Tally {
         if self.is_paced {
             self.time(payload);
         }
-        if payload[LAST] != 0 {
+        if payload[LAST] == MARK {
             self.open -= 1;
             self.ended = now();
         }

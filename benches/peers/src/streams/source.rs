@@ -20,6 +20,8 @@ use super::client::{Summary, now, stop_with};
 pub const DUE: Range<usize> = 0..8;
 pub const SENT: Range<usize> = 8..16;
 pub const LAST: usize = 16;
+/// The byte at [`LAST`] of a final record. Like the filler it is text, so that a record can be a line.
+pub const MARK: u8 = b'.';
 
 /// Records between two readings of the clock at full rate. A reading costs as much as a record.
 const CLOCK_INTERVAL: u64 = 1000;
@@ -33,7 +35,7 @@ pub struct Record<'a> {
 impl Record<'_> {
     /// True for the final record of its topic.
     pub fn is_last(&self) -> bool {
-        self.payload[LAST] != 0
+        self.payload[LAST] == MARK
     }
 }
 
@@ -50,11 +52,9 @@ pub struct Source {
 
 impl Source {
     pub fn new(setup: &Setup) -> Source {
-        let mut payload = vec![b'x'; setup.size];
-        payload[LAST] = 0;
         Source {
             setup: setup.clone(),
-            payload,
+            payload: vec![b'x'; setup.size],
             topics: setup.topics(),
             topic: 0,
             count: 0,
@@ -95,7 +95,7 @@ impl Source {
     /// Decides how many records follow with the same payload. Returns false at the end.
     #[cold]
     fn plan(&mut self) -> bool {
-        if self.payload[LAST] != 0 {
+        if self.payload[LAST] == MARK {
             return false;
         }
         if self.count == 0 {
@@ -104,9 +104,11 @@ impl Source {
         let topics = self.topics as u64;
         let is_last = match self.setup.records {
             Some(records) => self.count + topics >= records,
-            None => Duration::from_nanos(now() - self.began) >= self.setup.duration,
+            None => Duration::from_nanos(now() - self.began) >= self.setup.sending_time(),
         };
-        self.payload[LAST] = is_last.into();
+        if is_last {
+            self.payload[LAST] = MARK;
+        }
         let needs_clock = !is_last && self.setup.records.is_none();
         self.planned += if needs_clock { CLOCK_INTERVAL.next_multiple_of(topics) } else { topics };
         if let Some(pace) = self.setup.pace {

@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::hint::black_box;
-use std::io::Write;
+use std::io::{IoSlice, Write};
 use std::path::Path;
 
 use anyhow::Result;
+use netchan_store::disk::{Disk, Open, RealDisk};
 use serde::Serialize;
 
 use super::clock;
@@ -14,7 +15,9 @@ use super::figures::{Done, Figures, median};
 const MIB: usize = 1 << 20;
 /// Bytes that are copied to measure memcpy: more than any cache holds.
 const COPIED: usize = 128 * MIB;
-/// Most MiB that are written to measure the disk.
+/// Bytes that a busy log writes between two syncs.
+const GROUP: usize = 4 * MIB;
+/// Most MiB that are written with a sync for each.
 const MAX_WRITTEN: usize = 512;
 /// Bytes written before each sync.
 const BLOCK: usize = 4096;
@@ -97,6 +100,23 @@ pub(crate) fn copy() -> Done {
 pub(crate) fn write_sync(dir: &Path, seconds: f64) -> Result<Done> {
     let (times, took) = sync_times(dir, MIB, MAX_WRITTEN, seconds)?;
     let figures = Figures::default().with("mb_per_s", (times.len() * MIB) as f64 / took as f64 * 1000.0);
+    Ok(Done { figures, ..Done::default() })
+}
+
+/// Measures the limit of a log's rate: groups of its size, into reserved space, for as long as a stream runs.
+pub(crate) fn group_sync(dir: &Path, seconds: f64) -> Result<Done> {
+    let (disk, group) = (RealDisk::existing(dir)?, vec![b'x'; GROUP]);
+    let file = disk.open("limit", Open::CreateNew)?;
+    let (begin, mut len, mut took) = (clock::now(), 0, 0);
+    while took <= clock::from_seconds(seconds) {
+        // Not every file system can.
+        let _ = file.allocate(len + GROUP as u64);
+        file.write_all_at(&[IoSlice::new(&group)], len)?;
+        file.sync()?;
+        (len, took) = (len + GROUP as u64, clock::now() - begin);
+    }
+    disk.remove_file("limit")?;
+    let figures = Figures::default().with("mb_per_s", len as f64 / took as f64 * 1000.0);
     Ok(Done { figures, ..Done::default() })
 }
 

@@ -142,6 +142,8 @@ fn one_run(
         }
         tell("warming up")?;
         site.warm_up(&sending(args, first, mode)?, args.seconds)?;
+        tell(&GROUP_SYNC.to_string())?;
+        table.add(GROUP_SYNC, machine::group_sync(dir, args.seconds)?);
     }
     tell("the disk's limits")?;
     table.add(WRITE_SYNC, machine::write_sync(dir, args.seconds)?);
@@ -151,7 +153,7 @@ fn one_run(
         let sending = sending(args, size, mode)?;
         let of = |what| Subject::of(what).durability(word(mode)).size(size);
         let limit = table.latest(&RAW.size(size), "records_per_s");
-        let disk = table.latest(&WRITE_SYNC, "mb_per_s");
+        let disk = table.latest(&GROUP_SYNC, "mb_per_s");
         let add = |table: &mut Table, subject: Subject, mut done: figures::Done| {
             done.figures.set_ratio("of_raw_tcp", "records_per_s", limit);
             done.figures.set_ratio("of_write_sync", "mb_per_s", disk);
@@ -271,6 +273,7 @@ fn one_run(
 
 const MEMCPY: Subject = Subject::of("memcpy");
 const WRITE_SYNC: Subject = Subject::of("write 1 MiB + fdatasync");
+const GROUP_SYNC: Subject = Subject::of("write 4 MiB + fdatasync");
 const SYNC: Subject = Subject::of("fdatasync of 4 KiB");
 const RAW: Subject = Subject::of("raw framed TCP");
 const RAW_LATENCY: Subject = Subject::of("latency of raw framed TCP");

@@ -4,12 +4,13 @@ use std::fs::File;
 use std::io::Write;
 
 use anyhow::{Result, bail};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{About, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::client::now;
 
-/// Bytes of a write at full rate. It counts as the records whose payloads fit into it.
-const BLOCK: usize = 1 << 20;
+/// Bytes of a write at full rate, as in a busy log. It counts as the records whose payloads fit into it.
+const BLOCK: usize = 4 << 20;
 /// Bytes of the write for a paced record.
 const PAGE: usize = 4 << 10;
 
@@ -36,6 +37,10 @@ impl System for Disk {
         source.ready()?;
         while source.skip(records as u64) {
             let began = now();
+            if !setup.is_paced() {
+                // Not every file system can.
+                let _ = fallocate(&file, FallocateFlags::empty(), (delays.len() * len) as u64, len as u64);
+            }
             file.write_all(&block)?;
             file.sync_data()?;
             delays.push(now() - began);

@@ -17,12 +17,23 @@ const STREAM: &str = "bench";
 /// Unacknowledged records.
 const WINDOW: usize = 4096;
 
-pub struct JetStream;
+pub enum JetStream {
+    Default,
+    /// With `sync_interval: always`.
+    Syncing,
+}
 
 impl System for JetStream {
     fn about(&self) -> About {
-        let durability = "page cache, sync every 2 min";
-        About { id: "jetstream", name: "JetStream", durability, server: Some(Program::Nats) }
+        let (id, name, durability, server) = match self {
+            JetStream::Default => ("jetstream", "JetStream", "page cache, sync every 2 min", Program::Nats),
+            JetStream::Syncing => ("jetstream-sync", "JetStream, always", "fsync", Program::NatsSyncing),
+        };
+        About { id, name, durability, server: Some(server) }
+    }
+
+    fn lacks(&self, work: Work) -> Option<&'static str> {
+        super::differs_in_writes(work).filter(|_| matches!(self, JetStream::Syncing))
     }
 
     #[tokio::main(flavor = "current_thread")]

@@ -1,30 +1,39 @@
 //! The systems that are compared. To add one, implement [`System`] in a new file and list it in [`SYSTEMS`].
 
+mod baseline;
 mod disk;
 mod jetstream;
 mod nats;
 mod netchan;
+mod netchan_cli;
 mod rabbitmq;
 mod redis;
 mod tcp;
 mod zenoh;
 mod zeromq;
 
+use std::path::Path;
+
 use anyhow::Result;
 use serde::Serialize;
 
+pub use self::baseline::Baseline;
 use super::case::{Setup, Work};
 use super::sink::{Sink, Tally};
 use super::source::Source;
 use crate::server::Program;
 
-pub const SYSTEMS: [&dyn System; 10] = [
+pub const SYSTEMS: [&dyn System; 14] = [
     &netchan::Netchan::Sync,
     &netchan::Netchan::Os,
+    &netchan::Netchan::Remote,
+    &netchan_cli::NetchanCli,
     &tcp::Tcp,
     &disk::Disk,
-    &redis::Redis,
-    &jetstream::JetStream,
+    &redis::Redis::Default,
+    &redis::Redis::Syncing,
+    &jetstream::JetStream::Default,
+    &jetstream::JetStream::Syncing,
     &rabbitmq::RabbitMq,
     &nats::Nats,
     &zeromq::ZeroMq,
@@ -38,6 +47,12 @@ pub trait System {
     /// Returns the reason if the system cannot do this work.
     fn lacks(&self, _: Work) -> Option<&'static str> {
         None
+    }
+
+    /// The build of this program that runs the clients, and the id that it knows the system by.
+    fn clients(&self) -> (&Path, &'static str) {
+        // Unlike the program's path, this is still the same program after a rebuild.
+        (Path::new("/proc/self/exe"), self.about().id)
     }
 
     /// False if only the sender is measured.
@@ -68,9 +83,19 @@ impl About {
     pub fn is_netchan(&self) -> bool {
         self.id.starts_with("netchan")
     }
+
+    /// True for netchan in the sender's process, which the other systems are compared with.
+    pub fn is_embedded_netchan(&self) -> bool {
+        self.is_netchan() && self.server.is_none()
+    }
 }
 
 /// [`System::lacks`] for a system that only forwards records.
 fn without_storage(work: Work) -> Option<&'static str> {
     work.needs_storage().then_some("stores nothing")
+}
+
+/// [`System::lacks`] for a mode of a system that changes nothing for its receivers.
+fn differs_in_writes(work: Work) -> Option<&'static str> {
+    (work.reads_backlog() || work == Work::FanOut).then_some("reads as in its default mode")
 }

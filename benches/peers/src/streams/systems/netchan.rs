@@ -1,11 +1,11 @@
-//! netchan on tokio, with one `send` and one `recv` for each record. The sender's process is the node.
+//! netchan on tokio, with one `send` and one `recv` for each record.
 
 use anyhow::{Context, Result};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use netchan::{Durability, Node, Receiver, RecordRef, Start};
 use tokio::task::JoinSet;
 
-use super::{About, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::case::WANTED_KEY;
 
 /// Channels that are created at the same time.
@@ -14,10 +14,12 @@ const MAX_OPENING: usize = 32;
 const CHANNELS_PER_PATTERN: usize = 125;
 
 pub enum Netchan {
-    /// The default durability.
+    /// The sender's process is the node, with the default durability.
     Sync,
     /// The durability that is closest to the defaults of the other systems.
     Os,
+    /// The sender publishes to a `netchan serve`, as it does to the servers of the other systems.
+    Remote,
 }
 
 impl System for Netchan {
@@ -25,19 +27,34 @@ impl System for Netchan {
         let (id, name, durability) = match self {
             Netchan::Sync => ("netchan", "netchan", "fdatasync"),
             Netchan::Os => ("netchan-os", "netchan Os", "page cache"),
+            Netchan::Remote => ("netchan-remote", "netchan, remote publisher", "fdatasync"),
         };
-        About { id, name, durability, server: None }
+        About { id, name, durability, server: matches!(self, Netchan::Remote).then_some(Program::Netchan) }
+    }
+
+    fn lacks(&self, work: Work) -> Option<&'static str> {
+        match self {
+            Netchan::Sync => None,
+            Netchan::Remote if work == Work::Channels => {
+                Some("each remote sender has a connection of its own")
+            }
+            Netchan::Os | Netchan::Remote => super::differs_in_writes(work),
+        }
     }
 
     #[tokio::main(worker_threads = 1)]
     async fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
-        let node = Node::builder().data_dir(&setup.dir).listen(setup.address.to_string()).start().await?;
+        let (node, prefix) = match self {
+            Netchan::Remote => (Node::builder(), format!("{}/", setup.address)),
+            _ => (Node::builder().data_dir(&setup.dir).listen(setup.address.to_string()), String::new()),
+        };
+        let node = node.start().await?;
         let durability = match self {
-            Netchan::Sync => Durability::Sync,
+            Netchan::Sync | Netchan::Remote => Durability::Sync,
             Netchan::Os => Durability::Os,
         };
         let opening = (0..setup.channels()).map(async |channel| {
-            let name = format!("bench/{}/{channel}", channel / CHANNELS_PER_PATTERN);
+            let name = format!("{prefix}bench/{}/{channel}", channel / CHANNELS_PER_PATTERN);
             let sender = node.sender(name).durability(durability).open().await?;
             if setup.work == Work::Channels {
                 // Once this has arrived, the channel's files exist and the pattern has subscribed to it.
@@ -63,7 +80,7 @@ impl System for Netchan {
         }
         for sent in last {
             match self {
-                Netchan::Sync => sent.durable().await?,
+                Netchan::Sync | Netchan::Remote => sent.durable().await?,
                 Netchan::Os => sent.written().await?,
             };
         }

@@ -14,20 +14,26 @@ const BUFFER: usize = 64 << 10;
 const WINDOW: usize = 8192;
 const READ: [&str; 6] = ["XREAD", "COUNT", "1000", "BLOCK", "0", "STREAMS"];
 
-pub struct Redis;
+pub enum Redis {
+    Default,
+    /// With `appendfsync always`.
+    Syncing,
+}
 
 impl System for Redis {
     fn about(&self) -> About {
-        About {
-            id: "redis",
-            name: "Redis Streams",
-            durability: "memory, snapshots",
-            server: Some(Program::Redis),
-        }
+        let (id, name, durability, server) = match self {
+            Redis::Default => ("redis", "Redis Streams", "memory, snapshots", Program::Redis),
+            Redis::Syncing => ("redis-sync", "Redis Streams, always", "fdatasync", Program::RedisSyncing),
+        };
+        About { id, name, durability, server: Some(server) }
     }
 
     fn lacks(&self, work: Work) -> Option<&'static str> {
-        (work == Work::Filter).then_some("XREAD has no filter")
+        match self {
+            Redis::Default => (work == Work::Filter).then_some("XREAD has no filter"),
+            Redis::Syncing => super::differs_in_writes(work),
+        }
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
