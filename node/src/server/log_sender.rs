@@ -51,6 +51,9 @@ pub(super) struct LogSender {
     loading: Option<BytePosition>,
     /// The last read was not in memory, so the next one is made ahead.
     reads_ahead: bool,
+    /// The most credit at any read, and the length of the last batch that was read and begun.
+    most_credit: usize,
+    batch_len: usize,
     /// Everything was sent; the stream is woken when there is more.
     at_tail: bool,
     /// Bytes of the log that it may still begin with while other streams wait.
@@ -135,6 +138,8 @@ impl LogSender {
             ahead: None,
             loading: None,
             reads_ahead: false,
+            most_credit: 0,
+            batch_len: 0,
             at_tail: false,
             allowance: 0,
             is_held_back: false,
@@ -249,10 +254,10 @@ impl LogSender {
     fn send_run(&mut self, room: Room, turn: &mut Turn<'_>) -> Flow {
         let Some(run) = &mut self.run else { return Flow::Continue };
         let (sent, done) = run.send(self.stream, room, &mut turn.shared.connection);
+        self.batch_len = run.batch.len;
         if sent == 0 {
-            let memory = &turn.shared.read_memory;
-            let blocks_others =
-                room.by_credit && (memory.has_waiters() || (self.is_cached() && memory.is_contended()));
+            let blocks_others = room.by_credit
+                && (turn.shared.read_memory.has_waiters() || self.reads_by_credit(turn.shared));
             if blocks_others || turn.shared.must_release_reads(room.by_credit) {
                 self.release_run(turn.shared);
                 turn.has_moved = true;

@@ -155,8 +155,8 @@ impl ReadMemory {
         self.needs_others && self.has_waiters()
     }
 
-    /// True if other connections hold several reads. Data that waits for credit then leaves the processor's cache, and makes the
-    /// reads of all smaller: reading it later is cheaper.
+    /// True if the node holds as much as several reads beside those of this connection. Data that waits for credit then makes
+    /// the reads of all smaller: reading it later is cheaper.
     pub(super) fn is_contended(&self) -> bool {
         self.budget.held().saturating_sub(self.held()) > MAX_READ_BYTES
     }

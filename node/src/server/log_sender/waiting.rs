@@ -2,11 +2,15 @@
 
 use bytes::Bytes;
 use netchan_proto::Instant;
+use netchan_proto::limits::BATCH_TARGET;
 
 use super::{LogSender, TURN_BYTES};
 use crate::core::stats::SentBatches;
 use crate::server::run::BytePosition;
 use crate::server::shared::Shared;
+
+/// The batch in which the credit ends is read twice, which would be too often with a window of fewer batches.
+const MIN_WINDOW_BATCHES: usize = 4;
 
 /// What a stream waits for.
 #[derive(Clone, Copy, Debug)]
@@ -43,17 +47,23 @@ impl LogSender {
         }
     }
 
-    /// True if its batches come straight from the page cache, so that a read costs little.
-    pub(super) fn is_cached(&self) -> bool {
-        self.filter.is_none() && !self.reads_ahead
+    /// True if it keeps nothing beyond its credit: others need the memory, and it costs little to read a batch again.
+    pub(super) fn reads_by_credit(&self, shared: &Shared) -> bool {
+        self.filter.is_none()
+            && !self.reads_ahead
+            && self.most_credit >= MIN_WINDOW_BATCHES * self.batch_len.max(BATCH_TARGET)
+            && shared.read_memory.is_contended()
     }
 
-    /// The most bytes that are worth reading: no more than its credit, if it would release the rest.
-    pub(super) fn wanted(&self, shared: &Shared) -> usize {
-        let credit = usize::try_from(shared.connection.credit(self.stream)).ok();
-        credit
-            .filter(|_| self.is_cached() && shared.read_memory.is_contended())
-            .map_or(usize::MAX, |credit| credit.saturating_add(self.next.skip))
+    /// The most bytes that are worth reading now.
+    pub(super) fn wanted(&mut self, shared: &Shared) -> usize {
+        let credit = usize::try_from(shared.connection.credit(self.stream)).unwrap_or(usize::MAX);
+        self.most_credit = self.most_credit.max(credit);
+        if self.reads_by_credit(shared) {
+            credit.saturating_add(self.next.skip).max(self.batch_len)
+        } else {
+            usize::MAX
+        }
     }
 
     /// Releases the memory of what was read. What was sent of it is remembered, and not sent again.
