@@ -47,6 +47,15 @@ impl Program {
         }
     }
 
+    /// A command without the user's settings for netchan, which may name a real cluster or bucket.
+    pub fn command(self) -> Command {
+        let mut command = Command::new(self.name());
+        let others =
+            std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"NETCHAN_"));
+        command.env_clear().envs(others).env("NETCHAN_CONFIG", "none");
+        command
+    }
+
     /// True if a start takes longer than a measurement.
     pub fn starts_slowly(self) -> bool {
         matches!(self, Program::RabbitMq)
@@ -56,7 +65,7 @@ impl Program {
     pub fn start(self) -> Result<Server> {
         let (dir, address) = (tempfile::tempdir()?, free_address()?);
         let port = address.port().to_string();
-        let mut command = Command::new(self.name());
+        let mut command = self.command();
         let mut epmd = None;
         match self {
             Program::Beanstalkd => command.args(["-l", HOST, "-p", &port]),

@@ -57,7 +57,7 @@ impl System for NetchanCli {
 }
 
 fn command(verb: &str, setup: &Setup) -> Command {
-    let mut command = Command::new(Program::Netchan.name());
+    let mut command = Program::Netchan.command();
     command.args([verb, &format!("{}/bench", setup.address), "--quiet"]).env("NETCHAN_DATA_DIR", &setup.dir);
     command
 }
