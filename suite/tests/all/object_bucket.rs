@@ -76,7 +76,12 @@ fn read_head(stream: impl Read) -> String {
 }
 
 fn accept(listener: &TcpListener) -> TcpStream {
-    let stream = listener.accept().unwrap().0;
+    // A node of another test may still dial this port.
+    let is_http = |stream: &TcpStream| {
+        let mut start = [0; 3];
+        stream.peek(&mut start).is_ok() && [b"GET", b"PUT", b"POS", b"DEL", b"HEA"].contains(&&start)
+    };
+    let stream = listener.incoming().map(Result::unwrap).find(is_http).unwrap();
     read_head(&stream);
     stream
 }
