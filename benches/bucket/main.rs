@@ -1,6 +1,6 @@
 //! Safe mode beside plain PUTs and JetStream with three replicas: `cargo bench -p netchan-benches --bench bucket`.
 //!
-//! Needs `minio` and `nats-server` on the PATH. The disk is that of `TMPDIR`. The method is in `docs/performance.md`.
+//! Needs `minio` and `nats-server` on the PATH. The disk is that of `TMPDIR`. The method is in `benches/README.md`.
 
 mod jetstream;
 // As a dependency, the suite would have all of its scenarios optimised.

@@ -236,7 +236,7 @@ impl DiskFile for RealFile {
         let file = std::os::fd::AsRawFd::as_raw_fd(&self.0);
         #[allow(
             unsafe_code,
-            reason = "rustix lacks the call, which makes a stream of 1 KiB records a tenth faster or more"
+            reason = "rustix lacks the call, which makes a stream of 1 KiB records 3 to 20 % faster"
         )]
         // SAFETY: it takes numbers and no pointer, and the file is open while `self` is borrowed.
         let status = unsafe { libc::sync_file_range(file, start, end - start, libc::SYNC_FILE_RANGE_WRITE) };
