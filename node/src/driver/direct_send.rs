@@ -4,13 +4,14 @@
 //! so this path waits for no other lock.
 
 use std::future::{Future, poll_fn};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use crate::driver::Runtime;
 use crate::driver::stream_driver::StreamDriver;
 use crate::server::Served;
-use crate::wake::DriverWaker;
+use crate::sync::Mutex;
+use crate::wake::{DriverWaker, lock};
 
 /// `None` once the task has ended. Boxed, since a waker can outlive its connection.
 type Connection<Rt> = Option<Box<(Served, StreamDriver<Rt>)>>;
@@ -41,15 +42,9 @@ impl<Rt: Runtime> Wake for DirectSend<Rt> {
 /// The task's share. Dropping it closes the connection, which refers to its own waker.
 struct Owner<Rt: Runtime>(Arc<DirectSend<Rt>>);
 
-impl<Rt: Runtime> Owner<Rt> {
-    fn connection(&self) -> MutexGuard<'_, Connection<Rt>> {
-        self.0.connection.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl<Rt: Runtime> Drop for Owner<Rt> {
     fn drop(&mut self) {
-        self.connection().take();
+        lock(&self.0.connection).take();
     }
 }
 
@@ -63,8 +58,8 @@ pub(super) fn serve<Rt: Runtime>(
     let waker = Waker::from(Arc::clone(&owner.0));
     poll_fn(move |cx| {
         owner.0.task.set(cx.waker());
-        if let Some((served, driver)) = owner.connection().as_deref_mut() {
-            let lost = ready!(driver.poll_drive_with(served, &waker, cx));
+        if let Some((served, driver)) = lock(&owner.0.connection).as_deref_mut() {
+            let lost = ready!(driver.poll_drive(served, &waker, cx));
             driver.report(lost, served);
         }
         Poll::Ready(())

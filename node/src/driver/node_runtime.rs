@@ -581,7 +581,7 @@ pub(super) fn drive_served<Rt: Runtime>(
     let mut driver = StreamDriver::<Rt>::new(stream, timer);
     // An async block would have a second place for what it takes over, in the memory of each connection.
     poll_fn(move |cx| {
-        let lost = ready!(driver.poll_drive(&mut served, cx));
+        let lost = ready!(driver.poll_drive(&mut served, cx.waker(), cx));
         driver.report(lost.clone(), &mut served);
         Poll::Ready(served.ended().cloned().unwrap_or(lost))
     })

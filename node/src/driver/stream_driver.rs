@@ -81,17 +81,8 @@ impl<Rt: Runtime> StreamDriver<Rt> {
         }
     }
 
-    /// Drives `machine` until its stream is lost or it is over.
+    /// Drives `machine` until its stream is lost or it is over. The machine gets `waker`, which must wake the task.
     pub(crate) fn poll_drive(
-        &mut self,
-        machine: &mut impl Machine,
-        cx: &mut Context<'_>,
-    ) -> Poll<DisconnectReason> {
-        self.poll_drive_with(machine, cx.waker(), cx)
-    }
-
-    /// As [`poll_drive`](Self::poll_drive), but the machine gets `waker`, which must wake the task.
-    pub(super) fn poll_drive_with(
         &mut self,
         machine: &mut impl Machine,
         waker: &Waker,

@@ -174,7 +174,7 @@ impl Served {
         let Shared { node, connection, .. } = &self.shared;
         // The role in a bucket is behind a lock.
         node.replica().is_none()
-            && (self.is_trusted || self.tokens_version == node.tokens().version())
+            && self.is_token_checked()
             && !connection.has_outbound()
             && self.readers.send_newest(&mut self.shared).is_some()
     }
@@ -191,10 +191,15 @@ impl Served {
         }
     }
 
+    /// True if the peer needs no token, or the node's tokens are still those that it was checked against.
+    fn is_token_checked(&self) -> bool {
+        self.is_trusted || self.tokens_version == self.shared.node.tokens().version()
+    }
+
     /// If the node has other tokens than before: ends the connection if its token is gone, or has other rights now. The peer
     /// connects again, and is told then whether it may.
     fn check_token(&mut self) {
-        if self.tokens_version == self.shared.node.tokens().version() || self.is_trusted {
+        if self.is_token_checked() {
             return;
         }
         let (tokens, version) = self.shared.node.tokens().get();
