@@ -8,6 +8,7 @@ mod bucket;
 mod connection;
 mod csv;
 mod encoding;
+mod files;
 mod filter;
 mod formats;
 mod jobs;
@@ -31,6 +32,7 @@ pub use bucket::bucket;
 pub use connection::{connection, handshake};
 pub use csv::csv;
 pub use encoding::encoding;
+pub use files::{file_alignment, file_journal};
 pub use filter::filter;
 pub use formats::{batch, batch_stream, compressed, frame, message};
 pub use jobs::{group, job_messages};
@@ -71,6 +73,8 @@ pub const TARGETS: &[Target] = &[
     ("time_formats", time_formats),
     ("template", template),
     ("position_file", position_file),
+    ("file_journal", file_journal),
+    ("file_alignment", file_alignment),
     ("address", address),
     ("relay", relay),
     ("tls_detection", tls_detection),

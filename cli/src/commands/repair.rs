@@ -15,7 +15,7 @@ use super::data_dir::{self, BytesProgress, in_use, log_name, lost};
 use super::restore;
 use crate::args;
 use crate::exit::Exit;
-use crate::input::follow::SentLog;
+use crate::input::STATE_DIR;
 use crate::terminal::progress::suspend;
 use crate::terminal::status::Status;
 use crate::terminal::stdout::line;
@@ -102,7 +102,9 @@ fn not_mended(error: impl std::fmt::Display) -> anyhow::Error {
 
 /// Gives the data directory new ids, and prints that of the node.
 fn new_id(dir: &Path, as_json: bool, status: Status) -> Result<Exit> {
-    let renewed = renew_ids(Arc::new(data_dir::open(dir)?), |ids| SentLog::translate(dir, ids));
+    let renewed = renew_ids(Arc::new(data_dir::open(dir)?), |ids| {
+        netchan_tail::once::translate(&dir.join(STATE_DIR), ids)
+    });
     let node = renewed.map_err(|error| match error {
         StoreError::Locked { .. } => in_use(dir),
         StoreError::Damaged { .. } => anyhow!("{error}. Run netchan repair without --new-id first"),

@@ -1,21 +1,19 @@
 //! Files and stdin, read once from beginning to end, in the order in which they were given.
 
 use std::cell::Cell;
-use std::fs::{self, File, Metadata};
+use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf, absolute};
-use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use netchan_formats::encoding::{Kind, Utf8Reader};
 use netchan_formats::{Found, Split, Splitter};
-use regex::Regex;
+use netchan_tail::{EventKind, Reason, once};
 
 use crate::input::Step;
-use crate::input::content::{Content, FileId};
-use crate::input::follow::{Measured, RECORD_TIME, is_copy_of};
 use crate::terminal::blocking::{Blocking, Impatient};
 use crate::terminal::closed_stream::was_closed;
 use crate::terminal::formats;
@@ -23,6 +21,9 @@ use crate::terminal::status::Status;
 
 /// Bytes of a slow input in which the end of a record is expected.
 const CHECKED: usize = 4096;
+
+/// The time for which the last record of a pipe waits for more lines, if it may have several.
+const RECORD_TIME: Duration = Duration::from_secs(1);
 
 /// stdout, for [`inputs`].
 pub(crate) fn stdout() -> (PathBuf, &'static str) {
@@ -69,6 +70,18 @@ impl Source {
 /// # Errors
 /// A directory cannot be read, or no input is left.
 pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Status) -> Result<Vec<PathBuf>> {
+    without(expand(paths, status)?, written, status)
+}
+
+/// The same, but directories stay as they are.
+///
+/// # Errors
+/// No input is left.
+pub(crate) fn without(
+    mut files: Vec<PathBuf>,
+    written: &[(PathBuf, &str)],
+    status: Status,
+) -> Result<Vec<PathBuf>> {
     // One that does not exist yet is known by its path.
     let known_as = |path: &Path| id(path).ok_or_else(|| absolute(path).ok().filter(|_| !path.exists()));
     let written: Vec<_> = written
@@ -80,7 +93,6 @@ pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Sta
         let file = (!written.is_empty()).then(|| known_as(file))?;
         written.iter().find(|(known, _)| *known == file).map(|(_, what)| what)
     };
-    let mut files = expand(paths, status)?;
     let stdin = [PathBuf::from("-")];
     let given = if files.is_empty() { &stdin[..] } else { &files };
     let taken: Vec<_> = given.iter().filter_map(|file| Some((file.clone(), taken_by(file)?))).collect();
@@ -95,9 +107,9 @@ pub(crate) fn inputs(paths: &[PathBuf], written: &[(PathBuf, &str)], status: Sta
 }
 
 /// The id of a regular file.
-pub(crate) fn id(path: &Path) -> Option<FileId> {
+fn id(path: &Path) -> Option<(u64, u64)> {
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    path.metadata().ok().filter(Metadata::is_file).map(|metadata| FileId::of(&metadata))
+    path.metadata().ok().filter(Metadata::is_file).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 /// Opens [`inputs`]: stdin for none and for `-`.
@@ -137,77 +149,31 @@ fn expand(paths: &[PathBuf], status: Status) -> Result<Vec<PathBuf>> {
             continue;
         }
         let cannot = || format!("the directory {} cannot be read", path.display());
-        let mut inside = Vec::new();
-        for entry in fs::read_dir(path).with_context(cannot)? {
-            let entry = entry.with_context(cannot)?;
-            let name = entry.file_name();
-            if name.as_encoded_bytes().starts_with(b".") || is_lock_file(name.as_encoded_bytes()) {
-                continue;
-            }
-            if entry.path().is_dir() {
-                status.warn(format_args!(
-                    "the directory {} is not sent: name it to send the files in it",
-                    entry.path().display()
-                ));
-            } else if is_temporary(name.as_encoded_bytes()) {
-                status.warn(format_args!(
-                    "{} is not sent before it has its final name: name it to send it as it is",
-                    entry.path().display()
-                ));
-            } else if is_backup(name.as_encoded_bytes()) || original_of(&entry.path()).is_some() {
-                status.warn(format_args!(
-                    "{} is not sent, since it is a backup or a copy: name it to send it",
-                    entry.path().display()
-                ));
-            } else {
-                inside.push(entry.path());
+        let (mut inside, skipped) = once::files_in(path).with_context(cannot)?;
+        for event in skipped {
+            if let EventKind::LeftOut(reason) = &event.kind {
+                warn_of_skipped(&event.path, reason, status);
             }
         }
         if inside.is_empty() {
             bail!("the directory {} has no files to send", path.display());
         }
-        inside.sort();
         files.append(&mut inside);
     }
     Ok(files)
 }
 
-/// Returns whether a file of this name gets another one when it is complete.
-pub(crate) fn is_temporary(name: &[u8]) -> bool {
-    [".tmp", ".part", ".partial", ".filepart", ".crdownload"]
-        .iter()
-        .any(|ending| name.ends_with(ending.as_bytes()))
-}
-
-/// Returns whether editors and people give such a name to the copy of a file.
-pub(crate) fn is_backup(name: &[u8]) -> bool {
-    ["~", ".bak", ".orig"].iter().any(|ending| name.ends_with(ending.as_bytes()))
-}
-
-/// The file beside `copy` that begins with all its lines, and has [its name](name_of_original).
-pub(crate) fn original_of(copy: &Path) -> Option<PathBuf> {
-    let original = name_of_original(copy)?;
-    if original.exists() {
-        return is_copy_of(copy, &original).then_some(original);
-    }
-    // The first copy stands for an original that is gone.
-    let dir = copy.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let others = fs::read_dir(dir).ok()?.flatten().map(|entry| copy.with_file_name(entry.file_name()));
-    let first = others.filter(|other| name_of_original(other).as_ref() == Some(&original)).min()?;
-    (first != copy && is_copy_of(copy, &first)).then_some(first)
-}
-
-/// The path of the original, if browsers, file managers and people give such a name to a copy: `a (1).csv`, `a - Copy.csv`, `Copy of a.csv`, `a-backup.log`.
-pub(crate) fn name_of_original(copy: &Path) -> Option<PathBuf> {
-    static ADDED: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        Regex::new(
-            r"(?i)^copy( \(\d+\))? of |( -)? (\((\d+|copy)\)|copy( \(?\d+\)?)?)|[-_.](copy|backup|bak)\b",
-        )
-        .ok()
+/// Says why an entry of a directory is not sent.
+pub(crate) fn warn_of_skipped(path: &Path, reason: &Reason, status: Status) {
+    let file = path.display();
+    status.warn(match reason {
+        Reason::Directory => format!("the directory {file} is not sent: name it to send the files in it"),
+        Reason::Copy(original) => format!(
+            "{file} is not sent, since it is a backup or a copy of {}: give it alone to send it",
+            original.display()
+        ),
+        _ => format!("{file} is not sent before it has its final name: name it to send it as it is"),
     });
-    let name = copy.file_name()?.to_str()?;
-    let added = ADDED.as_ref()?.find_iter(name).last()?;
-    Some(copy.with_file_name([&name[..added.start()], &name[added.end()..]].concat()))
 }
 
 /// Says that a file cannot be read, and what may have been meant.
@@ -226,11 +192,6 @@ pub(crate) fn cannot_read(path: &Path) -> String {
         _ => "",
     };
     format!("{} cannot be read{advice}", path.display())
-}
-
-/// Returns whether Microsoft Office has made a file of this name beside a document that is open.
-pub(crate) fn is_lock_file(name: &[u8]) -> bool {
-    name.starts_with(b"~$")
 }
 
 /// stdin as a file, without the standard library's lock and buffer.
@@ -264,7 +225,7 @@ pub(crate) fn read(
     out: &mut dyn FnMut(Step) -> Result<()>,
 ) -> Result<()> {
     for source in sources {
-        out(Step::File { name: source.name.clone(), lines: 0, table: None, origin: super::Origin::Same })?;
+        out(Step::File(source.name.clone()))?;
         match source.input {
             Input::Open(file) if reading.split.is_multiline() => {
                 read_one(Impatient(file, RECORD_TIME), &source.name, reading, out)?;
@@ -275,10 +236,10 @@ pub(crate) fn read(
             Input::Regular { path, .. } => {
                 let name = || source.name.clone();
                 // As one record, a compressed file stays as it is.
-                let content = Content::open(&path, reading.split != Split::Whole).with_context(name)?;
-                let mut input = Measured::new(content.from(0).with_context(name)?);
+                let mut input =
+                    once::Reader::open(&path, reading.split != Split::Whole).with_context(name)?;
                 let lines = read_one(&mut input, &source.name, reading, out)?;
-                if let Some(file) = input.finish(&path, &content, lines, &reading.split) {
+                if let Some(file) = input.finish(&path, lines) {
                     out(Step::End(file))?;
                 }
             }

@@ -37,14 +37,6 @@ pub(crate) fn age(age: Duration) -> String {
     }
 }
 
-/// The start of a sentence about `files`, if there are any: `app.log.1 and 2 more files are`.
-pub(crate) fn files_are(files: &[std::path::PathBuf]) -> Option<String> {
-    Some(match files.split_first()? {
-        (file, []) => format!("{} is", file.display()),
-        (file, rest) => format!("{} and {} are", file.display(), counted(rest.len() as u64, "more file")),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -136,16 +136,3 @@ fn ls_takes_a_pattern_and_reports_the_column_of_an_error_in_it() {
         done.stderr
     );
 }
-
-#[test]
-fn the_first_record_of_a_channel_with_nearly_the_name_of_another_one_is_mentioned() {
-    let (dir, far) = (TestDir::new(), TestDir::new());
-    let (_node, address) = crate::cursors::serve(&dir, "127.0.0.1:0");
-    let said = |at: &TestDir, name: &str| at.run_with_stdin(&format!("send {name}"), b"1\n").success().stderr;
-    assert_eq!(said(&dir, "orders"), "");
-    assert!(
-        said(&far, &format!("{address}/ordres")).contains("ordres is a new channel. Did you mean orders")
-    );
-    assert_eq!(said(&far, &format!("{address}/ordres")), "");
-    assert!(said(&dir, "Orders").contains("Did you mean orders"));
-}

@@ -146,12 +146,12 @@ fn a_corrected_export_is_said_to_repeat_rows_and_not_to_be_gone() {
         |from: &str, to: &str| shell(&dir, &format!("sed s/{from}/{to}/ a.csv >new; mv new a.csv")).success();
     correct("tea,x", "ale");
     let mut sender = dir.spawn(&format!("{send} --follow"));
-    sender.wait_for_line(
-        "since the last run, and is sent from its first line: any rows that were sent already",
-    );
+    sender.wait_for_line("in the channel twice");
     dir.run("recv x --from earliest --count 3").success();
     correct("ale", "milk");
-    sender.wait_for_line("is read again from its first line");
+    crate::program::wait_until("the second warning", || {
+        (sender.stderr().matches("in the channel twice").count() == 2).then_some(())
+    });
 }
 
 #[test]

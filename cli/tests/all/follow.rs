@@ -388,11 +388,7 @@ fn a_file_goes_on_although_the_channel_has_forgotten_its_producer() {
 }
 
 #[test]
-fn a_file_that_is_deleted_while_a_new_run_waits_for_its_node_is_marked_once() {
-    [false, true].into_iter().for_each(delete_while_waiting);
-}
-
-fn delete_while_waiting(has_later_loss: bool) {
+fn a_file_that_is_deleted_while_a_new_run_waits_for_its_node_is_sent() {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
     let serve = || dir.spawn(&format!("serve --listen {address} --data-dir node"));
     let node = serve();
@@ -402,22 +398,17 @@ fn delete_while_waiting(has_later_loss: bool) {
     fs::write(dir.path("app.log"), "1\n2\n").unwrap();
     let mut sender = dir.spawn(&format!("send {address}/app app.log --follow"));
     sender.wait_for_line("retrying");
-    for line in ["3\n", "4\n"] {
+    for line in ["33\n", "4444\n"] {
         fs::rename(dir.path("app.log"), dir.path("app.log.1")).unwrap();
         fs::write(dir.path("app.log"), line).unwrap();
-        // The sender is to see each file under the log's name.
-        std::thread::sleep(Duration::from_millis(400));
+        wait_until_seen(&dir, "app.log", line.len());
     }
-    // A later loss has its own mark, whatever the time of the rotated file is.
-    if has_later_loss {
-        fs::remove_file(dir.path("app.log")).unwrap();
-        fs::write(dir.path("app.log"), "55\n").unwrap();
-        fs::write(dir.path("app.log.1"), "3\n").unwrap();
-    }
+    fs::remove_file(dir.path("app.log")).unwrap();
+    fs::write(dir.path("app.log"), "5\n").unwrap();
     let _node = serve();
-    let all = dir.run(&format!("recv {address}/app --from earliest --count 3")).success();
-    assert_eq!(all.lines(), ["1", "3", if has_later_loss { "55" } else { "4" }]);
-    assert_eq!(all.stderr.matches("app.log").count(), 1 + usize::from(has_later_loss), "{}", all.stderr);
+    let all = dir.run(&format!("recv {address}/app --from earliest --count 5")).success();
+    assert_eq!(all.lines(), ["1", "2", "33", "4444", "5"]);
+    assert!(after_losses(&dir, &format!("{address}/app")).is_empty());
 }
 
 #[test]
@@ -441,4 +432,23 @@ fn a_loss_is_marked_by_a_later_run_if_no_line_follows_it_at_once() {
         send().success();
     }
     assert_eq!(after_losses(&dir, "app"), ["2"]);
+}
+
+/// Waits until the journal of a log has seen so many bytes of one of its files.
+pub(crate) fn wait_until_seen(dir: &TestDir, log: &str, bytes: usize) {
+    wait_for_journal(dir, log, &format!(r#""seen":{{"len":{bytes},"#));
+}
+
+/// Waits until the journal of a log knows that so many records are durable.
+pub(crate) fn wait_until_saved(dir: &TestDir, log: &str, records: u64) {
+    wait_for_journal(dir, log, &format!(r#""sequence":{records},"#));
+}
+
+fn wait_for_journal(dir: &TestDir, log: &str, text: &str) {
+    let inside = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    wait_until(text, || {
+        let mut journals =
+            inside(dir.path("data/followed/journals")).flat_map(inside).flat_map(fs::read_to_string);
+        journals.any(|journal| journal.contains(&format!("/{log}")) && journal.contains(text)).then_some(())
+    });
 }

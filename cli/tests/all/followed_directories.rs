@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::disks::shell;
-use crate::follow::after_losses;
+use crate::follow::{after_losses, wait_until_saved, wait_until_seen};
 use crate::program::{Process, TestDir, has_line_with, wait_until};
 use crate::sigkill::free_port;
 
@@ -31,17 +31,6 @@ fn wait_for(dir: &TestDir, channel: &str, expected: &str) {
     let mut lines = dir.run(&format!("recv {channel} --from earliest --count {count}")).success().lines();
     lines.sort();
     assert_eq!(lines.join(" "), expected);
-}
-
-/// The places and registries that senders have saved on this machine.
-fn saved(dir: &TestDir) -> Vec<String> {
-    let files = fs::read_dir(dir.path("data/followed")).unwrap().flatten();
-    let texts = files.filter(|file| file.path().extension().is_none()).flat_map(|file| fs::read(file.path()));
-    texts.map(|text| String::from_utf8_lossy(&text).into_owned()).collect()
-}
-
-fn has_saved(dir: &TestDir, text: &str) -> Option<()> {
-    saved(dir).iter().any(|saved| saved.contains(text)).then_some(())
 }
 
 fn follow(dir: &TestDir, what: &str) -> Process {
@@ -184,19 +173,11 @@ fn logs_that_come_move_and_go_while_the_node_is_down_are_sent_once() {
     node.kill();
     append(&dir, "k.log", "k1\n");
     append(&dir, "m.log", "m1\n");
-    // Its first place is saved, beside that of the other two and the directory's list.
-    let saved = || {
-        fs::read_dir(dir.path("data/followed"))
-            .unwrap()
-            .flatten()
-            .filter(|file| file.path().extension().is_none())
-            .count()
-    };
-    crate::program::wait_until("the new logs to be found", || (saved() == 4).then_some(()));
+    wait_until_seen(&dir, "m.log", 3);
     sender.signal("USR1");
     sender.wait_for_line_with(&["m.log", " 3 B"]);
     rename(&dir, "n.log", "o.log");
-    sender.wait_for_line_with(&["n.log", "o.log"]);
+    wait_until_seen(&dir, "o.log", 3);
     fs::remove_file(dir.path("logs/m.log")).unwrap();
     append(&dir, "o.log", "n2\n");
     append(&dir, "n.log", "q1\n");
@@ -414,7 +395,7 @@ fn a_later_run_sends_the_files_in_the_order_in_which_they_were_written() {
     append(&dir, "z.csv", "1\n");
     let sender = follow(&dir, "logs");
     wait_for(&dir, "x", "1");
-    wait_until("the place after the line", || has_saved(&dir, "place1 1 "));
+    wait_until_saved(&dir, "z.csv", 1);
     sender.kill();
     shell(&dir, "cd logs; echo 2 >a.csv; touch -d '9 seconds ago' a.csv; echo 3 >a-fixed.csv; touch -d '5 seconds ago' a-fixed.csv; echo 4 >>z.csv")
         .success();
@@ -458,10 +439,13 @@ fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
     append(&dir, "grown.log", "2\n");
     let (node, sender) = (dir.spawn(&serve), dir.spawn(&send));
     wait_for(&dir, &format!("{address}/x"), "1 2");
+    wait_until_saved(&dir, "sent.log", 1);
+    wait_until_saved(&dir, "grown.log", 1);
     node.kill();
     append(&dir, "grown.log", "3\n4\n");
     append(&dir, "new.log", "5\n");
-    wait_until("the run has seen all lines", || has_saved(&dir, "place1 3 ").and(has_saved(&dir, "new.log")));
+    wait_until_seen(&dir, "grown.log", 6);
+    wait_until_seen(&dir, "new.log", 2);
     sender.kill();
     for name in ["sent.log", "grown.log", "new.log"] {
         fs::remove_file(dir.path("logs").join(name)).unwrap();
@@ -469,12 +453,11 @@ fn the_next_run_names_the_files_that_were_removed_before_they_were_sent() {
     append(&dir, "empty.log", "");
     // A run that does not reach the node forgets nothing.
     dir.spawn(&send).wait_for_line("retrying");
-    let (_node, sender) = (dir.spawn(&serve), dir.spawn(&send));
-    wait_until("the files are forgotten", || {
-        (saved(&dir).iter().filter(|place| place.starts_with("place")).count() == 1).then_some(())
-    });
+    let (_node, mut sender) = (dir.spawn(&serve), dir.spawn(&send));
+    sender.wait_for_line("grown.log");
+    sender.wait_for_line("new.log");
     let told = sender.kill().stderr;
-    assert!(has_line_with(&told, &["grown.log", " 2 "]), "{told}");
+    assert!(has_line_with(&told, &["grown.log", " 4 B"]), "{told}");
     assert!(told.contains("new.log"), "{told}");
     assert!(!told.contains("sent.log"), "{told}");
 }
@@ -498,7 +481,7 @@ fn a_log_that_was_not_sent_is_continued_when_its_volume_is_mounted_late() {
 }
 
 #[test]
-fn the_next_run_counts_the_rows_of_a_replaced_export_that_were_not_sent() {
+fn the_next_run_reports_the_rows_of_a_replaced_export_that_were_not_sent() {
     let dir = with_directory();
     let address = format!("127.0.0.1:{}", free_port());
     let (serve, send) = (
@@ -512,13 +495,14 @@ fn the_next_run_counts_the_rows_of_a_replaced_export_that_were_not_sent() {
     replace("1,a\n");
     let (node, sender) = (dir.spawn(&serve), dir.spawn(&send));
     dir.run(&format!("recv {address}/x --from earliest --count 1")).success();
+    wait_until_saved(&dir, "a.csv", 1);
     node.kill();
     replace("2,b\n3,c\n");
-    wait_until("the rows are read", || has_saved(&dir, "place1 3 "));
+    wait_until_seen(&dir, "a.csv", 16);
     sender.kill();
     replace("4,d\n");
     let _node = dir.spawn(&serve);
-    dir.spawn(&send).wait_for_line_with(&["a.csv", " 2 rows"]);
+    dir.spawn(&send).wait_for_line_with(&["a.csv", "may be lost"]);
 }
 
 #[test]
@@ -542,7 +526,7 @@ fn each_version_of_an_export_that_appears_during_an_outage_is_sent() {
     let ids = dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success();
     assert_eq!(ids.lines(), ["1", "2", "3", "4", "5"]);
     let said = sender.kill().stderr;
-    assert!(has_line_with(&said, &["a.csv", " 3 "]), "{said}");
+    assert_eq!(said.matches("a.csv was replaced:").count(), 3, "{said}");
     assert!(after_losses(&dir, &format!("{address}/x")).is_empty(), "{said}");
 }
 
@@ -600,12 +584,10 @@ fn wait_for_copy(sender: &Process, text: &str) {
         let mut open =
             fs::read_dir(format!("/proc/{}/fd", sender.child.id())).ok()?.flatten().map(|fd| fd.path());
         open.find(|fd| {
-            fs::read_link(fd).is_ok_and(|to| to.to_string_lossy().contains(".copy"))
+            fs::read_link(fd).is_ok_and(|to| to.to_string_lossy().contains("/followed/"))
                 && fs::read_to_string(fd).is_ok_and(|copy| copy == text)
         })
     });
-    // The sender drops a copy if the export has changed when it looks again, right after writing it.
-    std::thread::sleep(Duration::from_millis(200));
 }
 
 #[test]
@@ -644,7 +626,11 @@ fn a_log_that_two_releases_share_is_sent_once() {
     shell(&dir, "echo 5 >>live/other.log").success();
     wait_for(&dir, "x", "1 2 3 4 5");
     shell(&dir, "mkdir r3; mv r2/app.log r3/; ln -sfn r3 live").success();
-    assert!(sender.wait().code(1).stderr.lines().last().unwrap().contains("r2/app.log"));
+    shell(&dir, "echo 6 >>app.log; echo 7 >live/other.log").success();
+    wait_for(&dir, "x", "1 2 3 4 5 6 7");
+    shell(&dir, "mv app.log app.log.1; echo 8 >app.log").success();
+    wait_for(&dir, "x", "1 2 3 4 5 6 7 8");
+    sender.kill();
 }
 
 #[test]
@@ -657,7 +643,7 @@ fn a_stop_names_a_file_that_is_gone_and_was_not_sent() {
     sender.wait_for_stdout(2);
     node.kill();
     append(&dir, "b.log", "2\n");
-    wait_until("the file is seen", || has_saved(&dir, "b.log"));
+    wait_until_seen(&dir, "b.log", 2);
     fs::remove_file(dir.path("logs/b.log")).unwrap();
     sender.wait_for_line_with(&["b.log", "lost"]);
     sender.signal("TERM");
@@ -678,18 +664,16 @@ fn several_exports_are_read_on_during_an_outage_and_the_risk_is_named() {
     let (node, mut sender) = (dir.spawn(&serve), dir.spawn(&format!("send {address}/x --follow logs --csv")));
     dir.run(&format!("recv {address}/x --from earliest --count 2")).success();
     node.kill();
-    for (name, id, place) in [("a.csv", 3, "place1 2 "), ("b.csv", 4, "place1 2 "), ("a.csv", 5, "place1 3 ")]
-    {
+    for (name, id, len) in [("a.csv", 33, 6), ("b.csv", 44, 6), ("a.csv", 555, 7)] {
         replace(name, id);
-        let count = || saved(&dir).iter().filter(|saved| saved.starts_with(place)).count();
-        wait_until("the rows are read", || (count() == 1 + usize::from(id == 4)).then_some(()));
+        wait_until_seen(&dir, name, len);
     }
     sender.wait_for_line_with(&["a.csv", "kept"]);
     let _node = dir.spawn(&serve);
     let mut ids =
         dir.run(&format!("recv {address}/x --from earliest --count 5 --format %j{{id}}")).success().lines();
     ids.sort();
-    assert_eq!(ids, ["1", "2", "3", "4", "5"]);
+    assert_eq!(ids, ["1", "2", "33", "44", "555"]);
 }
 
 #[test]
@@ -727,10 +711,10 @@ fn a_command_that_ends_names_an_export_whose_earlier_versions_it_still_holds() {
     let mut sender = dir.spawn(&format!("send {address}/x --follow logs --csv --acks"));
     sender.wait_for_stdout(2);
     node.kill();
-    for id in 2..=4 {
+    for id in ["22", "333", "4444"] {
         append(&dir, "new.tmp", &format!("id\n{id}\n"));
         rename(&dir, "new.tmp", "a.csv");
-        wait_until("the row is read", || has_saved(&dir, &format!("place1 {id} ")));
+        wait_until_seen(&dir, "a.csv", 4 + id.len());
     }
     sender.signal("TERM");
     sender.wait_for_line_with(&["a.csv", "lost"]);
@@ -744,9 +728,7 @@ fn a_compressed_export_that_is_overwritten_is_replaced_without_a_loss() {
     };
     write(1);
     let mut sender = follow(&dir, "logs --csv");
-    wait_until("its end is saved", || {
-        dir.path("data/followed").exists().then(|| has_saved(&dir, "place1 1 "))?
-    });
+    wait_until_saved(&dir, "a.csv.gz", 1);
     write(2);
     sender.wait_for_line("a.csv.gz");
     wait_for(&dir, "x", r#"{"id":"1"} {"id":"2"}"#);

@@ -4,8 +4,8 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::time::Duration;
 
-use crate::follow::after_losses;
-use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
+use crate::follow::{after_losses, wait_until_saved};
+use crate::program::{Output, Process, TestDir, has_line_with};
 
 fn follow(dir: &TestDir, words: &str) -> Process {
     dir.spawn(&format!("send x --follow {words} --acks --listen none"))
@@ -301,11 +301,11 @@ fn resumed_empty(rotated: &[&str]) -> TestDir {
 
 #[test]
 fn older_files_of_a_log_that_was_empty_are_not_sent_after_a_restore_without_times() {
-    for (rotated, warns) in [
-        (&["app.log.1"][..], false),
-        (&["app.log.old"], false),
-        (&["app.log-20261201", "app.log-20261202"], false),
-        (&["app.log.3", "app.log.2", "app.log.1"], true),
+    for rotated in [
+        &["app.log.1"][..],
+        &["app.log.old"],
+        &["app.log-20261201", "app.log-20261202"],
+        &["app.log.3", "app.log.2", "app.log.1"],
     ] {
         let dir = resumed_empty(rotated);
         append(&dir, "app.log", b"1\n");
@@ -314,7 +314,7 @@ fn older_files_of_a_log_that_was_empty_are_not_sent_after_a_restore_without_time
             fs::rename(dir.path("copy"), dir.path(name)).unwrap();
         }
         let said = dir.run(RESUME).success().stderr;
-        assert_eq!(said.contains("app.log.2"), warns, "{said}");
+        assert_eq!(said, "");
         assert_eq!(dir.run(RESUME).success().stderr, "");
         assert_eq!(received(&dir), "1\n", "{rotated:?}");
     }
@@ -559,7 +559,7 @@ fn an_edit_in_the_middle_of_json_lines_is_sent_also_if_the_file_grows_and_over_a
     edit("8888");
     dir.run("recv x --from earliest --count 6001").success();
     wait_for("8888");
-    wait_for_list(&dir, " 6002 ");
+    wait_until_saved(&dir, "o.jsonl", 6001);
     stop(sender);
     edit("9999");
     let _sender = dir.spawn("send x --follow o.jsonl");
@@ -600,7 +600,7 @@ fn json_lines_that_were_edited_between_two_runs_are_not_reported_as_lost() {
     append(&dir, "o.jsonl", b"1\n2\n3\n");
     let sender = follow(&dir, "o.jsonl");
     sender.wait_for_stdout(2);
-    wait_for_list(&dir, " 6 3 ");
+    wait_until_saved(&dir, "o.jsonl", 3);
     stop(sender);
     append(&dir, "new", b"1\n22\n3\n");
     fs::rename(dir.path("new"), dir.path("o.jsonl")).unwrap();
@@ -611,7 +611,7 @@ fn json_lines_that_were_edited_between_two_runs_are_not_reported_as_lost() {
 }
 
 #[test]
-fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
+fn a_followed_file_is_not_sent_a_second_time_by_mistake() {
     let dir = TestDir::new();
     append(&dir, "a.log", b"1\n");
     let sender = dir.spawn("send x --follow a.log --acks");
@@ -619,7 +619,7 @@ fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
     assert!(dir.run("send x a.log").code(1).stderr.contains("a.log"));
     stop(sender);
     assert!(dir.run("send x a.log").code(1).stderr.contains("a.log"));
-    assert!(dir.run("send y a.log --resume").success().stderr.contains("HOST:PORT/y"));
+    dir.run("send y a.log --resume").success();
     fs::rename(dir.path("a.log"), dir.path("a.log.1")).unwrap();
     append(&dir, "a.log", b"2\n");
     assert!(dir.run("send x a.log.1").code(1).stderr.contains("a.log.1"));
@@ -627,17 +627,6 @@ fn a_followed_file_is_not_sent_a_second_time_or_to_this_machine_by_mistake() {
     dir.run("send x a.log").success();
     dir.run("rm x --yes").success();
     dir.run("send x a.log.1").success();
-}
-
-/// Waits until this machine's list of what was sent has the text.
-fn wait_for_list(dir: &TestDir, text: &str) {
-    let has_text = |entry: fs::DirEntry| {
-        entry.path().extension().is_some_and(|ending| ending == "sent")
-            && fs::read_to_string(entry.path()).is_ok_and(|list| list.contains(text))
-    };
-    wait_until(text, || {
-        fs::read_dir(dir.path("data/followed")).unwrap().flatten().any(has_text).then_some(())
-    });
 }
 
 #[test]

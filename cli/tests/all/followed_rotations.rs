@@ -401,7 +401,12 @@ fn a_number_before_the_extension_is_a_rotation_also_beside_compressed_ones() {
     }
     dir.run("send a a.log --resume --listen none").success();
     assert_eq!(received(&dir, "a"), ["1", "2", "3"]);
-    dir.spawn("send b --follow a.log a.1.log --listen none").wait_for_line_with(&["a.1.log", "a.log"]);
+    // If it is named, it is a log of its own, which takes the next rotation over.
+    let _sender = dir.spawn("send b --follow a.log a.1.log --listen none");
+    wait_for(&dir, "b", "3 2");
+    rename(&dir, "a.log", "a.1.log");
+    append(&dir, "a.1.log", "4\n");
+    wait_for(&dir, "b", "3 2 4");
 }
 
 #[test]
@@ -514,11 +519,11 @@ fn a_plain_send_names_its_order_and_its_files_are_not_called_left_out() {
 }
 
 #[test]
-fn resume_refuses_a_compressed_rotation_in_another_directory_that_was_sent_in_part() {
+fn resume_continues_a_compressed_rotation_in_another_directory_that_was_sent_in_part() {
     let dir = TestDir::new();
     let files = "seq 2 >app.log; $NC send x app.log --resume --listen none; echo 3 >>app.log; mkdir old; mv app.log old/app.log.1; \
                  gzip old/app.log.1; echo 4 >app.log";
     shell(&dir, files).success();
-    let refused = dir.run("send x old/app.log.1.gz --resume --listen none").code(1).stderr;
-    assert!(refused.contains("old/app.log.1.gz"), "{refused}");
+    dir.run("send x old/app.log.1.gz --resume --listen none").success();
+    assert_eq!(received(&dir, "x"), ["1", "2", "3"]);
 }

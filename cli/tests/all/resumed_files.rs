@@ -477,15 +477,14 @@ fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotat
     let done = run(&format!("{by_hand}; send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
     // Another restore takes those too.
-    shell(&dir, "rm -r node; cp -a backup node; cp data.kept/followed/*.sent data/followed").success();
+    shell(&dir, "rm -r node; cp -a backup node").success();
     let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
     assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
     shell(&dir, "rm -r data; mv data.kept data").success();
-    // With a new time on the oldest file, the order is in doubt.
+    // A new time on the oldest file changes nothing.
     shell(&dir, "rm -r node; mv backup node; touch a.log.4").success();
     let done = run(&format!("send; $NC recv {address}/x --from earliest --no-follow"));
-    assert_eq!(done.lines().concat(), "04", "{}", done.stderr);
-    assert!(has_line_with(&done.stderr, &["a.log.", " 3 ", "--resume"]), "{}", done.stderr);
+    assert_eq!(done.lines().concat(), "01234", "{}", done.stderr);
 }
 
 #[test]
@@ -497,9 +496,8 @@ fn a_lost_rotation_is_added_although_the_list_of_sent_files_is_not_whole() {
         &format!("seq 1 >a.log; $NC send x a.log --resume; sleep 0.05; {outage}; $NC send x a.log --resume"),
     )
     .code(3);
-    // As after a kill while several files were sent, or after hundreds of rotations.
-    shell(&dir, "sed -i '1s/ true/ false/' data/followed/*.sent; grep -qa ' false' data/followed/*.sent")
-        .success();
+    // The channel's note knows only the last two files.
+    shell(&dir, "rm -r data/followed; sleep 0.05").success();
     shell(&dir, "echo 2 >a.log.90; $NC send x a.log* --resume && $NC send x a.log* --resume").success();
     assert_eq!(received(&dir), "1342");
     // One from before the loss may have been sent and forgotten.
@@ -565,7 +563,7 @@ fn renames_copies_and_old_rotations_together_repeat_no_line() {
         ("seq 2 >a.log; cp a.log a.log.1; echo 3 >>a.log; S a.log; S a.log*", "123"),
         ("seq 2 >a-backup.log; S a-backup.log; gzip a-backup.log; S a-backup.log.gz", "12"),
         ("seq 2 >a.log.1; gzip -k a.log.1; echo 3 >a.log; S a.log; S a.log*; S a.log*", "312"),
-        ("echo 1 >a.csv; S a.csv; rm a.csv; seq 2 >'a (1).csv'; (echo 1; echo 3) >'a (2).csv'; S a*", "1213"),
+        ("echo 1 >a.csv; S a.csv; rm a.csv; seq 2 >'a (1).csv'; (echo 1; echo 3) >'a (2).csv'; S a*", "123"),
         ("echo 1 >a; S a; mv a b; S b; echo 2 >a; S a; echo 3 >>a; F a; echo 4 >>a; F 'a*'", "1234"),
     ] {
         let dir = TestDir::new();

@@ -2,8 +2,8 @@
 
 use crate::cursors::serve;
 use crate::disks::shell;
-use crate::follow::after_losses;
-use crate::program::{Process, TestDir, has_line_with, wait_until};
+use crate::follow::{after_losses, wait_until_saved};
+use crate::program::{Process, TestDir, has_line_with};
 
 fn run(dir: &TestDir, script: &str) -> String {
     shell(dir, &format!("set -e; {script}")).success().stderr
@@ -198,8 +198,8 @@ fn each_file_of_which_a_restored_channel_has_lost_lines_is_named_once() {
     run(&dir, "rm -r data; mv backup data");
     let _node = serve(&dir, &address);
     let said = run(&away, &format!("cp in/moves in/z; rm in/moves; {resume} -q"));
-    assert!(said.contains("in/stays") && has_line_with(&said, &["in/goes", " 3 lines"]), "{said}");
-    assert_eq!((said.lines().count(), &*received(&dir)), (2, "0 1 2 6 7 8"), "{said}");
+    assert!(said.contains("in/stays") && has_line_with(&said, &["in/goes", " 6 B"]), "{said}");
+    assert_eq!((said.lines().count(), &*received(&dir)), (3, "0 1 2 6 7 8"), "{said}");
     assert_eq!(run(&away, &resume), "");
 }
 
@@ -380,14 +380,15 @@ fn a_sender_that_was_suspended_says_that_rotated_files_may_be_lost() {
 }
 
 #[test]
-fn the_suggested_command_adds_the_rotated_files_in_their_order() {
+fn rotated_files_that_were_left_out_are_named_and_added_in_their_order() {
     for (older, newer) in
         [("a.log.2", "a.log.1"), ("a.2.log", "a.1.log"), ("a-20260101.log", "a-20260102.log")]
     {
         let dir = TestDir::new();
         run(&dir, &format!("echo 1 >{older}; gzip {older}; echo 2 >{newer}; touch -d @9 a*; echo 3 >a.log"));
         let said = run(&dir, "$NC send x a.log --resume");
-        run(&dir, &said.split('`').nth(1).unwrap().replacen("netchan", "$NC", 1));
+        assert!(has_line_with(&said, &[newer, "--resume"]), "{said}");
+        run(&dir, "$NC send x a* --resume");
         assert_eq!(received(&dir), "3 1 2", "{said}");
     }
 }
@@ -402,9 +403,7 @@ fn a_followed_export_that_differs_only_in_its_middle_is_sent_whole() {
     wait(5000);
     export(5001, "AAAA");
     assert_eq!(wait(10_001)[7499], "AAAA");
-    // The checksum is saved with the place after the last row.
-    let has_checksum = || shell(&dir, "cat data/followed/*.sent").lines().concat().contains("/23898:");
-    wait_until("the checksum", || has_checksum().then_some(()));
+    wait_until_saved(&dir, "a.csv", 10_001);
     sender.kill();
     export(5002, "BBBB");
     let mut sender = follow(&dir, "a.csv");
@@ -476,8 +475,7 @@ fn an_export_that_is_edited_in_place_while_it_is_followed_is_sent_again() {
         let dir = TestDir::new();
         run(&dir, "seq 1000 5999 >a.csv");
         let mut sender = follow(&dir, "a.csv");
-        let has_checksum = || shell(&dir, "cat data/followed/*.sent").lines().concat().contains("/25000:");
-        wait_until("the checksum", || has_checksum().then_some(()));
+        wait_until_saved(&dir, "a.csv", 5000);
         run(&dir, &format!("printf AAAA | dd of=a.csv bs=1 seek=12500 conv=notrunc{more}"));
         sender.wait_for_line("a.csv");
         dir.run("recv x --from earliest --count 1 --filter payload=='AAAA'").success();
@@ -485,7 +483,7 @@ fn an_export_that_is_edited_in_place_while_it_is_followed_is_sent_again() {
 }
 
 #[test]
-fn rotated_files_in_another_directory_are_refused_if_some_of_their_lines_were_sent() {
+fn rotated_files_in_another_directory_are_continued_if_some_of_their_lines_were_sent() {
     let dir = TestDir::new();
     run(&dir, "mkdir old; seq 2 >a.log");
     follow_until(&dir, "a.log", "1 2");
@@ -494,7 +492,8 @@ fn rotated_files_in_another_directory_are_refused_if_some_of_their_lines_were_se
         "echo 3 >>a.log; mv a.log old/a.log.2; sleep 0.05; echo 4 >old/a.log.1; sleep 0.05; echo 5 >a.log",
     );
     follow_until(&dir, "a.log", "1 2 5");
-    assert!(shell(&dir, "$NC send x old/* a.log --resume").code(1).stderr.contains("old/a.log.2"));
+    run(&dir, "$NC send x old/* a.log --resume");
+    assert_eq!(received(&dir), "1 2 5 3 4");
     run(&dir, "mv old/* .; $NC send x a.log* --resume");
     assert_eq!(received(&dir), "1 2 5 3 4");
 }
@@ -576,7 +575,7 @@ fn a_log_goes_on_when_its_source_is_added_changed_and_dropped() {
 
 #[test]
 fn a_plain_send_between_two_runs_is_not_repeated_and_hides_no_rotated_lines() {
-    for (between, expected) in [("", "1 1 2 3"), ("echo 9 >>a.log; mv a.log a.log.1;", "1 2 9 2 3")] {
+    for (between, expected) in [("", "1 1 2 3"), ("echo 9 >>a.log; mv a.log a.log.1;", "1 2 9 3")] {
         let dir = TestDir::new();
         let resume = "$NC send x a.log --resume";
         run(&dir, &format!("echo 1 >a.log; {resume}; {between} echo 2 >>a.log; $NC send x a.log"));
@@ -608,7 +607,7 @@ fn a_change_of_the_source_or_a_plain_send_loses_no_line() {
         ("echo 1 >a; r; mv a a.1; echo 2 >a; r; echo late >>a.1; echo 3 >>a; s; r", "1 2 2 3 late"),
         ("echo 1 >a; r --json --skip-invalid || true; r --source B", "1"),
         ("echo 1 >a; r --source A; rm a; sleep 0.02; seq 2 >a; r --source B", "1 1 2"),
-        ("echo 1 >a; r --source A; echo 2 >>a; mv a a.1; echo 3 >a; s; r --source B", "1 3 2 3"),
+        ("echo 1 >a; r --source A; echo 2 >>a; mv a a.1; echo 3 >a; s; r --source B", "1 3 2"),
         ("seq 2 >a; r; seq 3 >t; mv t a; r --source A", "1 2 3"),
         ("echo 1 >a; r --source A; echo 2 >>a; s; r --source A", "1 1 2"),
         ("echo 1 >a; r --source A; r --source B; echo 2 >>a; r --source A; r --source B", "1 2"),

@@ -14,7 +14,6 @@ use netchan_pipeline::sqlite::{
 };
 
 use super::backlog::Backlog;
-use crate::input::follow::has_table_name;
 use crate::terminal::formats;
 use crate::terminal::hints::at_node;
 use crate::terminal::status::{self, Status};
@@ -154,7 +153,7 @@ impl<'a> Report<'a> {
         if records.is_empty() {
             return;
         }
-        let exports = files.into_iter().filter(|(file, _)| has_table_name(Path::new(file)));
+        let exports = files.into_iter().filter(|(file, _)| netchan_tail::names::is_table(Path::new(file)));
         exports.for_each(|(file, columns)| self.export(file, columns));
         let (status, table) = (self.status, &self.options.table);
         if self.backlog.is_notice_due(records.len(), Instant::now())

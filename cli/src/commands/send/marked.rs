@@ -21,17 +21,12 @@ const MAX_REASON: usize = 1000;
 pub(super) struct Marked {
     sender: ChannelSender,
     wait: Option<Duration>,
-    sent: u64,
     is_flushed: bool,
 }
 
 impl Marked {
     pub(super) fn new(sender: ChannelSender, wait: Option<Duration>) -> Marked {
-        Marked { sender, wait, sent: 0, is_flushed: true }
-    }
-
-    pub(super) fn sent(&self) -> u64 {
-        self.sent
+        Marked { sender, wait, is_flushed: true }
     }
 
     /// Sends the record that `build` makes of a line, after those that `before` has sent. Of a line that is too long, it has the reason alone.
@@ -52,7 +47,6 @@ impl Marked {
         before.flush().await.map_err(with_advice)?;
         self.is_flushed = false;
         full::send(&self.sender, record, self.wait).await.map_err(with_advice)?;
-        self.sent += 1;
         Ok(())
     }
 

@@ -3,43 +3,30 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`], [`lag`] and [`named_fields`] report what was sent, and what not, as [`loss`] and [`marked`] do to receivers; [`rejected`] remembers that, and [`forgotten`] the options. [`namesake`] and [`typo`] look for another channel that may
-//! have been meant. [`continuing`] and [`regrouping`] ask the channel what earlier runs have sent, and [`earlier`] asks the lists that [`sent_files`] keeps. These also tell that the channel was [`restored`], and which files were [`followed`].
-//! [`logs`] and [`resumed`] find the files for these, and [`directories`] adds [`sources`] while it runs, also behind [`links`]. The [`stand_in`] serves while `serve` is down.
+//! [`acks`], [`invalid`] and [`named_fields`] report what was sent, and what not, as [`marked`] does to receivers. The [`stand_in`] serves while `serve` is down.
+//! [`following`] runs `netchan_tail` with the command's [`options`], and prints its [`file_events`]. [`forgotten`] and [`followed`] refuse a command that
+//! contradicts an earlier one.
 
 mod acks;
-mod command_line;
 mod connections;
-mod continuing;
-mod directories;
-mod earlier;
 mod failures;
+mod file_events;
 mod followed;
+mod following;
 mod forgotten;
 mod full;
 mod input;
 mod invalid;
-mod lag;
-mod links;
-mod logs;
-mod loss;
 mod marked;
 mod message;
 mod named_fields;
-mod namesake;
+mod options;
 mod order;
 mod rate;
-mod regrouping;
-mod rejected;
-mod repeats;
-mod restored;
-mod resumed;
 mod sender;
 mod sending;
-mod sent_files;
 mod sources;
 mod stand_in;
-mod typo;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -51,12 +38,9 @@ use tokio::spawn;
 use tokio::time::{sleep, timeout};
 
 use self::connections::Connections;
-use self::directories::Opener;
 use self::input::{Input, record_builder};
-use self::lag::Lag;
-use self::logs::split;
 use self::message::Steps;
-use self::namesake::Search;
+use self::options::split;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
 use self::stand_in::{SHUTDOWN, StandIn};
@@ -108,17 +92,16 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if args.in_cluster && !args.keeping.settings().is_empty() {
         status.warn("with --in-cluster the channel keeps its settings: netchan set changes them");
     }
-    let input = Input::open(&args, &target, status)?;
-    forgotten::check_csv(&args, &target)?;
     let builder = record_builder(&args);
+    let options = options::options(&args, &target, &builder)?;
+    forgotten::check_csv(&args, &target, &options)?;
+    let mut input = Input::open(&options, &args, &target, status)?;
     let mut stop = Stop::listen()?;
     // A rotation may send it, though the files are found without it.
     let _hangup = Hangup::listen(args.follow)?;
-    let lag = Lag::report_on_signal(input.tails(), input.paths(), input.unopened(), status)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
-    let namesake = Search::begin(&node, &args, &target, status).await;
     let is_piped = input.is_piped();
     let progress = input.progress(&args, status);
     let are_settings_known = args.keeping.settings().is_empty()
@@ -133,11 +116,10 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let (node, mut stand_in) = StandIn::start(node, (&args, &target), &connections, status).await?;
     let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
     // In a cluster this may wait for a takeover.
-    let mut senders = tokio::select! {
-        senders = input.open_senders(channel) => senders?,
+    let sender = tokio::select! {
+        sender = channel.open(None) => sender?,
         exit = stop.wait(), if args.in_cluster => return Ok(exit),
     };
-    let Some(sender) = senders.first() else { bail!("there is no file to send") };
     let marked = if args.mark_invalid { Some(channel.open(None).await?) } else { None };
     let applying = (!are_settings_known).then(|| {
         spawn(apply_settings_later(node.clone(), sender.clone(), target.clone(), args.clone(), status))
@@ -145,47 +127,38 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let lost = failures::connection_lost(is_holder, events, &target, limit, waits_for_space(&args), status);
     let mut lost = Box::pin(lost);
 
-    let (begins, steps, opener) = tokio::select! {
-        reading = input.read(&mut senders, channel, &builder, status) => reading?,
-        error = &mut lost => return Err(with_outcome(error, "Nothing was sent")),
-        error = stand_in.failed() => return Err(with_outcome(error, "Nothing was sent")),
+    let reading = tokio::select! {
+        reading = input.read(&sender, channel, &options, status) => reading,
+        error = &mut lost => Err(with_outcome(error, "Nothing was sent")),
+        error = stand_in.failed() => Err(with_outcome(error, "Nothing was sent")),
         exit = stop.wait() => {
-            lag.mention_unopened(status);
+            input.stop().await;
             status.warn("stopped before anything was sent");
             return Ok(exit);
         }
     };
-    forgotten::check_logs(&args, &target, &begins)?;
-    status.say(beginning);
-    let known: u64 = begins.iter().map(|begin| begin.sequence).sum();
-    if known > 0 && !args.from_start {
-        let known = counted(known, split(&args).word());
-        status.say(format_args!("the channel already has {known} of the input: continuing from there"));
+    if reading.is_err() {
+        input.stop().await;
     }
+    let (steps, logs) = reading?;
+    status.say(beginning);
+    let dropped = forgotten::mention(&args, &target, &options, status);
 
-    let dropped = forgotten::mention(&args, &target, status);
-
-    let mut sending =
-        Sending::new((senders, marked), &begins, &builder, &args, lag.clone(), progress, status)?;
-    let (typo, first_record) = typo::Check::begin(&node, &args, &target, status);
-    sending.give_first_record_to(first_record);
+    let mut sending = Sending::new((sender, marked), logs, &builder, (&args, &options), progress, status)?;
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
         end = deliver(&mut sending, (steps, is_piped), channel, &mut stop) => Ok(end),
         error = &mut lost => Err(error),
         error = stand_in.failed() => Err(error),
-        Err(error) = Opener::run(opener) => Err(error),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
     if let Some(dropped) = dropped.filter(|_| !sending.is_empty()) {
         dropped.save();
     }
-    lag.mention_unopened(status);
+    let has_dropped = input.stop().await;
     if !matches!(end, Ok(Ok(End::Complete | End::Stopped(_)))) {
-        lag.mention_dropped(status);
-        sending.save_lists();
         // These options would mean something else the second time.
         if args.follow
             && !args.from_start
@@ -207,7 +180,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         if matches!(end, Ok(End::Stopped(_))) && stand_in.has_guest() { LAST_PLACE } else { SHUTDOWN };
     let done = match end {
         Ok(End::Complete) => {
-            sending.remember_files(channel).await;
+            sending.remember_files(channel, &options).await;
             if let Some(applying) = applying
                 && !applying.await??
             {
@@ -227,7 +200,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
                 }
                 (false, false) => "",
             };
-            let lost = if sending.has_lost() || lag.has_gone() {
+            let lost = if sending.has_lost() || has_dropped {
                 ". An earlier warning names lines that may be missing"
             } else {
                 ""
@@ -248,10 +221,6 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         Err(error) => Err(error),
     };
     if let Ok(Exit::Done | Exit::Gap) = done {
-        namesake.finish().await;
-        if !sending.is_empty() {
-            typo.finish().await;
-        }
         mention_unserved(&node, &args, &target, status);
     }
     // The node's own end is no lost connection.
@@ -290,20 +259,8 @@ async fn complete(
     }
     if args.seal {
         seal(sending, target, lost, status).await?;
-    } else if args.resume {
-        let closed = tokio::select! {
-            closed = sending.close() => closed.map_err(Into::into),
-            error = lost => Err(error),
-            exit = stop.wait() => return Ok(exit),
-        };
-        if let Err(error) = closed {
-            bail!("{error:#}. {} durable, but the place for the next run may not be saved", sending.sent());
-        }
     }
-    match sending.is_backfill() {
-        true => status.tell(format_args!("{} added", sending.sent())),
-        false => status.say(format_args!("{}: durable", sending.sent())),
-    }
+    status.say(format_args!("{}: durable", sending.sent()));
     if let Some(error) = sending.take_acks_error() {
         return Err(error);
     }
@@ -408,7 +365,7 @@ async fn deliver(
     let Channel { node, args, target, connections } = channel;
     let (closed, deleted) = (failures::closed(sending.logs()), failures::deleted(sending.logs()));
     let sent = {
-        let mut all = pin!(sending.send_all(steps));
+        let mut all = pin!(sending.send_all(steps, channel));
         tokio::select! {
             sent = &mut all => sent.map(|()| None),
             exit = stop.wait() => match is_piped {

@@ -13,7 +13,6 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use netchan::Target;
 
-use super::command_line::quoted;
 use crate::args;
 use crate::terminal::status::Status;
 
@@ -123,4 +122,11 @@ fn is_surely_a_file(file: &Path, channel: &Path) -> bool {
 fn is_device(stdin: &io::Stdin) -> bool {
     let file = stdin.as_fd().try_clone_to_owned().map(File::from);
     file.and_then(|file| file.metadata()).is_ok_and(|metadata| metadata.file_type().is_char_device())
+}
+
+/// A word as a shell takes it.
+fn quoted(word: &OsStr) -> String {
+    let word = word.to_string_lossy();
+    let is_plain = |c: char| c.is_alphanumeric() || "@%+=:,./-_[]".contains(c);
+    if word.chars().all(is_plain) { word.into_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -1,6 +1,5 @@
 //! A sender into one log, or into the partitions of a channel.
 
-use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -15,18 +14,6 @@ use netchan_proto::ProducerId;
 use super::connections::Connections;
 use crate::args;
 use crate::connect::via;
-use crate::input::follow;
-
-/// The producer of a file that is sent over several runs. See [`follow::producer`].
-pub(super) fn producer(args: &args::Send, target: &Target, path: &Path, generation: u32) -> ProducerId {
-    let is_remote = args.is_remote(target);
-    let (place, path) = match (&args.source, path.file_name()) {
-        (Some(source), Some(name)) => (format!("--source {source}"), Path::new(name)),
-        _ if is_remote => (follow::machine(), path),
-        _ => (String::new(), path),
-    };
-    follow::producer(&target.name, path, &place, generation)
-}
 
 /// The channel that the command sends to.
 #[derive(Clone, Copy)]
@@ -38,20 +25,11 @@ pub(super) struct Channel<'a> {
 }
 
 impl Channel<'_> {
-    /// Opens a sender into the channel, which is created if it is missing. For a `file` that is sent over several runs, it has the
-    /// file's producer, of this generation.
+    /// Opens a sender into the channel, which is created if it is missing. It has this producer, or a new one.
     ///
     /// # Errors
     /// It could not be opened.
-    pub(super) async fn open(&self, file: Option<(&Path, u32)>) -> Result<ChannelSender> {
-        self.open_as(file.map(|(path, generation)| producer(self.args, self.target, path, generation))).await
-    }
-
-    /// The same with this producer, or a new one.
-    ///
-    /// # Errors
-    /// It could not be opened.
-    pub(super) async fn open_as(&self, producer: Option<ProducerId>) -> Result<ChannelSender> {
+    pub(super) async fn open(&self, producer: Option<ProducerId>) -> Result<ChannelSender> {
         let Channel { node, args, target, connections } = *self;
         let mut builder = node.sender(target.to_string()).settings(args.keeping.settings());
         if let Some(producer) = producer {
@@ -153,6 +131,11 @@ impl ChannelSender {
                 !matches!(pin!(publisher.producer()).poll(&mut cx), Poll::Ready(Ok(_)))
             })
         })
+    }
+
+    /// Returns true if the channel is known to have had records.
+    pub(super) async fn has_records(&self) -> bool {
+        matches!(self, ChannelSender::One(sender) if sender.info().await.is_ok_and(|info| info.next.0 > 0))
     }
 
     /// Seals the channel, and returns how many records it has had in all.

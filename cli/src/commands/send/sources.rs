@@ -40,9 +40,9 @@ impl<T> Sources<T> {
         self.open.send_modify(|open| drop(open.insert(at, logs)));
     }
 
-    pub(super) fn remove(&mut self, at: usize) {
-        self.all.remove(&at);
+    pub(super) fn remove(&mut self, at: usize) -> Option<T> {
         self.open.send_modify(|open| drop(open.remove(&at)));
+        self.all.remove(&at)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {

@@ -130,19 +130,19 @@ fn nul_bytes_before_a_json_object_are_named() {
 }
 
 #[test]
-fn the_wait_for_a_file_ends_aloud_and_a_value_that_is_overwritten_gets_advice() {
+fn the_wait_for_a_file_ends_aloud_and_a_value_that_is_overwritten_is_named() {
     let dir = TestDir::new();
     let mut sender = dir.spawn("send x --follow now.json --listen none");
     sender.wait_for_line("waiting for it");
     dir.run("recv x --from earliest --no-follow --wait 1m").success();
     fs::write(dir.path("now.json"), "21.5\n").unwrap();
-    sender.wait_for_line("now.json is there now");
+    sender.wait_for_line("following the new file");
     dir.run("recv x --from earliest --count 1").success();
     // Until the sender has seen that the first value is all, it names a loss.
     wait_until("a value is overwritten", || {
         fs::write(dir.path("now.json"), format!("{:?}\n", std::time::Instant::now())).unwrap();
         std::thread::sleep(Duration::from_millis(300));
-        sender.stderr().contains("To send every value, append it").then_some(())
+        sender.stderr().contains("now.json was emptied or edited").then_some(())
     });
 }
 
@@ -178,7 +178,7 @@ fn readings_without_newlines_are_named_in_a_pipe_and_in_a_file_that_is_overwritt
         std::io::Write::write_all(&mut pipe, b"35.5").unwrap();
         std::fs::write(dir.path("value"), format!("{value}.5")).unwrap();
         std::thread::sleep(std::time::Duration::from_millis(700));
-        (piped.stderr().contains("no newline yet") && followed.stderr().contains("only line had no newline"))
+        (piped.stderr().contains("no newline yet") && followed.stderr().contains("value: lines may be lost"))
             .then_some(())
     });
     assert!(!followed.stderr().contains("logrotate"), "{}", followed.stderr());

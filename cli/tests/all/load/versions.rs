@@ -180,13 +180,7 @@ fn files_that_are_sent_to_a_channel_that_was_lost_undo_no_correction() {
     fs::write(dir.path("a.csv"), "id,state\n1,a\n").unwrap();
     let sender = dir.spawn("send orders --follow a.csv --csv --acks");
     sender.wait_for_stdout(2);
-    let has_place = |file: fs::DirEntry| {
-        file.path().extension().is_none()
-            && fs::read(file.path()).is_ok_and(|text| text.starts_with(b"place1 1 "))
-    };
-    wait_until("the place", || {
-        fs::read_dir(dir.path("data/followed")).ok()?.flatten().any(has_place).then_some(())
-    });
+    crate::follow::wait_until_saved(&dir, "a.csv", 1);
     drop(sender);
     send(&dir, "orders", &[r#"{"id":1,"state":"b"}"#]);
     dir.run(LOAD).success();

@@ -1,38 +1,34 @@
 //! Sends the records of the input, at a limited rate if one was given.
 
+mod logs;
 mod refusals;
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use netchan::{AsRecord, Error, ErrorKind, Note, Sent};
+use anyhow::Result;
+use netchan::{AsRecord, Error, ErrorKind, Sent, Timestamp};
 use netchan_formats::csv::{Doubt, Table};
+use netchan_formats::headers::{AFTER_LOSS, LOST_SINCE};
 use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
-use tokio::sync::oneshot;
+use netchan_tail::once::{self, ReadFile};
+use netchan_tail::{Options, Records};
 
+pub(super) use self::logs::Logs;
 use self::refusals::AboveHeader;
 use super::acks::Acks;
-use super::continuing::Begin;
 use super::failures::with_advice;
+use super::followed::MAX_FILES;
 use super::full;
 use super::invalid::InvalidLines;
-use super::lag::Lag;
-use super::logs::{split, table};
-use super::loss::Loss;
 use super::marked::Marked;
-use super::message::{Message, Steps};
+use super::message::{Message, Reply, Steps};
 use super::named_fields::NamedFields;
 use super::rate::RateLimit;
-use super::rejected::Rejected;
-use super::repeats::Repeats;
 use super::sender::{Channel, ChannelSender};
-use super::sent_files::SentFiles;
 use super::sources::{OpenLogs, Sources};
 use crate::args;
-use crate::input::follow::{ChunkStart, Place, Rows, SavedPlace};
-use crate::input::{PlaceWhen, Step};
+use crate::input::Step;
 use crate::terminal::formats;
 use crate::terminal::progress::Progress;
 use crate::terminal::status::{self, Status};
@@ -40,6 +36,9 @@ use crate::terminal::units::counted;
 
 /// The records between two updates of the progress bar and, with `--acks`, between two acknowledgements.
 const STRIDE: u64 = 256;
+
+/// The time in which the last acknowledgements reach the thread that saves the journals.
+const LAST_ANSWERS: Duration = Duration::from_millis(250);
 
 /// Records being sent.
 pub(super) struct Sending {
@@ -53,12 +52,11 @@ pub(super) struct Sending {
     split: Split,
     /// With `--csv`, what a new source gets.
     table: Option<Table>,
-    /// Each source is one file over its rotations, so that a line may continue another file's last one.
-    has_tails: bool,
+    /// With `--follow` or `--resume`. Otherwise there is one source, with the number 0.
+    logs: Option<Logs>,
+    follows: bool,
     /// Records sent by this run.
     sent: u64,
-    /// Gets the first of them.
-    first_record: Option<oneshot::Sender<Sent>>,
     invalid: Option<InvalidLines>,
     marked: Option<Marked>,
     /// How to send the rest of the input after an invalid line has ended the command.
@@ -68,53 +66,45 @@ pub(super) struct Sending {
     /// Why stdout does not have all acknowledgements.
     acks_error: Option<anyhow::Error>,
     rate: Option<RateLimit>,
-    lag: Lag,
-    files: SentFiles,
+    /// The first regular files that were read once, to their ends.
+    files: Vec<ReadFile>,
+    /// The event times of the sources that are closed.
+    times: Counts,
     progress: Progress,
     status: Status,
     /// Records of the input are gone, and were not sent.
     has_lost: bool,
-    /// Some files were rotated before the first run of their log.
-    has_backlog: bool,
-    /// Files are sent one after the other.
-    is_in_order: bool,
-    /// The senders whose records a later file has not waited for yet.
-    unflushed: BTreeSet<usize>,
 }
 
 /// A sender, and where its input is.
 struct Source {
     sender: ChannelSender,
     builder: RecordBuilder,
-    repeats: Option<Repeats>,
-    loss: Loss,
-    /// Earlier runs have sent lines of it, perhaps under another name.
-    was_sent: bool,
+    /// The builder for lines up to a number, which may have been sent from an earlier version of the file.
+    repeating: RecordBuilder,
+    repeats_until: u64,
+    /// The next record is to say that lines may be lost, since the last ones were written.
+    is_after_loss: bool,
+    sent_until: Option<Timestamp>,
+    /// The log, once a file of it has begun.
+    log: Option<PathBuf>,
     /// With `--csv`.
     table: Option<Table>,
     /// The file, for messages.
     name: String,
     /// The value of `--file-header`.
     path: Option<String>,
-    /// This run has read nothing of it yet.
-    is_new: bool,
     /// Lines of the file that were read.
     lines: u64,
     /// The sequence of the next record.
     sequence: u64,
     /// The next records that are in the channel already.
     skip: u64,
-    /// Whether this run has sent or skipped something, so that its place is worth saving.
-    has_moved: bool,
     /// A line of its current file was skipped.
     has_invalid: bool,
     /// A part of a line that is too long has come, and its end has not.
     is_in_excess: bool,
     above: AboveHeader,
-    /// See [`Begin::rejected`].
-    rejected: Option<Rejected>,
-    /// Where the place is saved on this machine as well.
-    saved: Option<SavedPlace>,
     /// The event times, if they are in the text.
     times: Option<LineTimes>,
     /// How long a record may wait for space.
@@ -122,111 +112,82 @@ struct Source {
 }
 
 impl Sending {
-    /// Nothing is sent yet. Each of `senders` has its place in `begins`; `marked` is the one for `--mark-invalid`.
+    /// Nothing is sent yet. `marked` is the sender for `--mark-invalid`.
     ///
     /// # Errors
     /// The acknowledgements or the invalid lines have nowhere to go.
     pub(super) fn new(
-        (senders, marked): (Vec<ChannelSender>, Option<ChannelSender>),
-        begins: &[Begin],
+        (first, marked): (ChannelSender, Option<ChannelSender>),
+        logs: Option<Logs>,
         builder: &RecordBuilder,
-        args: &args::Send,
-        lag: Lag,
-        mut progress: Progress,
+        (args, options): (&args::Send, &Options),
+        progress: Progress,
         status: Status,
     ) -> Result<Sending> {
-        let rate = args.rate.map(RateLimit::new);
-        let acks = args.acks.then(Acks::start).transpose()?;
-        progress.add(begins.iter().map(|begin| begin.passed).sum());
-        let Some(first) = senders.first().cloned() else { bail!("there is no file to send") };
+        let others = marked.iter().chain(logs.is_some().then_some(&first)).flat_map(ChannelSender::logs);
         let mut sending = Sending {
-            sources: Sources::new(marked.iter().flat_map(ChannelSender::logs).collect()),
+            sources: Sources::new(others.collect()),
             first,
             builder: builder.clone(),
             file_header: args.file_header.clone(),
             wait: args.wait,
-            split: split(args),
-            table: table(args)?,
-            has_tails: args.follow || args.resume,
+            split: options.split.clone(),
+            table: options.table.clone(),
+            logs,
+            follows: args.follow,
             sent: 0,
-            first_record: None,
+            acks: args.acks.then(Acks::start).transpose()?,
+            acks_error: None,
             invalid: InvalidLines::open(args, status)?,
             marked: marked.map(|sender| Marked::new(sender, args.wait)),
             advice: None,
-            fields: NamedFields::new(args, split(args).word(), status),
-            acks,
-            acks_error: None,
-            rate,
-            lag,
-            files: SentFiles::default(),
+            fields: NamedFields::new(args, options.split.word(), status),
+            rate: args.rate.map(RateLimit::new),
+            files: Vec::new(),
+            times: Counts::default(),
             progress,
             status,
             has_lost: false,
-            has_backlog: begins.iter().any(|begin| begin.rotated_from.is_some()),
-            is_in_order: !args.follow,
-            unflushed: BTreeSet::new(),
         };
-        for (at, (sender, begin)) in senders.into_iter().zip(begins).enumerate() {
-            sending.add(at, sender, begin);
+        if sending.logs.is_none() {
+            sending.add(0, sending.first.clone());
         }
         Ok(sending)
     }
 
-    fn add(&mut self, at: usize, sender: ChannelSender, begin: &Begin) {
-        self.lag.open(at, begin);
-        let sequence = begin.sequence.saturating_sub(begin.start.skip);
-        if let (Some(saved), Some(place)) = (&begin.saved, &begin.place)
-            && saved.load().is_some_and(|saved| saved.sequence == 0 && sequence > 0)
-        {
-            // It was sent under another name. If it is removed, the next run is not to report it as lost.
-            let _ = saved.save(&place.note(sequence));
-        }
-        begin.sent.iter().for_each(|list| self.files.open(at, list.clone()));
-        let log = begin.rotated_from.as_ref().or(begin.log.as_ref()).map(|log| log.to_string_lossy());
-        let builder = match (&self.file_header, &log) {
-            (Some(name), Some(log)) => self.builder.clone().header(name, log),
-            _ => self.builder.clone(),
-        };
+    fn add(&mut self, at: usize, sender: ChannelSender) {
         let source = Source {
             sender,
-            repeats: Repeats::new(begin, &builder, self.table.is_some()),
-            builder,
-            path: log.as_deref().filter(|_| self.file_header.is_some()).map(str::to_owned),
-            loss: Loss::new(begin, log.unwrap_or_default().into_owned()),
-            was_sent: begin.place.as_ref().is_some_and(|place| place.line() > 0),
-            table: self.table.clone(),
+            builder: self.builder.clone(),
+            repeating: self.builder.clone(),
+            repeats_until: 0,
+            is_after_loss: false,
+            sent_until: None,
+            log: None,
+            path: None,
+            table: None,
             name: String::new(),
-            is_new: true,
             lines: 0,
-            sequence: begin.sequence,
-            skip: begin.start.skip,
-            // A killed run has left records after its last place.
-            has_moved: begin.start.skip > 0 && !self.is_in_order,
+            sequence: 0,
+            skip: 0,
             has_invalid: false,
             is_in_excess: false,
             above: AboveHeader::default(),
-            rejected: begin.rejected.clone(),
-            saved: begin.saved.clone(),
-            times: self.builder.line_times().map(|times| {
-                let mut times = times.split_by(&self.split);
-                times.begin(&begin.before);
-                times
-            }),
+            times: self.builder.line_times().map(|times| times.split_by(&self.split)),
             wait: self.wait,
         };
         self.sources.add(at, source.sender.logs(), source);
     }
 
-    /// Ends the sender of a log that is gone, once its records are durable.
-    async fn remove(&mut self, at: usize) -> Result<()> {
-        let Source { sender, saved, .. } = &self.sources[at];
-        sender.flush().await.map_err(with_advice)?;
-        saved.iter().for_each(SavedPlace::remove);
-        self.sources.remove(at);
-        self.unflushed.remove(&at);
-        self.lag.close(at);
-        self.files.close(at);
-        Ok(())
+    /// The next records are the first ones of the file `name`. `path` is for `--file-header`.
+    fn begin_file(&mut self, at: usize, name: String, path: &str) {
+        let source = &mut self.sources[at];
+        if let Some(header) = &self.file_header {
+            (source.builder, source.path) =
+                (self.builder.clone().header(header, path), Some(path.to_owned()));
+        }
+        (source.name, source.lines, source.has_invalid) = (name, 0, false);
+        (source.table, source.above) = (self.table.clone(), AboveHeader::default());
     }
 
     /// The first sender. It stands for all in what concerns the channel.
@@ -234,18 +195,9 @@ impl Sending {
         &self.first
     }
 
-    pub(super) fn give_first_record_to(&mut self, receiver: oneshot::Sender<Sent>) {
-        self.first_record = Some(receiver);
-    }
-
     /// Returns true if this run has sent no record.
     pub(super) fn is_empty(&self) -> bool {
         self.sent == 0
-    }
-
-    /// Returns whether this run has sent records, and was given files that the first run of their log had left out.
-    pub(super) fn is_backfill(&self) -> bool {
-        self.has_backlog && self.sent > 0
     }
 
     /// `3 lines`: the records that were sent.
@@ -268,15 +220,18 @@ impl Sending {
 
     /// For messages when sending ended before all records were known to be durable.
     pub(super) fn unconfirmed(&self) -> String {
-        if self.sources.iter().all(|source| source.sender.is_unreached()) {
+        if self.first.is_unreached() {
             return format!("{} read, but nothing was sent", self.sent());
         }
-        let durable: Option<u64> =
-            self.logs().now().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
-        let queued = self.sources.iter().map(|source| source.sequence).sum::<u64>()
-            + self.marked.as_ref().map_or(0, Marked::sent);
-        let acknowledged = durable.map(|durable| self.sent.saturating_sub(queued.saturating_sub(durable)));
-        let next = if self.has_tails {
+        let pending = |sender: &ChannelSender, queued: u64| {
+            let durable: Option<u64> =
+                sender.logs().iter().map(|log| Some(log.publisher()?.durable_sequence())).sum();
+            Some(queued.saturating_sub(durable?))
+        };
+        let pending: Option<u64> =
+            self.sources.iter().map(|source| pending(&source.sender, source.sequence)).sum();
+        let acknowledged = pending.map(|pending| self.sent.saturating_sub(pending));
+        let next = if self.logs.is_some() {
             "; the next run sends the rest, as far as the files still have it"
         } else {
             ""
@@ -304,96 +259,45 @@ impl Sending {
     ///
     /// # Cancel safety
     /// If it is dropped, the records counted so far were sent, and no others.
-    pub(super) async fn send_all(&mut self, mut steps: Steps) -> Result<()> {
-        let mut start = None;
-        while let Some(step) = steps.recv().await {
-            let (at, step) = match step? {
-                Message::Step(at, step) => (at, step),
-                Message::Open(at, opened) => {
-                    self.add(at, opened.0, &opened.1);
-                    continue;
+    pub(super) async fn send_all(&mut self, mut steps: Steps, channel: Channel<'_>) -> Result<()> {
+        while let Some(message) = self.next_message(&mut steps).await? {
+            match message {
+                Message::Once(Step::File(name)) => {
+                    let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
+                    self.begin_file(0, name, &path.to_string_lossy());
+                    self.sources[0].times.iter_mut().for_each(|times| times.begin(b""));
                 }
-                Message::Close(at, _done) => {
-                    self.remove(at).await?;
-                    continue;
+                Message::Once(Step::End(file)) => {
+                    self.files.extend((self.files.len() < MAX_FILES).then_some(file))
                 }
+                Message::Once(Step::Chunk(chunk)) => self.send_chunk(0, &chunk, None).await?,
+                Message::Once(Step::Excess(bytes)) => self.keep_excess(0, &bytes)?,
+                Message::Once(Step::TooLong(error)) => self.refuse_too_long(0, &error).await?,
+                Message::Log(producer, step) => self.take_step(producer, step, channel).await?,
                 Message::Unreadable(file, why) => {
-                    self.mark_unreadable(None, &file.to_string_lossy(), &why).await?;
-                    continue;
+                    let file = file.to_string_lossy();
+                    self.mark_file(None, &file, &format!("{file} is not sent: {why}")).await?;
                 }
-            };
-            match step {
-                Step::File { name, lines, table, origin } => {
-                    let source = &mut self.sources[at];
-                    let has_sent = source.was_sent || source.sequence > source.skip;
-                    source
-                        .repeats
-                        .iter_mut()
-                        .for_each(|repeats| repeats.begin_file(&name, lines, origin, has_sent));
-                    if let Some(header) = self.file_header.as_ref().filter(|_| !self.has_tails) {
-                        let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
-                        let path = source.path.insert(path.to_string_lossy().into_owned());
-                        source.builder = self.builder.clone().header(header, path);
-                    }
-                    source.table = table.map(|table| *table).or_else(|| self.table.clone());
-                    (source.name, source.lines, source.has_invalid) = (name, lines, false);
-                    source.above = AboveHeader::default();
-                    if lines == 0 && source.table.is_some() {
-                        self.lag.mention_held(at, self.status);
-                    }
-                    if let (false, Some(times)) = (self.has_tails, &mut self.sources[at].times) {
-                        times.begin(b"");
-                    }
-                }
-                Step::Place { place, when, rows } => self.save_place(at, place, when, rows).await?,
-                Step::CaughtUp => {
-                    let Source { repeats, lines, .. } = &mut self.sources[at];
-                    repeats.iter_mut().for_each(|repeats| repeats.reach_end(*lines));
-                }
-                Step::End(file) => self.files.add_once(file),
-                Step::ChunkStart(next) => start = Some(next),
-                Step::Chunk(chunk) => self.send_chunk(at, chunk, start.take()).await?,
-                Step::Excess(bytes) => {
-                    if !std::mem::replace(&mut self.sources[at].is_in_excess, true) {
-                        self.sources[at].times.iter_mut().for_each(|times| times.pass(&bytes));
-                    }
-                    if let Some(invalid) = self.invalid.as_mut().filter(|_| self.sources[at].skip == 0) {
-                        invalid.keep(&bytes)?;
-                    }
-                }
-                Step::TooLong(error) => {
-                    self.sources[at].is_in_excess = false;
-                    self.sources[at].lines += 1;
-                    // The message has the number.
-                    self.refuse(at, &error.to_string(), &[]).await?;
-                    self.flush_marked().await?;
-                    if self.has_tails && self.sources[at].skip == 0 {
-                        self.sources[at].loss.begin();
-                    }
-                }
-                Step::Gap => self.files.add_gap(at),
-                Step::Unreadable(file, why) => self.mark_unreadable(Some(at), &file, &why).await?,
-                Step::Lost(text) => {
-                    self.has_lost = true;
-                    self.sources[at].loss.begin();
-                    self.lag.set_lost(at);
-                    self.files.add_gap(at);
-                    self.status.warn(text);
-                }
+                Message::Lost => self.has_lost = true,
             }
         }
-        ensure!(
-            self.sources.iter().all(|source| source.skip == 0),
-            "the file has fewer records than were sent of it before. To send it as a new file, from its first line, add \
-             --from-start"
-        );
         if self.sent == 0 {
             // An empty input creates the channel too, and fails as others do.
-            for source in self.sources.iter() {
-                source.sender.reached().await?;
-            }
+            self.first.reached().await?;
         }
         Ok(())
+    }
+
+    /// Fails if the channel refuses a log for which the reading thread waits.
+    async fn next_message(&mut self, steps: &mut Steps) -> Result<Option<Message>> {
+        let Some(logs) = &mut self.logs else { return steps.recv().await.transpose() };
+        let message = tokio::select! {
+            biased;
+            Err(error) = logs.answered() => Err(error),
+            message = steps.recv() => message.transpose(),
+        };
+        logs.reply(Reply::Taken);
+        message
     }
 
     /// Says how many lines were not sent, or without what they should have.
@@ -408,12 +312,7 @@ impl Sending {
 
     /// Says how many lines had no event time of their own.
     fn report_times(&self) {
-        let mut all = Counts::default();
-        for counts in self.sources.iter().filter_map(|source| source.times.as_ref()).map(LineTimes::counts) {
-            (all.own, all.before, all.none) =
-                (all.own + counts.own, all.before + counts.before, all.none + counts.none);
-        }
-        let Counts { own, before, none } = all;
+        let Counts { own, before, none } = self.sources.iter().fold(self.times, sum);
         // The first such line was named already.
         if own == 0 && none > 1 {
             self.status
@@ -430,76 +329,18 @@ impl Sending {
         }
     }
 
-    /// Waits until what other files have sent is durable, if files are sent in order or this one `begins`: each sender has a connection of its
-    /// own, which may be faster.
-    async fn turn_to(&mut self, at: usize, begins: bool) -> Result<()> {
-        if self.is_in_order || begins {
-            for before in std::mem::take(&mut self.unflushed).into_iter().filter(|before| *before != at) {
-                self.sources[before].sender.flush().await.map_err(with_advice)?;
-            }
-        }
-        self.unflushed.insert(at);
-        Ok(())
-    }
-
-    async fn save_place(&mut self, at: usize, place: Place, when: PlaceWhen, rows: Rows) -> Result<()> {
-        // A place in the target of a link tells the next run that the earlier targets are sent.
-        self.turn_to(at, false).await?;
-        self.lag.set_place(at, &place);
-        let source = &mut self.sources[at];
-        source.lines = place.line();
-        source.loss.pass(&place);
-        match when {
-            PlaceWhen::NewFile if source.skip > 0 => {
-                let count = counted(std::mem::take(&mut source.skip), self.split.word());
-                self.status.warn(format_args!(
-                    "{} ends {count} before what was sent of it, as after logrotate's copytruncate: going on with the next file",
-                    source.name
-                ));
-            }
-            // The place before is still good, and a sealed channel takes no other.
-            PlaceWhen::Due | PlaceWhen::Idle if source.skip > 0 => return Ok(()),
-            PlaceWhen::Idle if !source.has_moved => return Ok(()),
-            PlaceWhen::NewFile | PlaceWhen::Due | PlaceWhen::Idle => {}
-        }
-        if let Some(invalid) = &mut self.invalid {
-            invalid.sync()?;
-        }
-        source.rejected.take_if(|_| source.sequence > 0).inspect(Rejected::clear);
-        source.rejected.iter().for_each(|mark| mark.update(source.has_invalid));
-        let text = place.note(source.sequence);
-        let note = Note::new(text.clone())?;
-        source.sender.note(source.sequence, note).await.map_err(with_advice)?;
-        if let Some(saved) = &source.saved {
-            // The channel has it: without it only SIGUSR1 knows less after a restart.
-            let _ = saved.save(&text);
-        }
-        if let Some(durable) = source.sender.durable() {
-            self.files.add(at, (source.sequence, place, rows), durable);
-        }
-        Ok(())
-    }
-
-    async fn send_chunk(&mut self, at: usize, mut chunk: Chunk, start: Option<ChunkStart>) -> Result<()> {
-        let len = chunk.bytes().len();
-        let begins = std::mem::take(&mut self.sources[at].is_new);
-        self.turn_to(at, begins).await?;
-        let source = &mut self.sources[at];
-        let may_repeat =
-            source.repeats.as_ref().is_some_and(|repeats| repeats.builder(source.lines + 1).is_some());
-        let is_plain = source.builder.is_plain() && !may_repeat && self.table.is_none();
-        if is_plain && source.skip > 0 {
-            let skipped = source.skip.min(chunk.count());
-            chunk.skip(skipped);
-            source.skip -= skipped;
-            source.lines += skipped;
-        }
+    async fn send_chunk(&mut self, at: usize, chunk: &Chunk, records: Option<&Records>) -> Result<()> {
+        let source = &self.sources[at];
+        let is_plain = source.builder.is_plain()
+            && source.lines >= source.repeats_until
+            && source.skip == 0
+            && self.table.is_none();
         let mut shown = 0;
         for (piece, index) in chunk.pieces().zip(0..) {
             let source = &mut self.sources[at];
             source.lines += 1;
             // Plain payloads, the most frequent input, are sent without building a record.
-            let sent = if is_plain && !piece.unterminated && !source.loss.is_untold() {
+            let sent = if is_plain && !piece.unterminated && !source.is_after_loss {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
                 let sent = source.send_built(piece, &mut self.fields, self.marked.as_mut()).await;
@@ -519,7 +360,6 @@ impl Sending {
                          file, or remove a title above it. With --key-field, the header is the first row that has that column",
                         source.name,
                     ));
-                    source.has_moved = true;
                     let why = format!("{}: taken as the header, though it looks like values", source.name);
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, &row))?;
                 }
@@ -536,10 +376,9 @@ impl Sending {
                     }
                     Err(why) => {
                         let Err(error) = self.refuse_line(at, &why, piece.payload).await else { continue };
-                        if let Some(place) = start.and_then(|start| start.after(chunk.before(piece)?, index))
-                        {
-                            self.save_place(at, place, PlaceWhen::Due, Rows::default()).await?;
-                        }
+                        let note = records
+                            .and_then(|records| records.note_before(piece, index, self.sources[at].sequence));
+                        self.store_note(at, note).await?;
                         return Err(error);
                     }
                 }
@@ -550,21 +389,17 @@ impl Sending {
                     self.refuse_line(at, &error.to_string(), piece.payload).await?;
                     continue;
                 }
-                Err(error) if self.has_tails => return Err(with_advice(error)),
+                Err(error) if self.logs.is_some() => return Err(with_advice(error)),
                 Err(error) => return Err(error.into()),
             };
             source.sequence += 1;
-            source.has_moved = true;
-            source.loss.end();
+            source.is_after_loss = false;
             self.sent += 1;
             if let Some(acks) = &mut self.acks {
-                acks.add(sent.clone());
+                acks.add(sent);
             }
             if let Some(rate) = &mut self.rate {
                 rate.wait(self.sent).await;
-            }
-            if let Some(receiver) = self.first_record.take() {
-                let _ = receiver.send(sent);
             }
             if self.sent.is_multiple_of(STRIDE) {
                 let passed = chunk.bytes().len() as u64 * (index + 1) / chunk.count();
@@ -580,11 +415,6 @@ impl Sending {
             acks.end_group(self.sources[at].sender.durable()).await;
         }
         self.progress.add(chunk.bytes().len() as u64 - shown);
-        if self.has_tails
-            && let Some(durable) = self.sources[at].sender.durable()
-        {
-            self.lag.add(at, len, durable);
-        }
         Ok(())
     }
 
@@ -596,14 +426,17 @@ impl Sending {
         self.flush_marked().await?;
         for source in self.sources.iter() {
             source.sender.flush().await.map_err(|error| {
-                if self.has_tails || error.kind() == ErrorKind::Sealed {
+                if self.logs.is_some() || error.kind() == ErrorKind::Sealed {
                     with_advice(error)
                 } else {
                     error.into()
                 }
             })?;
         }
-        self.files.save();
+        if let Some(logs) = &mut self.logs {
+            // An answer for a log that was not begun may never come.
+            let _ = tokio::time::timeout(LAST_ANSWERS, logs.answered()).await;
+        }
         if let Some(acks) = &mut self.acks {
             self.acks_error = acks.finish().await.err();
             self.acks = None;
@@ -618,23 +451,19 @@ impl Sending {
         }
     }
 
-    /// Saves what is acknowledged, after an error. If the node was restored, this tells the next run what that has lost.
-    pub(super) fn save_lists(&mut self) {
-        self.files.save();
-    }
-
     /// Has this machine remember the files that were sent whole, for a later `--resume` or `--follow`. All records must be durable.
-    pub(super) async fn remember_files(&mut self, channel: Channel<'_>) {
+    pub(super) async fn remember_files(&mut self, channel: Channel<'_>, options: &Options) {
         // Skipped lines may be sent with other options next.
         let is_whole = self.invalid.as_ref().is_none_or(InvalidLines::is_empty);
         if is_whole
-            && self.files.has_once()
+            && !self.files.is_empty()
             && channel.args.partitions.is_none()
             && !channel.args.seal
             && let Ok(id) = channel.id(&self.first).await
         {
             let producer = self.first.logs().first().and_then(|log| Some(log.publisher()?.producer_id()));
-            self.files.save_once(channel, id, (producer, self.sent));
+            // Without their journals, such a run sends the files again, with a notice.
+            let _ = once::remember(options, std::mem::take(&mut self.files), id, producer, self.sent);
         }
     }
 
@@ -663,6 +492,12 @@ impl Sending {
     }
 }
 
+/// Adds the event times of a source to a count.
+fn sum(all: Counts, source: &Source) -> Counts {
+    let Counts { own, before, none } = source.times.as_ref().map(LineTimes::counts).unwrap_or_default();
+    Counts { own: all.own + own, before: all.before + before, none: all.none + none }
+}
+
 impl Source {
     /// Sends a piece that needs more than its payload. `None` if it is no record, or in the channel already.
     ///
@@ -679,8 +514,13 @@ impl Source {
             object => object.flatten(),
         };
         let piece = object.as_ref().map_or(piece, |object| Piece::new(object));
-        let builder = Repeats::choose(self.repeats.as_ref(), self.lines, &self.builder);
-        let after_loss = self.loss.builder(builder);
+        let builder = if self.lines <= self.repeats_until { &self.repeating } else { &self.builder };
+        let after_loss = self.log.as_ref().filter(|_| self.is_after_loss).map(|log| {
+            let marked = builder.clone().header(AFTER_LOSS, &log.to_string_lossy());
+            self.sent_until
+                .into_iter()
+                .fold(marked, |marked, time| marked.header(LOST_SINCE, &time.to_rfc3339()))
+        });
         let Some(record) = after_loss.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())?
         else {
             return Ok(None);

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use netchan_formats::Split;
 use netchan_formats::csv::Table;
 use netchan_formats::encoding::trim;
+use netchan_formats::{InputError, Split};
+use netchan_tail::names::is_table;
 
 use super::{Sending, Source};
 use crate::commands::send::failures::with_advice;
-use crate::commands::send::repeats::Repeats;
-use crate::input::follow::has_table_name;
+use crate::commands::send::message::Reply;
 
 /// With `--mark-invalid`, the rows of a chunk that come before a header. Only what follows tells whether they are titles.
 #[derive(Default)]
@@ -63,8 +63,7 @@ impl Sending {
 
     /// Reports a row that is taken as `what`, and keeps it with the invalid lines.
     fn leave_out(&mut self, at: usize, row: &[u8], what: &'static str) -> Result<()> {
-        let Source { name, has_moved, .. } = &mut self.sources[at];
-        *has_moved = true;
+        let name = &self.sources[at].name;
         let why = format!("{name}: `{:.60}` is left out as {what}", String::from_utf8_lossy(trim(row)));
         self.status.tell_often(what, &why);
         self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, row))
@@ -98,13 +97,22 @@ impl Sending {
         self.flush_marked().await
     }
 
-    pub(super) async fn mark_unreadable(
-        &mut self,
-        source: Option<usize>,
-        file: &str,
-        why: &str,
-    ) -> Result<()> {
-        self.mark_file(source, file, &format!("{file} is not sent: {why}")).await
+    /// Keeps the next bytes of a line that is too long.
+    pub(super) fn keep_excess(&mut self, at: usize, bytes: &[u8]) -> Result<()> {
+        let source = &mut self.sources[at];
+        if !std::mem::replace(&mut source.is_in_excess, true) {
+            source.times.iter_mut().for_each(|times| times.pass(bytes));
+        }
+        self.invalid.iter_mut().filter(|_| source.skip == 0).try_for_each(|invalid| invalid.keep(bytes))
+    }
+
+    pub(super) async fn refuse_too_long(&mut self, at: usize, error: &InputError) -> Result<()> {
+        let source = &mut self.sources[at];
+        (source.is_in_excess, source.lines) = (false, source.lines + 1);
+        source.is_after_loss |= source.log.is_some() && source.skip == 0;
+        // The message has the number.
+        self.refuse(at, &error.to_string(), &[]).await?;
+        self.flush_marked().await
     }
 
     pub(super) async fn flush_marked(&mut self) -> Result<()> {
@@ -120,9 +128,9 @@ impl Sending {
             return Ok(());
         }
         let why = self.skip(at, why, rest)?;
-        let Source { sender, builder, table, repeats, lines, .. } = &self.sources[at];
+        let Source { sender, builder, table, repeating, repeats_until, lines, .. } = &self.sources[at];
         let Some(marked) = &mut self.marked else { return Ok(()) };
-        let builder = Repeats::choose(repeats.as_ref(), *lines, builder);
+        let builder = if lines <= repeats_until { repeating } else { builder };
         let key = table.as_ref().and_then(|table| table.key_of(rest));
         marked.send(sender, (trim(rest), key), &why, |line| builder.bare(line)).await
     }
@@ -130,17 +138,18 @@ impl Sending {
     /// Reports the line. Returns `why` with the name of its file.
     fn skip(&mut self, at: usize, why: &str, rest: &[u8]) -> Result<String> {
         let source = &mut self.sources[at];
-        source.has_moved = true;
         let why = format!("{}, {why}", source.name);
         let Some(invalid) = &mut self.invalid else {
             self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));
             bail!("{why}")
         };
-        self.lag.add_skipped(at);
+        if let Some((logs, log)) = self.logs.as_ref().zip(source.log.as_ref()) {
+            logs.reply(Reply::Skipped(log.clone()));
+        }
         let is_first = !std::mem::replace(&mut source.has_invalid, true);
         let advice = match self.table.is_none() {
-            true if has_table_name(Path::new(&source.name)) => ". If it is CSV, add --csv",
-            true if !self.is_in_order && !rest.is_empty() => ". To correct it, append the right line",
+            true if is_table(Path::new(&source.name)) => ". If it is CSV, add --csv",
+            true if self.follows && !rest.is_empty() => ". To correct it, append the right line",
             _ => "",
         };
         invalid.add(&why, rest, is_first.then_some(advice))?;
@@ -150,11 +159,11 @@ impl Sending {
     /// Returns advice for going on after an invalid line, the last one that was read.
     fn how_to_send_the_others(&self, at: usize) -> String {
         let Source { name, lines, .. } = &self.sources[at];
-        if self.sent == 0 && self.table.is_none() && has_table_name(Path::new(name)) {
+        if self.sent == 0 && self.table.is_none() && is_table(Path::new(name)) {
             "If it is CSV, add --csv".into()
         } else if self.sent == 0 {
             "If only some lines are like this, --skip-invalid leaves them out".into()
-        } else if self.has_tails {
+        } else if self.logs.is_some() {
             "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
         } else {
             format!(
@@ -173,6 +182,7 @@ impl Sending {
     /// Returns true if all lines were invalid, also in earlier runs for the same file.
     pub(in crate::commands::send) fn has_only_invalid(&self) -> bool {
         self.invalid.as_ref().is_some_and(|invalid| !invalid.is_empty())
-            && self.sources.iter().all(|source| source.sequence == 0)
+            && self.sent == 0
+            && self.logs.as_ref().is_none_or(|logs| !logs.has_records)
     }
 }

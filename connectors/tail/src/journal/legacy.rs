@@ -1,0 +1,141 @@
+//! Reads the state that release 790cca5 has saved. Its files stay in place, and a journal takes precedence over them.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use netchan_proto::Timestamp;
+
+use super::note::Note;
+use super::store::Store;
+use super::{Generation, Journal, Key, Kind, Location, Loss, Position, State, Version};
+use crate::disk::Disk;
+use crate::mark::Checksum;
+
+pub(super) fn path(store: &Store, key: Key, extension: &str) -> PathBuf {
+    store.root.join(format!("{key:032x}")).with_extension(extension)
+}
+
+fn text(store: &Store, key: Key, extension: &str) -> Option<String> {
+    String::from_utf8(store.disk.read(&path(store, key, extension)).ok()?).ok()
+}
+
+/// Returns the name and the bytes of each list of sent files.
+fn read_lists(disk: &dyn Disk, root: &Path) -> impl Iterator<Item = (String, Vec<u8>)> {
+    let names = disk.list(root).unwrap_or_default().into_iter().flat_map(|entry| entry.name.into_string());
+    names
+        .filter(|name| name.ends_with(".sent"))
+        .filter_map(|name| disk.read(&root.join(&name)).ok().map(|bytes| (name, bytes)))
+}
+
+/// Returns a journal for each list of sent files. The lists do not tell the names of their channels.
+pub(super) fn lists(store: &Store) -> impl Iterator<Item = (Key, Journal)> {
+    read_lists(&*store.disk, &store.root).filter_map(|(name, bytes)| {
+        let (key, mut journal) =
+            (Key::from_str_radix(name.split('.').next()?, 16).ok()?, parse_list(&bytes)?);
+        if journal.kind == Kind::Once {
+            return Some((!key, journal));
+        }
+        journal.command =
+            text(store, key, "follower").and_then(|text| Some(text.split_once(' ')?.0.to_owned()));
+        let rules = store.disk.read(&path(store, key, "rejected")).ok();
+        journal.rules = rules.and_then(|hash| Some(u64::from_be_bytes(*hash.first_chunk()?)));
+        // The place on this machine may be ahead of the list.
+        let sequence = place(store, key).map_or(0, |note| note.sequence).max(journal.sequence);
+        let since = |text: String| Timestamp::from_rfc3339(&text).map(|time| time.0);
+        journal.loss = text(store, key, "loss").map(|text| Loss { sequence, since: since(text) });
+        journal.generations.last_mut()?.repeats_until =
+            text(store, key, "repeats").and_then(|lines| lines.parse().ok()).unwrap_or(0);
+        Some((key, journal))
+    })
+}
+
+/// A list has a header, the log's path, and a line for each file and gap. A NUL byte ends each of the three.
+pub(crate) fn parse_list(bytes: &[u8]) -> Option<Journal> {
+    let [header, path, lines, b""] = bytes.split(|byte| *byte == 0).collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let ["sent1", channel, producer, crc, is_whole] =
+        str::from_utf8(header).ok()?.split(' ').collect::<Vec<_>>()[..]
+    else {
+        return None;
+    };
+    let mut journal = Journal {
+        kind: if crc.is_empty() { Kind::Log } else { Kind::Once },
+        path: OsStr::from_bytes(path).into(),
+        channel: Some(u128::from_str_radix(channel, 16).ok()?),
+        producer: u128::from_str_radix(producer, 16).ok().filter(|id| *id != 0),
+        ..Journal::default()
+    };
+    let (mut last, mut gaps) = (None, Vec::new());
+    for line in str::from_utf8(lines).ok()?.lines() {
+        match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["file", _, rows, note] => {
+                let (note, _) = *last.insert((Note::parse(note)?, rows));
+                journal.push(Generation::at(note.id, note.position, State::Passed, Location::Rotated));
+            }
+            ["gap", start, _] => gaps.push(start.parse().ok()?),
+            _ => return None,
+        }
+    }
+    for written in gaps {
+        match journal.generations.iter_mut().rfind(|it| it.written == written && !it.is_blank()) {
+            Some(before) => before.state = State::Lost,
+            None => drop(journal.push(Generation::at(
+                0,
+                Position { written, ..Position::default() },
+                State::Lost,
+                Location::Unseen,
+            ))),
+        }
+    }
+    let (note, rows) = last?;
+    journal.import(&note);
+    journal.known_since.take_if(|_| is_whole == "true");
+    let (at, (rows, checksum)) = (journal.current()?, rows.split_once('/').unwrap_or((rows, "")));
+    let (len, crc) = match checksum.split_once(':') {
+        Some((len, crc)) => (len.parse().ok()?, crc),
+        None => (note.position.mark.len, crc),
+    };
+    let current = &mut journal.generations[at];
+    current.path = journal.path.clone();
+    current.rows = rows.split_terminator(',').map(|row| u64::from_str_radix(row, 16).ok()).collect();
+    current.checksum = crc.parse().ok().map(|crc| Checksum { len, crc });
+    Some(journal)
+}
+
+/// Returns the last place of a log. With sequence number 0, it is where a run began that may not have reached the channel.
+pub(crate) fn place(store: &Store, key: Key) -> Option<Note> {
+    Note::parse(text(store, key, "")?.trim_end())
+}
+
+/// Returns the renamed logs of a directory or pattern, each with the path from which its producer is derived.
+pub(crate) fn renamed(store: &Store, key: Key) -> Vec<(PathBuf, PathBuf)> {
+    let bytes = store.disk.read(&path(store, key, "")).unwrap_or_default();
+    let fields = bytes.strip_prefix(b"logs1\0").unwrap_or_default().split(|byte| *byte == 0);
+    let fields: Vec<&OsStr> = fields.map(OsStr::from_bytes).collect();
+    fields.chunks_exact(3).filter(|log| log[0] != log[1]).map(|log| (log[0].into(), log[1].into())).collect()
+}
+
+/// Returns the labels of the rotated files that the first run of a log has left out.
+pub(crate) fn left_out(store: &Store, key: Key) -> Vec<String> {
+    text(store, key, "backlog").unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+/// Returns true if this version of a file was left out as a copy.
+pub(crate) fn is_copy(store: &Store, key: Key, version: Version) -> bool {
+    text(store, key, "copy") == Some(format!("{} {}", version.size, version.modified))
+}
+
+pub(super) fn translate(disk: &dyn Disk, root: &Path, ids: &BTreeMap<u128, u128>) -> io::Result<()> {
+    for (name, bytes) in read_lists(disk, root) {
+        if let Some(new) = parse_list(&bytes).and_then(|list| ids.get(&list.channel?))
+            && let Some(rest) = bytes.splitn(3, |byte| *byte == b' ').nth(2)
+        {
+            disk.replace(&root.join(name), &[format!("sent1 {new:x} ").as_bytes(), rest].concat(), true)?;
+        }
+    }
+    Ok(())
+}

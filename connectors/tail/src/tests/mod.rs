@@ -1,0 +1,9 @@
+//! Followers on a simulated [`disk`], with a simulated channel, in a [`world`] that a seed decides.
+
+mod disk;
+mod formats;
+mod histories;
+mod limits;
+mod names;
+mod scripts;
+mod world;
