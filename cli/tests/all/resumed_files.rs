@@ -621,3 +621,39 @@ fn adding_rotated_files_again_beside_the_follower_is_no_failure() {
     assert!(shell(&dir, "$NC send x a.log --resume").code(1).stderr.contains("a.log"));
     assert_eq!(received(&dir), "123");
 }
+
+/// Returns the records after a script in which `send` stands for `netchan send x --resume`.
+fn received_after(script: &str) -> Vec<String> {
+    let dir = TestDir::new();
+    shell(&dir, &format!("set -e; send() {{ $NC send x --resume \"$@\"; }}; mkdir d; {script}")).success();
+    let output = dir.run("recv x --from earliest --no-follow -f %s;").success().lines().join("\n");
+    output.split(';').map(|record| record.trim().to_owned()).filter(|record| !record.is_empty()).collect()
+}
+
+#[test]
+fn a_log_with_a_source_goes_on_in_a_copy_of_its_directory() {
+    let script = "seq 2 >d/a; send d/a --source s; cp -a d e; echo 3 >>e/a; send e/a --source s";
+    assert_eq!(received_after(script), ["1", "2", "3"]);
+}
+
+#[test]
+fn whole_files_are_not_joined() {
+    assert_eq!(
+        received_after("echo 2 >d/a; sleep .05; echo 1 >d/a.1; send d --whole --complete"),
+        ["1", "2"]
+    );
+}
+
+#[test]
+fn an_added_rotation_is_not_sent_again_after_a_move_or_with_a_source() {
+    for then in ["mv d e; send e", "send d --source s"] {
+        let script = format!("echo 0 >d/a.log.1; sleep .05; echo 1 >d/a.log; send d/a.log; send d; {then}");
+        assert_eq!(received_after(&script), ["1", "0"]);
+    }
+}
+
+#[test]
+fn without_a_journal_a_numbered_log_is_not_taken_for_an_old_rotation() {
+    let script = "echo 1 >d/w.log; send d; mv d/w.log d/w.log.1; echo 9 >d/w-2.log; sleep .05; echo 2 >d/w.log; send d/w.log";
+    assert_eq!(received_after(&format!("{script}; rm -r data/followed; send d")), ["1", "2", "9"]);
+}

@@ -169,7 +169,7 @@ impl Follower {
             let (log, name) = logs
                 .into_iter()
                 .find(will_be_renamed)
-                .filter(|_| !(follows && is_named) && !self.has_journal(file))?;
+                .filter(|_| !(self.has_journal(file) || follows && is_named))?;
             let listing = self.cx.listings.get(disk, directory(file)).ok()?;
             let mut others = listing.entries.iter().map(|entry| file.with_file_name(&entry.name));
             return others
@@ -250,6 +250,12 @@ impl Follower {
         } else {
             log.journal.command.clone()
         };
+        if directory(&log.journal.path) != directory(path) {
+            // With a source, this is the same log as the one in the other directory, whose files no longer count.
+            for it in &mut log.journal.generations {
+                it.path = path.with_file_name(it.path.file_name().unwrap_or_default());
+            }
+        }
         if (&*log.journal.path, &log.journal.command) != (path, &command) {
             (log.journal.path, log.journal.command) = (path.to_owned(), command);
             log.set_changed();

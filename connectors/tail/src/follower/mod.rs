@@ -34,7 +34,7 @@ use crate::step::{Checkpoint, Step};
 pub struct LogStatus {
     /// The log.
     pub path: PathBuf,
-    /// It has a file, or unsent bytes.
+    /// It has a file.
     pub is_there: bool,
     /// Bytes of it and its rotated files that the channel has not acknowledged. Until that has answered, it may have some of them.
     pub unsent: u64,

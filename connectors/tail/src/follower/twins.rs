@@ -169,6 +169,16 @@ fn is_elsewhere(cx: &Context, generation: &Generation, id: u64) -> bool {
         && Content::open(&*cx.disk, &generation.path, cx.options.unpacks()).is_ok_and(is_its)
 }
 
+/// Returns true if a log such as `orders-20261219.csv` may be a rotation of `origin` from before the two files that a note names.
+fn may_have_sent(origin: &Journal, log: &Journal) -> bool {
+    let shape = |file: &Path| names::Rotation::of(file, &origin.path).map(|it| it.shape);
+    origin.known_since > Some(log.written())
+        && origin
+            .generations
+            .iter()
+            .any(|it| it.location == Location::Rotated && it.has_file && shape(&it.path) == shape(&log.path))
+}
+
 /// Pairs the generations of two journals that are not paired yet. Sure evidence comes first, then names, from the oldest file on.
 fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
     // A log that is truncated has had several generations under one id.
@@ -343,14 +353,13 @@ impl Follower {
         for at in (0..log.journal.generations.len()).rev() {
             self.adopt_generation(&mut log, at, &relatives);
         }
-        // A note names only the last two files of a log that is rotated to names such as `orders-20261219.csv`.
         let is_unknown = !log.journal.has_records() && !log.is_ahead() && log.journal.twins.is_empty();
         let mut origins = relatives
             .iter()
             .filter(|(_, kin)| is_unknown && *kin == Kin::Origin)
             .map(|(other, _)| &self.logs[other]);
         if let Some(origin) =
-            origins.find(|other| other.sends() && other.journal.known_since > Some(log.journal.written()))
+            origins.find(|other| other.sends() && may_have_sent(&other.journal, &log.journal))
         {
             self.cx.report(&log.journal.path, EventKind::LeftOut(Reason::Stray(origin.journal.path.clone())));
             log.terms.duty = Duty::None;
@@ -385,9 +394,8 @@ impl Follower {
         };
         let best = twins.iter().filter(|(other, it, _)| counts(other, it)).max_by_key(|(_, it, _)| lines(it));
         let Some(&(other, theirs, kin)) = best else {
-            let was_left_out = self.cx.options.follows
-                && ours.location != Location::Head
-                && twins.iter().any(|(_, it, _)| it.state == State::LeftOut);
+            let was_left_out =
+                ours.location != Location::Head && twins.iter().any(|(_, it, _)| it.state == State::LeftOut);
             if is_untouched && ours.state == State::Pending && was_left_out {
                 log.journal.generations[at].leave_out();
                 log.set_changed();
@@ -410,6 +418,7 @@ impl Follower {
         };
         log.report_once(&mut self.cx, event);
         log.jump(at, Position { is_adopted: true, ..theirs.sent }, theirs.ahead);
+        log.journal.generations[at].repeats_until = theirs.repeats_until;
         // The log has gone on from there since.
         if kin == Kin::Same || name(&other.journal.path) == name(&log.journal.path) {
             let later = log.journal.generations[at..]

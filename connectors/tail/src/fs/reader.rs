@@ -283,7 +283,8 @@ impl Reader {
         options: &Options,
     ) -> io::Result<Joint> {
         // The next file of a table begins with a header, and a writer that does not append leaves a hole.
-        if options.split.is_rows() || len >= options.limit as u64 || next.bytes(0, 1)? == [0] {
+        let is_per_file = options.split.is_rows() || options.split == Split::Whole;
+        if is_per_file || len >= options.limit as u64 || next.bytes(0, 1)? == [0] {
             return Ok(Joint::None);
         }
         let both = self.content.from(self.ends.len)?.take(len).chain(next.from(0)?.take(next_len));

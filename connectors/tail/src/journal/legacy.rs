@@ -42,6 +42,9 @@ pub(super) fn lists(store: &Store) -> impl Iterator<Item = (Key, Journal)> {
             text(store, key, "follower").and_then(|text| Some(text.split_once(' ')?.0.to_owned()));
         let rules = store.disk.read(&path(store, key, "rejected")).ok();
         journal.rules = rules.and_then(|hash| Some(u64::from_be_bytes(*hash.first_chunk()?)));
+        if journal.rules.is_some() && !journal.has_records() {
+            journal.stretches.first_mut()?.start = Position::default();
+        }
         // The place on this machine may be ahead of the list.
         let sequence = place(store, key).map_or(0, |note| note.sequence).max(journal.sequence);
         let since = |text: String| Timestamp::from_rfc3339(&text).map(|time| time.0);

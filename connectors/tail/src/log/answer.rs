@@ -1,5 +1,6 @@
 //! Brings the journal up to date with the channel.
 
+use netchan_formats::Split;
 use netchan_proto::ProducerId;
 use netchan_proto::limits::MAX_PRODUCERS;
 use sha2::{Digest, Sha256};
@@ -52,7 +53,14 @@ impl Log {
     ) -> Result<(), ErrorKind> {
         let (before, is_first_answer) = (self.journal.clone(), self.count.is_none());
         (self.sender, self.count) = (Sender::Open, Some(count));
-        let note = Note::parse(text).or_else(|| Some(self.convert(cx, FirstNote::parse(text)?, count)));
+        let mut note = Note::parse(text).or_else(|| Some(self.convert(cx, FirstNote::parse(text)?, count)));
+        // An empty file was sent as an empty record, whatever it has now.
+        if let Some(note) = note
+            .as_mut()
+            .filter(|it| cx.options.split == Split::Whole && (it.seen.len, it.position.line) == (0, 0))
+        {
+            note.record_len = Some(0);
+        }
         if note.is_none()
             && (count > 0 || !text.is_empty())
             && self.journal.kind != Kind::Once

@@ -193,6 +193,7 @@ impl Log {
                 Some(journal.generations[..first].iter().rfind(|it| !it.is_blank()).map(|it| it.number));
             if is_fresh {
                 journal.begin_at(first, false);
+                journal.generations.iter_mut().take(first + 1).for_each(|it| it.repeats_until = 0);
             }
         }
         let edited = gauge.measure_all(&mut journal, &files);
@@ -213,6 +214,15 @@ impl Log {
         // An overwritten file is of no use any more beside its copy.
         for used in files.iter().flatten().filter_map(|file| snapshot.held.get(file)) {
             self.held.retain(|held| held.generation != used.generation || held.is_copy == used.is_copy);
+        }
+        // Nor is the backup that an editor has left.
+        for (_, backup) in snapshot
+            .files
+            .iter()
+            .enumerate()
+            .filter(|(at, it)| it.role == Role::Renamed && !files.contains(&Some(*at)))
+        {
+            self.held.retain(|held| held.is_copy || held.stat.id != backup.stat.id);
         }
         if head.is_some() {
             self.check_copy(cx, &mut journal);
@@ -285,12 +295,8 @@ impl Log {
                 .into_iter()
                 .for_each(|file| cx.report(log, EventKind::MayRepeat(path(file))));
             // A run that does not follow reports the strays that it was given.
-            for stray in alignment
-                .strays
-                .iter()
-                .filter(|_| cx.options.follows && self.sight.is_journal_whole)
-                .collect::<Vec<_>>()
-            {
+            let is_reported = cx.options.follows && self.sight.is_journal_whole;
+            for stray in alignment.strays.iter().filter(|_| is_reported) {
                 cx.report(&path(*stray), EventKind::LeftOut(Reason::Stray(log.clone())));
             }
             for ((file, _), (copy, original)) in alignment.copies.iter().zip(&copies) {

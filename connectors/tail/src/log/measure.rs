@@ -37,7 +37,6 @@ impl Gauge<'_> {
             let is_replaced =
                 |it: &Generation| self.options.is_export(self.log) || new.was_head && !it.is_in_place();
             if before.is_some_and(|it| it.is_sent_from_start() && it.state != State::Moved && is_replaced(it))
-                && !alignment.files.is_empty()
             {
                 new.repeats_until = u64::MAX;
             }

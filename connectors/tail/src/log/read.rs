@@ -313,10 +313,8 @@ impl Log {
         let is_quiet = between(cx.disk.now(), it.quiet_since) >= LINE_TIME;
         match it.rest() {
             _ if !it.has_file => {
-                if it.unsent() > 0
-                    && !cx.disk.exists(&self.journal.path)
-                    && !std::mem::replace(&mut it.is_reported, true)
-                {
+                let is_gone = it.unsent() > 0 && !cx.disk.exists(&self.journal.path);
+                if is_gone && !std::mem::replace(&mut it.is_reported, true) {
                     cx.report(&self.journal.path, EventKind::Gone(it.unsent()));
                     self.set_progress(at);
                 }

@@ -12,7 +12,7 @@ use super::{Role, Scene};
 use crate::disk::{MILLISECOND, MINUTE, SECOND, Time, between, is_since};
 use crate::journal::{Generation, Location, State};
 use crate::mark::{Mark, prefixes};
-use crate::names::{Style, unpacked};
+use crate::names::{Style, name, unpacked};
 
 /// The time that a rotation may take between two renames.
 const RENAME_TIME: Time = 250 * MILLISECOND;
@@ -42,6 +42,7 @@ pub(crate) fn align(scene: &Scene<'_>) -> Option<Alignment> {
     let result = Alignment { files: vec![None; scene.generations.len()], ..Alignment::default() };
     let mut aligner =
         Aligner { scene, owners: vec![None; scene.files.len()], line: Vec::new(), by: By::Time, result };
+    aligner.match_returned_log();
     aligner.match_by_id();
     aligner.match_by_time();
     aligner.line_up();
@@ -84,6 +85,29 @@ impl<'a> Aligner<'a> {
         self.free().find(|file| {
             self.scene.files[*file].role == Role::Held(generation.number) && self.scene.has(*file, generation)
         })
+    }
+
+    /// gzip and editors put the log aside under a name that says so. A new file with its bytes is then the log again, and no successor.
+    fn match_returned_log(&mut self) {
+        let Scene { files, generations, contents, .. } = *self.scene;
+        let (Some(head), Some(at)) = (self.scene.head(), generations.iter().rposition(|it| !it.is_blank()))
+        else {
+            return;
+        };
+        let (log, last) = (&files[head], &generations[at]);
+        let own = files.iter().find(|it| it.stat.has_id(last.version.id) && !it.stat.is_deleted);
+        let aside = own.map_or(&last.path, |own| &own.path);
+        let is_saved = name(aside).strip_suffix(b"~") == Some(name(&log.path));
+        let is_unpacked = unpacked(aside).as_ref() == Some(&log.path)
+            && (log.stat.modified == last.version.modified
+                || files.iter().all(|it| it.path != *aside)
+                    && is_telling(contents.head(head), last.seen.len));
+        if (is_saved || is_unpacked)
+            && matches!(last.state, State::Pending | State::Done)
+            && self.scene.has(head, last)
+        {
+            self.pair(at, Some(head));
+        }
     }
 
     fn match_by_id(&mut self) {

@@ -134,6 +134,24 @@ fn late_lines_of_a_rotated_file_are_sent() {
 }
 
 #[test]
+fn a_log_that_an_editor_or_gzip_has_put_aside_is_continued() {
+    let scripts = [
+        "mv L L~; THEN; cp L~ L; L + 3,; THEN; rm L~",
+        "mv L L~; L =; THEN; cp L~ L; L + 3,",
+        "mv L L~; cp L~ L; THEN; L + 3,",
+        "gzip L; THEN; L + 1,2,; rm L.gz; THEN; L + 3,",
+    ];
+    for (input, then) in
+        ["app.log", ""].iter().flat_map(|input| ["send", "send; kill"].map(|then| (input, then)))
+    {
+        assert_sends(
+            input,
+            scripts.map(|script| (format!("L + 1,2,; THEN; {script}").replace("THEN", then), "1 2 3")),
+        );
+    }
+}
+
+#[test]
 fn the_same_lines_are_sent_after_each_rotation() {
     let mut rows = Vec::new();
     for rotation in
