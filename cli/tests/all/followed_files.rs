@@ -290,7 +290,8 @@ fn a_log_without_a_whole_line_at_the_first_resume_may_be_rotated_or_written_anew
 fn resumed_empty(rotated: &[&str]) -> TestDir {
     let dir = TestDir::new();
     for (seconds, name) in (1..).zip(rotated) {
-        append(&dir, name, format!("{name}\n").as_bytes());
+        // One line alone might be the header of a later file too.
+        append(&dir, name, format!("{name}\nend\n").as_bytes());
         let time = std::time::UNIX_EPOCH + Duration::from_secs(seconds);
         fs::File::open(dir.path(name)).unwrap().set_modified(time).unwrap();
     }

@@ -452,6 +452,7 @@ fn the_same_command_waits_until_the_first_one_ends() {
     append(&dir, "a.log", "1\n");
     let start = || dir.spawn("send x --follow a.log --listen none");
     let first = start();
+    wait_until("the sender to open the directory", || dir.path("data/socket").exists().then_some(()));
     wait_for(&dir, "x", "1");
     let mut second = start();
     second.wait_for_line(&first.child.id().to_string());

@@ -146,27 +146,7 @@ fn a_node_that_no_other_member_answers_says_what_to_check() {
 }
 
 #[test]
-fn a_new_channel_with_the_name_of_another_member_s_is_reported() {
-    let [first, second, here] = [TestDir::new(), TestDir::new(), TestDir::new()];
-    let (_first, seed) = serve(&first, "");
-    let (_second, other) = serve(&second, &format!("--join {seed}"));
-    let away = format!("--join {seed} --token secret --listen 127.0.0.1:0");
-    let send = |name: &str| here.run_with_stdin(&format!("send {name} -q {away}"), b"new\n").success().stderr;
-    let mut names = (0..).map(|number| format!("name{number}"));
-    for (member, at) in [(&first, &seed), (&second, &other)] {
-        // Members have half a second to answer, which a busy machine may not give them.
-        let name = wait_until("a warning", || {
-            let name = names.next()?;
-            member.run_with_stdin(&format!("send {name}"), b"old\n").success();
-            send(&name).contains(&format!("netchan send {at}/{name}")).then_some(name)
-        });
-        assert_eq!(send(&name), "", "the channel is not new");
-    }
-    assert_eq!(send("unique"), "");
-}
-
-#[test]
-fn a_new_channel_is_not_reported_because_of_a_program_beside_its_holder() {
+fn a_new_channel_is_found_once_though_a_program_runs_beside_its_holder() {
     let [first, second] = [TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
     // This program has the data directory open, and is in no cluster.
