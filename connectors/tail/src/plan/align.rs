@@ -433,7 +433,13 @@ impl<'a> Aligner<'a> {
         rest.sort_by_key(|file| scene.files[*file].stat.modified);
         for (at, generation) in unmatched {
             let is_it = |file: &usize| {
-                let may_be_longer = generation.state == State::Lost || !generation.is_measured;
+                // The log's own copy is here if the journal has older files in a wrong order, as an imported one may.
+                let is_its_copy = generation.location == Location::Head
+                    && generation.state == State::Pending
+                    && self.held(generation).is_none()
+                    && is_since(scene.files[*file].stat.modified, generation.written)
+                    && is_telling(scene.contents.head(*file), generation.seen.len);
+                let may_be_longer = generation.state == State::Lost || !generation.is_measured || is_its_copy;
                 let is_sure = scene.files[*file].rotation().is_some_and(|it| it.is_sure());
                 generation.seen.len > 0
                     && scene.has(*file, generation)

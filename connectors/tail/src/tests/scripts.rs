@@ -152,6 +152,12 @@ fn a_log_that_an_editor_or_gzip_has_put_aside_is_continued() {
 }
 
 #[test]
+fn the_copy_of_a_log_is_found_against_the_order_of_earlier_names() {
+    let start = "L + 1,; send; rotate; L + 2,; send; rotate; L + 3,4,; send; kill";
+    assert_sends("app.log", [(format!("{start}; L + 5,; cp L L.3; L = 6,"), "1 2 3 4 5 6")]);
+}
+
+#[test]
 fn the_same_lines_are_sent_after_each_rotation() {
     let mut rows = Vec::new();
     for rotation in
