@@ -66,7 +66,8 @@ impl Follower {
         if given.iter().any(|(_, it)| it.state == State::Stray) {
             given.sort_by_key(|(_, it)| it.written);
         }
-        let left_out = self.cx.store.as_ref().map(|store| legacy::left_out(store, key)).unwrap_or_default();
+        let left_out =
+            self.cx.store.as_ref().map(|store| legacy::left_out(store.legacy(), key)).unwrap_or_default();
         let mut added = Vec::new();
         for &(at, file) in
             given.iter().filter(|(_, it)| matches!(it.state, State::LeftOut | State::Lost | State::Stray))

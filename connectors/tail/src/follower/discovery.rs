@@ -70,7 +70,7 @@ impl Follower {
         }
         if let Some(store) = &self.cx.store {
             let lists = dirs.iter().map(|dir| self.cx.options.key(dir)).chain(patterns.iter().copied());
-            self.discovery.renamed = lists.flat_map(|key| legacy::renamed(store, key)).collect();
+            self.discovery.renamed = lists.flat_map(|key| legacy::renamed(store.legacy(), key)).collect();
             patterns.retain(|key| store.followed_since(*key).is_none());
         }
         let candidates = self.candidates()?;

@@ -235,7 +235,7 @@ impl Follower {
         let log = self.logs.entry(key).or_insert_with(|| {
             let mut journal = Journal::default();
             store
-                .and_then(|store| legacy::place(store, key))
+                .and_then(|store| legacy::place(store.legacy(), key))
                 .filter(|note| note.sequence == 0)
                 .inspect(|note| journal.import(note));
             Box::new(Log::new(key, journal, None))

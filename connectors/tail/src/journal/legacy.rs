@@ -9,17 +9,23 @@ use std::path::{Path, PathBuf};
 use netchan_proto::Timestamp;
 
 use super::note::Note;
-use super::store::Store;
 use super::{Generation, Journal, Key, Kind, Location, Loss, Position, State, Version};
 use crate::disk::Disk;
 use crate::mark::Checksum;
 
-pub(super) fn path(store: &Store, key: Key, extension: &str) -> PathBuf {
-    store.root.join(format!("{key:032x}")).with_extension(extension)
+/// The directory with those files.
+#[derive(Clone, Copy)]
+pub(crate) struct Folder<'a> {
+    pub(super) disk: &'a dyn Disk,
+    pub(super) root: &'a Path,
 }
 
-fn text(store: &Store, key: Key, extension: &str) -> Option<String> {
-    String::from_utf8(store.disk.read(&path(store, key, extension)).ok()?).ok()
+pub(super) fn path(folder: Folder<'_>, key: Key, extension: &str) -> PathBuf {
+    folder.root.join(format!("{key:032x}")).with_extension(extension)
+}
+
+fn text(folder: Folder<'_>, key: Key, extension: &str) -> Option<String> {
+    String::from_utf8(folder.disk.read(&path(folder, key, extension)).ok()?).ok()
 }
 
 /// Returns the name and the bytes of each list of sent files.
@@ -31,26 +37,26 @@ fn read_lists(disk: &dyn Disk, root: &Path) -> impl Iterator<Item = (String, Vec
 }
 
 /// Returns a journal for each list of sent files. The lists do not tell the names of their channels.
-pub(super) fn lists(store: &Store) -> impl Iterator<Item = (Key, Journal)> {
-    read_lists(&*store.disk, &store.root).filter_map(|(name, bytes)| {
+pub(super) fn lists(folder: Folder<'_>) -> impl Iterator<Item = (Key, Journal)> {
+    read_lists(folder.disk, folder.root).filter_map(move |(name, bytes)| {
         let (key, mut journal) =
             (Key::from_str_radix(name.split('.').next()?, 16).ok()?, parse_list(&bytes)?);
         if journal.kind == Kind::Once {
             return Some((!key, journal));
         }
         journal.command =
-            text(store, key, "follower").and_then(|text| Some(text.split_once(' ')?.0.to_owned()));
-        let rules = store.disk.read(&path(store, key, "rejected")).ok();
+            text(folder, key, "follower").and_then(|text| Some(text.split_once(' ')?.0.to_owned()));
+        let rules = folder.disk.read(&path(folder, key, "rejected")).ok();
         journal.rules = rules.and_then(|hash| Some(u64::from_be_bytes(*hash.first_chunk()?)));
         if journal.rules.is_some() && !journal.has_records() {
             journal.stretches.first_mut()?.start = Position::default();
         }
         // The place on this machine may be ahead of the list.
-        let sequence = place(store, key).map_or(0, |note| note.sequence).max(journal.sequence);
+        let sequence = place(folder, key).map_or(0, |note| note.sequence).max(journal.sequence);
         let since = |text: String| Timestamp::from_rfc3339(&text).map(|time| time.0);
-        journal.loss = text(store, key, "loss").map(|text| Loss { sequence, since: since(text) });
+        journal.loss = text(folder, key, "loss").map(|text| Loss { sequence, since: since(text) });
         journal.generations.last_mut()?.repeats_until =
-            text(store, key, "repeats").and_then(|lines| lines.parse().ok()).unwrap_or(0);
+            text(folder, key, "repeats").and_then(|lines| lines.parse().ok()).unwrap_or(0);
         Some((key, journal))
     })
 }
@@ -110,26 +116,26 @@ pub(crate) fn parse_list(bytes: &[u8]) -> Option<Journal> {
 }
 
 /// Returns the last place of a log. With sequence number 0, it is where a run began that may not have reached the channel.
-pub(crate) fn place(store: &Store, key: Key) -> Option<Note> {
-    Note::parse(text(store, key, "")?.trim_end())
+pub(crate) fn place(folder: Folder<'_>, key: Key) -> Option<Note> {
+    Note::parse(text(folder, key, "")?.trim_end())
 }
 
 /// Returns the renamed logs of a directory or pattern, each with the path from which its producer is derived.
-pub(crate) fn renamed(store: &Store, key: Key) -> Vec<(PathBuf, PathBuf)> {
-    let bytes = store.disk.read(&path(store, key, "")).unwrap_or_default();
+pub(crate) fn renamed(folder: Folder<'_>, key: Key) -> Vec<(PathBuf, PathBuf)> {
+    let bytes = folder.disk.read(&path(folder, key, "")).unwrap_or_default();
     let fields = bytes.strip_prefix(b"logs1\0").unwrap_or_default().split(|byte| *byte == 0);
     let fields: Vec<&OsStr> = fields.map(OsStr::from_bytes).collect();
     fields.chunks_exact(3).filter(|log| log[0] != log[1]).map(|log| (log[0].into(), log[1].into())).collect()
 }
 
 /// Returns the labels of the rotated files that the first run of a log has left out.
-pub(crate) fn left_out(store: &Store, key: Key) -> Vec<String> {
-    text(store, key, "backlog").unwrap_or_default().lines().map(str::to_owned).collect()
+pub(crate) fn left_out(folder: Folder<'_>, key: Key) -> Vec<String> {
+    text(folder, key, "backlog").unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 /// Returns true if this version of a file was left out as a copy.
-pub(crate) fn is_copy(store: &Store, key: Key, version: Version) -> bool {
-    text(store, key, "copy") == Some(format!("{} {}", version.size, version.modified))
+pub(crate) fn is_copy(folder: Folder<'_>, key: Key, version: Version) -> bool {
+    text(folder, key, "copy") == Some(format!("{} {}", version.size, version.modified))
 }
 
 pub(super) fn translate(disk: &dyn Disk, root: &Path, ids: &BTreeMap<u128, u128>) -> io::Result<()> {

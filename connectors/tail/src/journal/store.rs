@@ -67,7 +67,7 @@ pub(crate) fn encode(journal: &Journal) -> io::Result<Vec<u8>> {
 /// The journals of the channels with one name, at any address.
 #[derive(Debug)]
 pub(crate) struct Store {
-    pub(super) disk: Arc<dyn Disk>,
+    disk: Arc<dyn Disk>,
     pub(crate) root: PathBuf,
     dir: PathBuf,
 }
@@ -78,13 +78,17 @@ impl Store {
         Some(Store { disk, dir: root.join(FOLDER).join(format!("{channel:032x}")), root })
     }
 
+    pub(crate) fn legacy(&self) -> legacy::Folder<'_> {
+        legacy::Folder { disk: &*self.disk, root: &self.root }
+    }
+
     fn path(&self, key: Key) -> PathBuf {
         self.dir.join(format!("{key:032x}"))
     }
 
     /// Reads all journals, with those that earlier releases have left in their own form.
     pub(crate) fn load(&self) -> impl Iterator<Item = (Key, Journal, Option<Saved>)> {
-        let old = legacy::lists(self).filter(|(key, _)| !self.disk.exists(&self.path(*key)));
+        let old = legacy::lists(self.legacy()).filter(|(key, _)| !self.disk.exists(&self.path(*key)));
         let own = read_all(&*self.disk, &self.dir).map(|(key, journal, saved)| (key, journal, Some(saved)));
         own.chain(old.map(|(key, journal)| (key, journal, None)))
     }
@@ -125,7 +129,7 @@ impl Store {
 
     /// Returns the time of an earlier run that has followed a directory or pattern.
     pub(crate) fn followed_since(&self, key: Key) -> Option<Time> {
-        let paths = [legacy::path(self, key, ""), self.path(key).with_extension("since")];
+        let paths = [legacy::path(self.legacy(), key, ""), self.path(key).with_extension("since")];
         paths.iter().find_map(|path| Some(self.disk.stat(path).ok()?.modified))
     }
 

@@ -277,8 +277,10 @@ impl Log {
             .filter(|last| is_unsent && last.has_file && last.sent.mark.len == 0)
             && crate::names::copy_of(&journal.path).is_some()
         {
-            let was_copy =
-                cx.store.as_ref().is_some_and(|store| legacy::is_copy(store, self.key, last.version));
+            let was_copy = cx
+                .store
+                .as_ref()
+                .is_some_and(|store| legacy::is_copy(store.legacy(), self.key, last.version));
             let is_copy = was_copy || original_of(&*cx.disk, &mut cx.listings, &journal.path).is_some();
             last.state = if is_copy { State::Copy } else { State::Pending };
         }
