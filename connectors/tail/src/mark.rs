@@ -1,7 +1,7 @@
 //! Hashes that identify the beginning of a file, whatever its name, inode and time.
 
 use netchan_formats::Split;
-use netchan_proto::crc::RunningCrc;
+use netchan_proto::crc::crc32c;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -33,12 +33,7 @@ pub(crate) fn hash_of_split(split: &Split) -> u64 {
 
 /// Returns checksums of the first 1, 2, 4, ... bytes of `head`. They identify a shorter copy.
 pub(crate) fn prefixes(head: &[u8]) -> Vec<u32> {
-    let checksum = |bytes| {
-        let mut crc = RunningCrc::default();
-        crc.update(bytes);
-        crc.finish()
-    };
-    (0..=WINDOW.ilog2()).map_while(|power| head.get(..1 << power)).map(checksum).collect()
+    (0..=WINDOW.ilog2()).map_while(|power| head.get(..1 << power)).map(crc32c).collect()
 }
 
 /// The first `len` bytes of a file, by hashes of their two ends.

@@ -417,8 +417,7 @@ impl Follower {
             EventKind::SentBefore { other: from, lines: lines(theirs) }
         };
         log.report_once(&mut self.cx, event);
-        log.jump(at, Position { is_adopted: true, ..theirs.sent }, theirs.ahead);
-        log.journal.generations[at].repeats_until = theirs.repeats_until;
+        log.jump(at, theirs);
         // The log has gone on from there since.
         if kin == Kin::Same || name(&other.journal.path) == name(&log.journal.path) {
             let later = log.journal.generations[at..]

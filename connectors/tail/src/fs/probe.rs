@@ -141,8 +141,9 @@ impl<'a> Probe<'a> {
 
 impl Contents for Probe<'_> {
     fn has(&self, file: usize, mark: &Mark) -> bool {
-        if !mark.begins_like(self.head(file)) || mark.len == mark.head_len {
-            return mark.begins_like(self.head(file));
+        let begins_alike = mark.begins_like(self.head(file));
+        if !begins_alike || mark.len == mark.head_len {
+            return begins_alike;
         }
         let tail = match self.len(file) {
             len if len < mark.len => return false,

@@ -173,7 +173,7 @@ impl Scanner<'_> {
             let is_recent = since.is_some_and(|since| file.stat.changed >= since)
                 && !(has_suffixes && file.number().is_some());
             let is_known = || journal.generations.iter().any(|it| file.stat.has_id(it.version.id));
-            file.rotation().is_some_and(Rotation::is_sure) || file.is_input || is_recent || is_known()
+            file.is_sure_rotation() || file.is_input || is_recent || is_known()
         };
         wanted
             .filter_map(|(file, it)| self.entry(file.clone(), Role::Rotated(it.clone())))

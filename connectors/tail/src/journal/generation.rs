@@ -28,6 +28,13 @@ pub(crate) enum State {
     Moved,
 }
 
+impl State {
+    /// Returns true if the log reads such a generation, or has read it to its end.
+    pub(crate) fn is_followed(self) -> bool {
+        matches!(self, State::Pending | State::Done)
+    }
+}
+
 /// The place where a generation was seen last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Location {

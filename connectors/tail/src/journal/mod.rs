@@ -210,7 +210,7 @@ impl Journal {
         self.generations.retain(|it| was_reached && it.written < position.written && !is_named(it));
         for older in &mut self.generations {
             older.is_aside = true;
-            if matches!(older.state, State::Pending | State::Done) {
+            if older.state.is_followed() {
                 older.state = State::Passed;
             }
         }

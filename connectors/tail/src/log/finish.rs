@@ -60,10 +60,7 @@ impl Log {
         let (earlier, later) = self.journal.generations.split_at_mut(next);
         let (old, after) = (&mut earlier[at], &mut later[0]);
         // After a restore, a record that a rotation has split may be joined in another way than before.
-        if matches!(after.state, State::Pending | State::Done)
-            && after.sent.line + after.ahead.records == 0
-            && !old.is_blank()
-        {
+        if after.state.is_followed() && after.sent.line + after.ahead.records == 0 && !old.is_blank() {
             let is_sent =
                 old.unsent() <= old.ahead.first_len.unwrap_or(0) && old.sent.line + old.ahead.records > 0;
             after.read_from(Position {

@@ -57,7 +57,7 @@ impl Log {
         let is_wanted = |it: &Generation| match it.state {
             State::Pending if it.unsent() > 0 || it.location != Location::Held => true,
             State::Done if Some(it.number) != last_done => false,
-            state => matches!(state, State::Pending | State::Done) && between(now, it.quiet_since) < MINUTE,
+            state => state.is_followed() && between(now, it.quiet_since) < MINUTE,
         };
         self.release(|it| !it.has_file || !is_wanted(it));
         self.drop_unused_reader();

@@ -26,7 +26,7 @@ use crate::fs::inputs::Inputs;
 use crate::fs::listing::Listings;
 use crate::fs::snapshot::{Held, Scanner};
 use crate::journal::store::{Saved, Store};
-use crate::journal::{Ahead, Journal, Key, Location, Position, State};
+use crate::journal::{Generation, Journal, Key, Location, Position, State};
 use crate::options::Options;
 use crate::plan::schedule::{Action, Schedule};
 use crate::step::Step;
@@ -311,11 +311,11 @@ impl Log {
     }
 
     /// Has a generation go on where another producer has left it.
-    pub(crate) fn jump(&mut self, at: usize, position: Position, ahead: Ahead) {
+    pub(crate) fn jump(&mut self, at: usize, twin: &Generation) {
         let is_current = self.journal.current() == Some(at);
         let generation = &mut self.journal.generations[at];
-        generation.read_from(position);
-        (generation.ahead, generation.repeats_until) = (ahead, 0);
+        generation.read_from(Position { is_adopted: true, ..twin.sent });
+        (generation.ahead, generation.repeats_until) = (twin.ahead, twin.repeats_until);
         if is_current {
             self.journal.sequence = self.count.unwrap_or(self.journal.sequence);
             self.journal.begin_stretch(at);
@@ -327,7 +327,7 @@ impl Log {
     pub(crate) fn give_up(&mut self, cx: &mut Context, numbers: &[u64]) {
         for at in numbers.iter().filter_map(|number| self.journal.index(*number)).collect::<Vec<_>>() {
             let generation = &mut self.journal.generations[at];
-            if !generation.is_in_place() && matches!(generation.state, State::Pending | State::Done) {
+            if !generation.is_in_place() && generation.state.is_followed() {
                 (generation.state, generation.has_file) = (State::Moved, false);
                 self.set_changed();
                 if self.is_reading(at) {

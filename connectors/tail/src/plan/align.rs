@@ -102,10 +102,7 @@ impl<'a> Aligner<'a> {
             && (log.stat.modified == last.version.modified
                 || files.iter().all(|it| it.path != *aside)
                     && is_telling(contents.head(head), last.seen.len));
-        if (is_saved || is_unpacked)
-            && matches!(last.state, State::Pending | State::Done)
-            && self.scene.has(head, last)
-        {
+        if (is_saved || is_unpacked) && last.state.is_followed() && self.scene.has(head, last) {
             self.pair(at, Some(head));
         }
     }
@@ -147,7 +144,7 @@ impl<'a> Aligner<'a> {
                 (stat.modified, stat.size) == (generation.version.modified, generation.seen.len)
             }
             // It was renamed back.
-            _ => matches!(generation.state, State::Pending | State::Done) && !generation.is_copied,
+            _ => generation.state.is_followed() && !generation.is_copied,
         }
     }
 
@@ -239,9 +236,7 @@ impl<'a> Aligner<'a> {
             unmatched.iter().map(|(at, _)| *at).filter(|at| self.window(*at).start == 0).collect();
         let has_new_archive = !unmatched.is_empty() && self.free().any(|file| scene.contents.is_gzip(file));
         let was_rotated = self.line.iter().any(|file| {
-            self.owners[*file].is_none()
-                && scene.files[*file].rotation().is_some_and(|it| it.is_sure())
-                && scene.is_fresh(*file)
+            self.owners[*file].is_none() && scene.files[*file].is_sure_rotation() && scene.is_fresh(*file)
         });
         let is_plain_rotation =
             scene.is_watched && unmatched.iter().all(|(_, it)| it.location == Location::Head);
@@ -440,7 +435,7 @@ impl<'a> Aligner<'a> {
                     && is_since(scene.files[*file].stat.modified, generation.written)
                     && is_telling(scene.contents.head(*file), generation.seen.len);
                 let may_be_longer = generation.state == State::Lost || !generation.is_measured || is_its_copy;
-                let is_sure = scene.files[*file].rotation().is_some_and(|it| it.is_sure());
+                let is_sure = scene.files[*file].is_sure_rotation();
                 generation.seen.len > 0
                     && scene.has(*file, generation)
                     && (may_be_longer && is_sure || scene.contents.len(*file) == generation.seen.len)
@@ -458,7 +453,7 @@ impl<'a> Aligner<'a> {
         // An empty file may be about to become a copy.
         for file in rest.into_iter().filter(|file| {
             (scene.contents.is_opaque(*file) || !scene.contents.head(*file).is_empty())
-                && scene.files[*file].rotation().is_some_and(|it| it.is_sure())
+                && scene.files[*file].is_sure_rotation()
         }) {
             match self.result.files.iter().flatten().find(|known| {
                 scene.contents.is_start_of(file, **known)

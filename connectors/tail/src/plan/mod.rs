@@ -43,6 +43,10 @@ impl Entry {
         if let Role::Rotated(rotation) = &self.role { Some(rotation) } else { None }
     }
 
+    pub(crate) fn is_sure_rotation(&self) -> bool {
+        self.rotation().is_some_and(Rotation::is_sure)
+    }
+
     pub(crate) fn number(&self) -> Option<u64> {
         self.rotation()?.number()
     }
