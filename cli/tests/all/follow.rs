@@ -447,8 +447,9 @@ pub(crate) fn wait_until_saved(dir: &TestDir, log: &str, records: u64) {
 fn wait_for_journal(dir: &TestDir, log: &str, text: &str) {
     let inside = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     wait_until(text, || {
-        let mut journals =
-            inside(dir.path("data/followed/journals")).flat_map(inside).flat_map(fs::read_to_string);
+        // A file with an extension is still being synced, and a kill would lose it.
+        let files = inside(dir.path("data/followed/journals")).flat_map(inside);
+        let mut journals = files.filter(|file| file.extension().is_none()).flat_map(fs::read_to_string);
         journals.any(|journal| journal.contains(&format!("/{log}")) && journal.contains(text)).then_some(())
     });
 }
