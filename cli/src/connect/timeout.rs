@@ -144,7 +144,7 @@ impl ConnectTimeout {
             Event::Opened { .. } | Event::Resumed { .. } | Event::Joined { .. } => self.set_connected(),
             Event::Lost { why, .. } => {
                 // Most lost connections are back soon, and a node on this machine may be starting.
-                let is_brief = self.was_connected || self.is_local;
+                let is_brief = self.was_connected || self.is_local || self.silent_owner.is_some();
                 self.report_at.get_or_insert(if is_brief { now + NODE_STARTS } else { now });
                 self.set_missing(why.clone(), now);
             }
@@ -387,6 +387,17 @@ mod tests {
             );
             assert!(timeout.was_reported);
             assert_eq!(timeout.report_at, Some(began + REPORT_INTERVAL * minutes));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_holder_that_does_not_listen_yet_has_a_second_to_answer() {
+        let mut timeout = new(None, false, true).warn_if_silent("data".into());
+        timeout.see(&lost(), Instant::now());
+        for has_warned in [false, true] {
+            let expired = timeout.expired(Status::new(false, false));
+            assert!(tokio::time::timeout(ANSWER * 3 / 4, expired).await.is_err());
+            assert_eq!(timeout.silent_owner.is_none(), has_warned);
         }
     }
 
