@@ -19,6 +19,9 @@ pub(crate) const MILLISECOND: Time = 1_000_000;
 pub(crate) const SECOND: Time = 1_000 * MILLISECOND;
 pub(crate) const MINUTE: Time = 60 * SECOND;
 
+/// The extension of a file that is about to replace another, before the id of its process.
+pub(crate) const UNFINISHED: &str = "new";
+
 /// Returns the distance between two times. A clock that is set back ends a wait, and does not prolong it.
 pub(crate) fn between(one: Time, other: Time) -> Time {
     one.saturating_sub(other).saturating_abs()
@@ -165,7 +168,7 @@ impl Disk for RealDisk {
     fn replace(&self, path: &Path, bytes: &[u8], is_synced: bool) -> io::Result<()> {
         let dir = path.parent().unwrap_or(Path::new("/"));
         create_dir(dir)?;
-        let new = path.with_extension(format!("new{}", std::process::id()));
+        let new = path.with_extension(format!("{UNFINISHED}{}", std::process::id()));
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(bytes)?;
         if is_synced {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Generation, Journal, Key, Kind, legacy};
-use crate::disk::{Disk, Time};
+use crate::disk::{Disk, MINUTE, Time, UNFINISHED, between};
 use crate::mark::{hash, long_hash};
 use crate::options::Options;
 
@@ -22,6 +22,9 @@ pub(crate) const MAX_UNUSED: usize = 4096;
 
 /// Lines of progress after which a journal is written whole.
 const MAX_UPDATES: u32 = 256;
+
+/// The age at which an unfinished file counts as left by a killed process. Another process may still be syncing a younger one.
+const MAX_SAVE_TIME: Time = 60 * MINUTE;
 
 #[derive(Serialize, Deserialize)]
 enum Line<'a> {
@@ -138,10 +141,18 @@ impl Store {
     }
 }
 
+/// Reads the journals of a folder, and removes the unfinished ones that kills have left.
 fn read_all(disk: &dyn Disk, dir: &Path) -> impl Iterator<Item = (Key, Journal, Saved)> {
     disk.list(dir).unwrap_or_default().into_iter().filter_map(|entry| {
+        let path = dir.join(&entry.name);
+        if path.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(UNFINISHED.as_bytes()))
+            && between(disk.now(), disk.stat(&path).ok()?.modified) > MAX_SAVE_TIME
+        {
+            // The next run tries again.
+            let _ = disk.remove(&path);
+        }
         let key = Key::from_str_radix(entry.name.to_str()?, 16).ok()?;
-        decode(&disk.read(&dir.join(entry.name)).ok()?).map(|(journal, saved)| (key, journal, saved))
+        decode(&disk.read(&path).ok()?).map(|(journal, saved)| (key, journal, saved))
     })
 }
 

@@ -1,17 +1,21 @@
 //! Producer ids, notes and journals as they are stored.
 
 use std::ffi::OsStr;
+use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use netchan_proto::ChannelName;
 use netchan_proto::limits::MAX_NOTE;
 
 use super::world::World;
-use crate::Identity;
+use crate::disk::RealDisk;
 use crate::journal::Journal;
 use crate::journal::note::Note;
-use crate::journal::store::{decode, encode};
+use crate::journal::store::{Store, decode, encode};
+use crate::{Identity, Options};
 
 /// NC-FIL-001
 #[test]
@@ -87,4 +91,24 @@ fn a_journal_of_the_first_format_still_tells_what_a_restored_channel_lacks() {
 fn a_path_need_not_be_utf_8() {
     let journal = Journal { path: OsStr::from_bytes(b"/logs/\xe9\n.log").into(), ..Journal::default() };
     assert_eq!(decode(&encode(&journal).unwrap()).unwrap().0, journal);
+}
+
+#[test]
+fn an_unfinished_journal_is_not_read_and_is_removed_after_an_hour() {
+    let root = tempfile::tempdir().unwrap();
+    let mut options = Options::new(ChannelName::new("x").unwrap(), [root.path().join("app.log")]);
+    options.state_dir = Some(root.path().into());
+    let store = Store::new(Arc::new(RealDisk), &options).unwrap();
+    store.save(1, &Journal::default()).unwrap();
+    let first_in = |dir: &Path| fs::read_dir(dir).unwrap().next().unwrap().unwrap().path();
+    let journal = first_in(&first_in(&root.path().join("journals")));
+    let files = [("new7", 59), ("new8", 61), ("since", 61)].map(|(extension, minutes)| {
+        let (file, time) =
+            (journal.with_extension(extension), SystemTime::now() - Duration::from_secs(60 * minutes));
+        fs::copy(&journal, &file).unwrap();
+        File::open(&file).unwrap().set_modified(time).unwrap();
+        file
+    });
+    assert_eq!(store.load().count(), 1);
+    assert_eq!(files.map(|file| file.exists()), [true, false, true]);
 }
