@@ -447,6 +447,16 @@ fn an_export_that_is_replaced_by_a_later_version_is_continued() {
 }
 
 #[test]
+fn a_first_run_marks_no_row_as_repeated_for_a_rotation_that_it_leaves_out() {
+    let dir = TestDir::new();
+    append(&dir, "orders.csv.1", "id\n1\n");
+    append(&dir, "orders.csv", "id\n2\n");
+    dir.run("send x orders.csv --resume --csv --listen none").success();
+    let records = dir.run("recv x --from earliest --no-follow --json").success().lines();
+    assert!(records.len() == 1 && !records[0].contains("may-repeat"), "{records:?}");
+}
+
+#[test]
 fn the_same_command_waits_until_the_first_one_ends() {
     let dir = TestDir::new();
     append(&dir, "a.log", "1\n");

@@ -84,6 +84,13 @@ fn a_rejected_file_is_sent_with_other_options() {
 }
 
 #[test]
+fn a_rejected_file_is_sent_with_other_options_also_after_a_run_with_the_same() {
+    let script = "netchan send rejected rejected.log --resume --json --skip-invalid || [ $? = 1 ]
+        netchan send rejected rejected.log --resume; records rejected";
+    assert_prints(script, "1 2 3");
+}
+
+#[test]
 fn the_earlier_target_of_a_link_is_finished() {
     let script = "echo 4 >>first/app.log; mkdir second; echo 5 >second/app.log; ln -sfn second current
         follow 2 linked current/app.log; records linked | sort";
