@@ -6,8 +6,9 @@ use super::{Context, Log};
 use crate::disk::{MINUTE, Stat, between};
 use crate::event::EventKind;
 use crate::fs::content::Content;
-use crate::fs::snapshot::Held;
-use crate::journal::{Generation, Location, State};
+use crate::fs::snapshot::{Held, Snapshot};
+use crate::journal::{Generation, Journal, Location, State};
+use crate::plan::Role;
 
 /// Files of each log that are kept open whatever their size.
 const ALWAYS_HELD: usize = 2;
@@ -37,6 +38,26 @@ impl Log {
             generation.has_file &= generation.location != Location::Held;
         }
         self.held.shrink_to_fit();
+    }
+
+    /// Fits the open files to an aligned journal, whose generations are in these `files` of a snapshot.
+    pub(super) fn realign_held(&mut self, journal: &Journal, snapshot: &Snapshot, files: &[Option<usize>]) {
+        // An overwritten file is of no use any more beside its copy.
+        for used in files.iter().flatten().filter_map(|file| snapshot.held.get(file)) {
+            self.held.retain(|held| held.generation != used.generation || held.is_copy == used.is_copy);
+        }
+        // Nor is the backup that an editor has left.
+        for (at, file) in snapshot.files.iter().enumerate() {
+            if file.role == Role::Renamed && !files.contains(&Some(at)) {
+                self.held.retain(|held| held.is_copy || held.stat.id != file.stat.id);
+            }
+        }
+        // A log that was empty or is truncated may be another generation now.
+        for held in self.held.iter_mut().filter(|held| !held.is_copy) {
+            let owner =
+                journal.generations.iter().rfind(|it| it.is_in_place() && it.version.id == held.stat.id);
+            held.generation = owner.map_or(held.generation, |it| it.number);
+        }
     }
 
     /// Opens and closes files after a look, within the `room` that is left. A log that `is_stalled` gets no answers from the channel.

@@ -211,19 +211,7 @@ impl Log {
         }
 
         self.report_obstacle(cx, obstacle)?;
-        // An overwritten file is of no use any more beside its copy.
-        for used in files.iter().flatten().filter_map(|file| snapshot.held.get(file)) {
-            self.held.retain(|held| held.generation != used.generation || held.is_copy == used.is_copy);
-        }
-        // Nor is the backup that an editor has left.
-        for (_, backup) in snapshot
-            .files
-            .iter()
-            .enumerate()
-            .filter(|(at, it)| it.role == Role::Renamed && !files.contains(&Some(*at)))
-        {
-            self.held.retain(|held| held.is_copy || held.stat.id != backup.stat.id);
-        }
+        self.realign_held(&journal, snapshot, &files);
         if head.is_some() {
             self.check_copy(cx, &mut journal);
         }
@@ -296,9 +284,11 @@ impl Log {
                 .may_repeat
                 .into_iter()
                 .for_each(|file| cx.report(log, EventKind::MayRepeat(path(file))));
-            // A run that does not follow reports the strays that it was given.
-            let is_reported = cx.options.follows && self.sight.is_journal_whole;
-            for stray in alignment.strays.iter().filter(|_| is_reported) {
+            // A run that does not follow adds or reports the strays that it was given, with its backlog.
+            let follows = cx.options.follows;
+            let is_reported =
+                |stray: &&usize| self.sight.is_journal_whole && (follows || !files[**stray].is_input);
+            for stray in alignment.strays.iter().filter(is_reported) {
                 cx.report(&path(*stray), EventKind::LeftOut(Reason::Stray(log.clone())));
             }
             for ((file, _), (copy, original)) in alignment.copies.iter().zip(&copies) {

@@ -13,6 +13,9 @@ use crate::{EventKind, Reason};
 
 const LOG: &str = "app.log";
 
+/// Seeds with rare races, which each run includes.
+const RARE: [u64; 2] = [25_196, 28_218];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Text {
     Unique,
@@ -393,8 +396,10 @@ impl History {
 #[test]
 fn each_line_arrives_once_or_a_loss_or_a_doubt_is_reported() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds =
-        number("NETCHAN_SEED").map_or(0..number("NETCHAN_SEEDS").unwrap_or(150), |seed| seed..seed + 1);
+    let seeds: BTreeSet<u64> = match number("NETCHAN_SEED") {
+        Some(seed) => [seed].into(),
+        None => (0..number("NETCHAN_SEEDS").unwrap_or(150)).chain(RARE).collect(),
+    };
     let (mut outcomes, mut failures) = (BTreeMap::new(), Vec::new());
     for seed in seeds {
         let history = History::run(seed);

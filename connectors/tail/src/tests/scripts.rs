@@ -6,8 +6,10 @@ use sha2::{Digest, Sha256};
 use super::disk::{Change, gzip, path};
 use super::world::World;
 use crate::disk::SECOND;
+use crate::journal::Position;
+use crate::journal::note::Note;
 use crate::mark::hash_of_split;
-use crate::{EventKind, Identity};
+use crate::{EventKind, Identity, Reason};
 
 impl World {
     /// Runs commands that are separated by `;`. A comma in a text stands for a newline, and `L` for `app.log`.
@@ -131,6 +133,18 @@ fn late_lines_of_a_rotated_file_are_sent() {
             ),
         ],
     );
+}
+
+#[test]
+fn an_empty_rotation_that_got_late_lines_and_was_compressed_is_named_once() {
+    for follows in [true, false] {
+        let mut world = World::new(0, "app.log");
+        world.options.follows = follows;
+        world.play("L + 1,; send; kill; rotate; L =; rotate; L + 2,; send; kill");
+        world.play("L.1 + late,; gzip L.1; send; kill; send");
+        let strays = world.events.iter().filter(|it| matches!(it.kind, EventKind::LeftOut(Reason::Stray(_))));
+        assert_eq!(strays.map(|it| &it.path).collect::<Vec<_>>(), [&path("app.log.1.gz")], "{follows}");
+    }
 }
 
 #[test]
@@ -345,6 +359,21 @@ fn a_note_of_the_first_release_is_continued() {
         world.play(&format!("L + {log}; rotate; L + new,; send; kill; send"));
         assert_eq!(world.text(), expected);
     }
+}
+
+#[test]
+fn a_whole_file_that_an_earlier_release_has_sent_empty_is_sent_when_it_has_content() {
+    let mut world = World::new(0, "done");
+    (world.options.split, world.options.follows) = (Split::Whole, false);
+    world.play("done =; send; forget");
+    for (_, note) in world.channel.producers.values_mut() {
+        // That release has stored only the note before the record, without its length.
+        let own = Note::parse(note).unwrap();
+        *note = Note { sequence: 0, position: Position { line: 0, ..own.position }, record_len: None, ..own }
+            .to_string();
+    }
+    world.play("done + text; send; kill; send");
+    assert_eq!(world.channel.records, ["", "text"]);
 }
 
 #[test]
