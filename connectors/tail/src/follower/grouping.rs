@@ -240,8 +240,7 @@ impl Follower {
                 .inspect(|note| journal.import(note));
             Box::new(Log::new(key, journal, None))
         });
-        let is_followed = log.journal.command != options.command
-            && store.and_then(|store| store.follower(&log.journal)).is_some();
+        let is_followed = self.cx.is_followed_by_other(&log.journal);
         if is_followed && !options.follows {
             terms.duty = Duty::Observe;
         }

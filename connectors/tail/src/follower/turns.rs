@@ -224,15 +224,11 @@ impl Follower {
             .producer
             .and_then(|producer| cx.senders.get(&producer))
             .is_some_and(|other| *other != key);
-        let is_followed = || {
-            journal.command != cx.options.command
-                && cx.store.as_ref().and_then(|store| store.follower(journal)).is_some()
-        };
         let is_unknown =
             journal.producer.is_none() && (log.terms.duty == Duty::None || journal.directory == 0);
         if is_unknown
             || is_taken
-            || !log.sends() && is_followed()
+            || !log.sends() && cx.is_followed_by_other(journal)
             || log.terms.duty != Duty::None && !log.has_looked()
         {
             return false;

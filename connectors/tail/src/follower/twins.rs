@@ -380,8 +380,7 @@ impl Follower {
         };
         let twins: Vec<_> =
             log.journal.twins.iter().filter(|twin| twin.ours == ours.number).filter_map(twin).collect();
-        let lines =
-            |it: &Generation| if it.is_sent_from_start() { it.sent.line + it.ahead.records } else { 0 };
+        let lines = |it: &Generation| if it.is_sent_from_start() { it.sent_lines() } else { 0 };
         let is_untouched =
             lines(ours) == 0 && log.journal.stretches.iter().all(|it| it.generation != ours.number);
         // A position that the twin has adopted may be this log's own, from before a restore.

@@ -214,6 +214,11 @@ impl Generation {
         self.seen.len == 0 && self.obstacle.is_none() && self.location != Location::Unseen
     }
 
+    /// Returns true if the last scan has found it under the log's name.
+    pub(crate) fn is_head(&self) -> bool {
+        self.has_file && self.location == Location::Head
+    }
+
     /// Returns true if it is under the log's name or that of a rotation.
     pub(crate) fn is_in_place(&self) -> bool {
         self.has_file && matches!(self.location, Location::Head | Location::Rotated)
@@ -234,6 +239,11 @@ impl Generation {
                 .is_some_and(|skipped| self.version.size == self.seen.len || self.sent.mark.len > skipped),
             _ => false,
         }
+    }
+
+    /// Returns the lines before its position, and the records after it that the channel has too.
+    pub(crate) fn sent_lines(&self) -> u64 {
+        self.sent.line + self.ahead.records
     }
 
     /// Returns the bytes that the log still has to send.

@@ -1,7 +1,6 @@
 //! Brings the journal up to date with the channel.
 
 use netchan_formats::Split;
-use netchan_proto::ProducerId;
 use netchan_proto::limits::MAX_PRODUCERS;
 use sha2::{Digest, Sha256};
 
@@ -32,7 +31,7 @@ impl Log {
         let producer = *journal.producer.get_or_insert(u128::from_be_bytes(derived.0));
         self.sender = Sender::Asked;
         cx.senders.insert(producer, self.key);
-        cx.steps.push_back((ProducerId(producer.to_be_bytes()), Step::Open));
+        self.push(cx, Step::Open);
     }
 
     pub(crate) fn close_sender(&mut self, cx: &mut Context) {

@@ -44,7 +44,7 @@ impl Log {
             Ending::Complete => {}
             Ending::OutOfSight => cx.report(log, EventKind::MayMiss(old.path.clone())),
             Ending::Replaced => cx.report(log, EventKind::Replaced),
-            Ending::Rewritten => cx.report(log, EventKind::Rewritten(old.sent.line + old.ahead.records)),
+            Ending::Rewritten => cx.report(log, EventKind::Rewritten(old.sent_lines())),
             Ending::Refused if self.terms.duty == Duty::Send => return Err(ErrorKind::Changed),
             Ending::Refused | Ending::Lost => {
                 let since = self.lose(at).map(Timestamp);
@@ -60,9 +60,8 @@ impl Log {
         let (earlier, later) = self.journal.generations.split_at_mut(next);
         let (old, after) = (&mut earlier[at], &mut later[0]);
         // After a restore, a record that a rotation has split may be joined in another way than before.
-        if after.state.is_followed() && after.sent.line + after.ahead.records == 0 && !old.is_blank() {
-            let is_sent =
-                old.unsent() <= old.ahead.first_len.unwrap_or(0) && old.sent.line + old.ahead.records > 0;
+        if after.state.is_followed() && after.sent_lines() == 0 && !old.is_blank() {
+            let is_sent = old.unsent() <= old.ahead.first_len.unwrap_or(0) && old.sent_lines() > 0;
             after.read_from(Position {
                 mark: old.joined.filter(|_| is_sent).unwrap_or_default(),
                 ..after.sent
@@ -91,7 +90,7 @@ impl Log {
 
     /// Has the next record tell of a loss in a generation. Returns the time of the last line before.
     fn lose(&mut self, at: usize) -> Option<Time> {
-        let last = self.journal.generations[..=at].iter().rfind(|it| it.sent.line + it.ahead.records > 0);
+        let last = self.journal.generations[..=at].iter().rfind(|it| it.sent_lines() > 0);
         let (sequence, since) =
             (self.count.unwrap_or(0), last.map(|it| it.sent.written).filter(|time| *time > 0));
         self.journal.loss =
@@ -223,9 +222,9 @@ impl Log {
             is_export: cx.options.is_export(&self.journal.path),
             follows: cx.options.follows,
             has_records: (self.count > Some(0) || self.journal.has_records() || old.sent.is_adopted)
-                && old.sent.line + old.ahead.records > 0,
+                && old.sent_lines() > 0,
             is_given_up: !cx.options.follows
-                && !generations.iter().any(|it| it.has_file && it.location == Location::Head)
+                && !generations.iter().any(Generation::is_head)
                 && !name(&generations[next].path).starts_with(name(&self.journal.path)),
             is_deleted: old.location == Location::Held
                 && (!old.has_file || self.content(cx, at)?.file.stat()?.is_deleted),

@@ -32,7 +32,7 @@ impl Log {
     }
 
     fn head(&self) -> Option<&Generation> {
-        self.journal.generations.last().filter(|last| last.has_file && last.location == Location::Head)
+        self.journal.generations.last().filter(|last| last.is_head())
     }
 
     /// Looks at the log and its `depth` newest files, and at all others only if more has happened than that the log has grown.

@@ -53,9 +53,7 @@ impl Gauge<'_> {
             files.insert(0, Some(*file));
         }
         // The log is the newest generation, also after copies were made while it was empty.
-        if let Some(at) =
-            journal.generations.iter().position(|it| it.has_file && it.location == Location::Head)
-        {
+        if let Some(at) = journal.generations.iter().position(Generation::is_head) {
             let head = &mut journal.generations[at];
             head.is_aside = false;
             head.state = if head.state == State::Done { State::Pending } else { head.state };

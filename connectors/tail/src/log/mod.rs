@@ -51,6 +51,12 @@ impl Context {
         self.events.push_back(Event { path: path.to_owned(), kind });
     }
 
+    /// Returns true if another command follows a journal's log now.
+    pub(crate) fn is_followed_by_other(&self, journal: &Journal) -> bool {
+        journal.command != self.options.command
+            && self.store.as_ref().and_then(|store| store.follower(journal)).is_some()
+    }
+
     fn scanner(&mut self) -> Scanner<'_> {
         Scanner { disk: &*self.disk, listings: &mut self.listings, inputs: &self.inputs, heads: &self.heads }
     }
