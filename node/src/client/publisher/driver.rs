@@ -228,6 +228,10 @@ impl ConnectingMachine for PublisherCore {
 
 impl Drop for PublisherCore {
     fn drop(&mut self) {
+        let records = self.queue.unacknowledged();
+        if !self.is_over && records > 0 {
+            tracing::warn!(channel = %self.queue.name, records, "a sender was stopped before its records were acknowledged");
+        }
         let text = format!("{}: the publisher was stopped", self.queue.name);
         self.finish(Error::new(ErrorKind::Closed, text));
     }

@@ -93,6 +93,8 @@ struct State {
     refusal: Option<Error>,
     /// No more records will come: the publisher ends when all are acknowledged.
     is_closing: bool,
+    /// It stays open until all records are durable, in every mode.
+    closes_durably: bool,
     /// Why the publisher has ended. Records that are not acknowledged by then never will be.
     ended: Option<Error>,
     waiting_written: Waiters,
@@ -254,6 +256,12 @@ impl SendQueue {
         state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(state.written))
     }
 
+    /// The number of records that are not known to be durable.
+    pub(crate) fn undurable(&self) -> u64 {
+        let state = lock(&self.state);
+        state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(state.durable))
+    }
+
     /// The sequence of the last record, if there was one in this run.
     pub(super) fn last_sequence(&self) -> Option<u64> {
         let state = lock(&self.state);
@@ -327,6 +335,12 @@ impl SendQueue {
         wake(woken);
     }
 
+    /// Like [`begin_close`](Self::begin_close), but the publisher ends only when all records are durable.
+    pub(crate) fn close_durably(&self) {
+        lock(&self.state).closes_durably = true;
+        self.begin_close();
+    }
+
     // ---- for the driver ----
 
     /// Sets the waker of the driver.
@@ -358,8 +372,8 @@ impl SendQueue {
     /// would acknowledge only on an open stream.
     pub(super) fn is_ready_to_close(&self) -> bool {
         let state = lock(&self.state);
-        state.is_closing
-            && (state.waiting_durable.is_empty() || Some(state.durable) == state.outbox.next_sequence())
+        let awaits_sync = state.closes_durably || !state.waiting_durable.is_empty();
+        state.is_closing && (!awaits_sync || Some(state.durable) == state.outbox.next_sequence())
     }
 
     pub(super) fn is_closing(&self) -> bool {
