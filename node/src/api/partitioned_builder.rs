@@ -12,11 +12,11 @@ use crate::api::sender::PartitionSenders;
 use crate::api::time_limit::RunInTime;
 use crate::api::{PartitionedSender, SenderBuilder};
 use crate::client::receiver::Wanted;
-use crate::driver::{Connector, Runtime};
+use crate::client::request::PendingRequest;
+use crate::driver::Runtime;
+use crate::driver::client_driver::drive;
 use crate::error::{Error, ErrorKind};
-use crate::sync::Mutex;
 use crate::target::Target;
-use crate::wake::lock;
 
 /// Settings of a sender into a channel with partitions. Made by [`SenderBuilder::partitions`] and
 /// [`SenderBuilder::partitioned`].
@@ -48,9 +48,8 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
     /// # Errors
     /// Like [`SenderBuilder::open`]; [`ErrorKind::Partitioned`] if the channel has another number of
     /// partitions, [`ErrorKind::Exists`] if it has none. After [`partitioned`](SenderBuilder::partitioned):
-    /// [`ErrorKind::NoChannel`] if it does not exist; [`ErrorKind::Config`] if it has no partitions, or with
-    /// [`connect_with`](SenderBuilder::connect_with); errors of the other node. After
-    /// [`partitions`](SenderBuilder::partitions), `send` returns errors of the other node.
+    /// [`ErrorKind::NoChannel`] if it does not exist; [`ErrorKind::Config`] if it has no partitions; errors of the
+    /// other node. After [`partitions`](SenderBuilder::partitions), `send` returns errors of the other node.
     ///
     /// # Cancel safety
     /// Cancel safe, except that the channel may have been created.
@@ -63,13 +62,17 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
         let Target { remote, name } = builder.target.clone()?;
         let count = match count? {
             Some(count) => count,
-            None if builder.way.is_some() => {
-                let text = "connect_with needs the number of partitions: call partitions(count)";
-                return Err(Error::new(ErrorKind::Config, text).about(name));
-            }
             None => {
                 let request = Request::Stat(name.clone());
-                match Arc::clone(&builder.runtime).request(request, remote.clone()).await {
+                let runtime = Arc::clone(&builder.runtime);
+                let reply = match &builder.way {
+                    Some(way) => {
+                        let request = PendingRequest::new(&runtime.node(), request, "the channel's node");
+                        drive(runtime, request, way.connector(), PendingRequest::take_replies).await
+                    }
+                    None => runtime.request(request, remote).await,
+                };
+                match reply {
                     Err(error) => error.partitions().ok_or(error)?,
                     Ok(_) => {
                         return Err(
@@ -80,20 +83,9 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
             }
         };
         let first = builder.runtime.node().seed();
-        let mut builders = vec![builder];
-        if let Some(way) = builders[0].way.take() {
-            // One closure makes the streams of all.
-            let shared = Arc::new(Mutex::new(way));
-            builders[0].way = Some(shares::<Rt>(&shared));
-            builders.extend(
-                (1..count.get()).map(|_| builders[0].again(Some(shares::<Rt>(&shared)))).collect::<Vec<_>>(),
-            );
-        } else {
-            builders.extend((1..count.get()).map(|_| builders[0].again(None)).collect::<Vec<_>>());
-        }
-        let mut senders = Vec::with_capacity(builders.len());
-        for (number, builder) in count.all().zip(builders) {
-            senders.push(builder.of_partition(&name, number, count)?.opened().await?);
+        let mut senders = Vec::with_capacity(count.get().into());
+        for number in count.all() {
+            senders.push(builder.again().of_partition(&name, number, count)?.opened().await?);
         }
         let first = usize::try_from(first >> 33).unwrap_or(0);
         let of = Arc::new(PartitionSenders::new(name, count, senders, first)?);
@@ -110,11 +102,6 @@ impl<Rt: Runtime> PartitionedBuilder<Rt> {
     pub(crate) fn sending(self, content: Wanted) -> Self {
         self.map(|builder| builder.sending(content))
     }
-}
-
-fn shares<Rt: Runtime>(way: &Arc<Mutex<Connector<Rt::Stream>>>) -> Connector<Rt::Stream> {
-    let way = Arc::clone(way);
-    Box::new(move || (lock(&way))())
 }
 
 impl<Rt: Handles> fmt::Debug for PartitionedBuilder<Rt> {

@@ -21,6 +21,7 @@ use crate::client::receiver::Wanted;
 use crate::core::groups::DEFAULT_GROUP;
 use crate::core::node::agree;
 use crate::driver::by_name::{ByName, Finder};
+use crate::driver::route::SharedConnector;
 use crate::driver::{ConnectWith, Connected, Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::job::Job;
@@ -37,7 +38,7 @@ pub struct SenderBuilder<Rt: Runtime> {
     /// The target as the program wrote it.
     text: Arc<str>,
     pub(crate) target: Result<Target, Error>,
-    pub(crate) way: Option<Connector<Rt::Stream>>,
+    pub(crate) way: Option<SharedConnector<Rt>>,
     /// Those of the channel, if the sender creates it.
     settings: Settings,
     partitions: Option<Partitions>,
@@ -106,8 +107,12 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { settings: set(self.settings), ..self }
     }
 
-    /// Sends with this producer ID, which removes duplicates: a record that a program sends again after a
-    /// restart is stored once. Only one sender may use an ID at a time.
+    /// Sends with this producer ID, under which the channel's node counts the records. Only one sender may use an ID
+    /// at a time.
+    ///
+    /// The numbering continues after a restart, so a record that a restarted program sends again is stored again. To
+    /// avoid that, ask [`Sender::producer`](crate::Sender::producer) how far the earlier run got, and go on from there.
+    /// `append(..).note(..)` stores the program's own position together with the records.
     pub fn producer(self, producer: ProducerId) -> SenderBuilder<Rt> {
         SenderBuilder { producer: Some(producer), ..self }
     }
@@ -139,12 +144,13 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { give_up, ..self }
     }
 
-    /// Sends over connections made by `connect`, which is called again whenever one is lost.
+    /// Sends over connections made by `connect`, which is called again whenever one is lost. Each partition has
+    /// a connection of its own, and so has each group of workers that is [called](crate::Sender::call).
     pub fn connect_with<C>(self, connect: impl FnMut() -> C + Send + 'static) -> SenderBuilder<Rt>
     where
         Rt: ConnectWith<C>,
     {
-        SenderBuilder { way: Some(through::<Rt, C>(connect)), ..self }
+        SenderBuilder { way: Some(SharedConnector::new(through::<Rt, C>(connect))), ..self }
     }
 }
 
@@ -166,13 +172,13 @@ impl<Rt: Handles> SenderBuilder<Rt> {
 }
 
 impl<Rt: Runtime> SenderBuilder<Rt> {
-    /// Another of the same settings, on its own way.
-    pub(crate) fn again(&self, way: Option<Connector<Rt::Stream>>) -> SenderBuilder<Rt> {
+    /// Another builder with the same settings.
+    pub(crate) fn again(&self) -> SenderBuilder<Rt> {
         SenderBuilder {
             runtime: Arc::clone(&self.runtime),
             text: Arc::clone(&self.text),
             target: self.target.clone(),
-            way,
+            way: self.way.clone(),
             settings: self.settings.clone(),
             partitions: self.partitions,
             producer: self.producer,
@@ -219,19 +225,22 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         };
         let (runtime, is_elsewhere) = (Arc::clone(&self.runtime), member.is_some());
         let member = match member {
-            None if self.in_cluster => Finder::starting_at(&runtime, remote.as_ref(), name.clone(), &chosen),
+            None if self.in_cluster && self.way.is_none() => {
+                Finder::starting_at(&runtime, remote.as_ref(), name.clone(), &chosen)
+            }
             member => member,
         };
         let follows = member.is_some();
-        let connector = move || match &member {
-            Some(member) => member.connector(),
-            None => runtime.target_connector(remote.clone()),
+        let connector = move || match (&self.way, &member) {
+            (Some(way), _) => Ok(way.connector()),
+            (None, Some(member)) => member.connector(),
+            (None, None) => runtime.target_connector(remote.clone()),
         };
-        let callers = self.way.is_none().then(|| {
+        let callers = {
             let (runtime, connector, name) = (Arc::clone(&self.runtime), connector.clone(), name.clone());
             let (chosen, content) = (follows.then(|| chosen.clone()), self.content.clone());
             move |publisher| Callers::new(&runtime, connector, chosen, &name, content, publisher)
-        });
+        };
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));
@@ -260,16 +269,10 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                     .running_jobs_on(Arc::new(elsewhere))
                     .served_by(&self.runtime.node())
                     .holding(self.runtime);
-                return Ok(match callers {
-                    Some(callers) => sender.calling(callers(None)),
-                    None => sender,
-                });
+                return Ok(sender.calling(callers(None)));
             }
         }
-        let way = match self.way {
-            Some(way) => way,
-            None => connector()?,
-        };
+        let way = connector()?;
         let node = self.runtime.node();
         let producer = self.producer.unwrap_or_else(|| ProducerId(node.nonce()));
         let has_durability = self.settings.get(Setting::DURABILITY).is_some();
@@ -285,10 +288,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         };
         let (core, publisher) = PublisherCore::new(&node, publishing);
         self.runtime.publish(core.keeping_to(chosen), way);
-        Ok(match callers {
-            Some(callers) => Sender::remote(publisher.clone()).calling(callers(Some(publisher))),
-            None => Sender::remote(publisher),
-        })
+        Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
     }
 }
 

@@ -34,6 +34,7 @@ macro_rules! sender_settings {
             settings(settings: Settings);
             producer(producer: ProducerId);
             create(create: bool);
+            in_cluster();
             give_up_after(time: Duration);
             connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
         }
@@ -70,6 +71,7 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<ReceiverBuilder<Rt>, T> {
 
 impl<Rt: Runtime, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
     settings! { PatternBuilder:
+        all();
         from(start: Start);
         resume(positions: ChannelPositions);
         window(bytes: u64);

@@ -24,6 +24,7 @@ pub(crate) mod pool_driver;
 pub(crate) mod read_size;
 mod relay;
 pub(crate) mod roster;
+pub(crate) mod route;
 pub(crate) mod runtime;
 mod spare_buffers;
 pub(crate) mod stream_driver;

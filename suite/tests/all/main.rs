@@ -3,6 +3,7 @@
 
 mod all_holders;
 mod bucket_nodes;
+mod builders;
 mod cancel_safety;
 mod conformance;
 mod killed_receiver;
