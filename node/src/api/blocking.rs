@@ -77,8 +77,8 @@ impl<Rt: BlockingRuntime, T> Call<Rt, T> {
 
 /// Sends into a channel. Cheap to clone; clones send into the same channel.
 ///
-/// Records that were sent are still written or delivered after the last clone is dropped, however long that
-/// takes.
+/// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
+/// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
 pub struct Sender<Rt> {
     sender: sender::Sender,
     adapter: PhantomData<fn() -> Rt>,
@@ -159,7 +159,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     /// The number of receivers connected to the channel, in this and other programs.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a channel of another node, and for a sender with a
+    /// [`ErrorKind::Config`] for a channel that another program holds, and for a sender with a
     /// [producer](crate::SenderBuilder::producer). [`Node::readers`](crate::Node::readers) works for any
     /// channel.
     pub fn receivers(&self) -> Result<usize, Error> {

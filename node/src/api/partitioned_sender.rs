@@ -10,7 +10,7 @@ use std::task::Poll;
 use netchan_proto::{AsRecord, ChannelName, Offset, Partitions, Record};
 
 use crate::api::handles::Handles;
-use crate::api::sender::{Call, PartitionSenders, Sender, Sent};
+use crate::api::sender::{Call, PartitionSenders, Sender, Sent, after};
 use crate::api::{blocking, blocking::BlockingRuntime};
 use crate::error::Error;
 
@@ -44,6 +44,22 @@ impl<Rt: Handles, S> PartitionedSender<Rt, S> {
         self.of.count()
     }
 
+    /// Whether one of the partitions accepts no more records. See [`Sender::is_closed`].
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.of.all().iter().any(Sender::is_closed)
+    }
+
+    /// Why one of the partitions cannot be written at the moment. See [`Sender::shortage`].
+    #[must_use]
+    pub fn shortage(&self) -> Option<Arc<str>> {
+        self.of.all().iter().find_map(Sender::shortage)
+    }
+
+    pub(super) fn refusing_bytes(&self) -> Self {
+        PartitionedSender { of: Arc::new(self.of.refusing_bytes()), handles: PhantomData }
+    }
+
     /// The sender into one partition, whatever the keys. Use it for what concerns a single log, for instance
     /// its producer, receivers and events.
     ///
@@ -67,6 +83,20 @@ impl<Rt: Handles> PartitionedSender<Rt, Sender> {
     /// Cancel safe: if dropped before it is ready, nothing was sent.
     pub async fn send<R: AsRecord>(&self, record: R) -> Result<Sent, Error> {
         self.of.choose(&record).send(record).await
+    }
+
+    /// Sends records one after another, each into its partition. [`flush`](Self::flush) waits until they are durable.
+    ///
+    /// # Errors
+    /// Like [`Sender::send_batch`].
+    ///
+    /// # Cancel safety
+    /// Not cancel safe: if dropped before it is ready, some of the records may have been sent.
+    pub async fn send_batch<R: AsRecord>(&self, records: impl IntoIterator<Item = R>) -> Result<(), Error> {
+        for (index, record) in records.into_iter().enumerate() {
+            self.send(record).await.map_err(|error| after(index, error))?;
+        }
+        Ok(())
     }
 
     /// Sends a record if that is possible without waiting. See [`Sender::try_send`].
@@ -137,6 +167,17 @@ impl<Rt: BlockingRuntime> PartitionedSender<Rt, blocking::Sender<Rt>> {
     /// Like [`blocking::Sender::send`].
     pub fn send(&self, record: impl AsRecord) -> Result<blocking::Sent<Rt>, Error> {
         blocking::Sender::<Rt>::from(self.of.choose(&record).clone()).send(record)
+    }
+
+    /// Sends records one after another, each into its partition. [`flush`](Self::flush) waits until they are durable.
+    ///
+    /// # Errors
+    /// Like [`blocking::Sender::send_batch`].
+    pub fn send_batch<R: AsRecord>(&self, records: impl IntoIterator<Item = R>) -> Result<(), Error> {
+        for (index, record) in records.into_iter().enumerate() {
+            self.send(record).map_err(|error| after(index, error))?;
+        }
+        Ok(())
     }
 
     /// Sends a record if that is possible without waiting. See [`blocking::Sender::try_send`].

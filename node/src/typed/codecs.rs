@@ -127,6 +127,8 @@ impl postcard::ser_flavors::Flavor for AtTheEnd<'_> {
 #[cfg(feature = "json")]
 serde_codec! {
     /// [JSON](https://www.rfc-editor.org/rfc/rfc8259): readable, and known to all languages. Its name is `json`.
+    ///
+    /// NaN and infinite floats are stored as `null`, which only an `Option` can read.
     Json = "json",
     |value, into| serde_json::to_writer(into, value).map_err(CodecError::new),
     |bytes| serde_json::from_slice(bytes).map_err(CodecError::new)

@@ -284,6 +284,19 @@ impl<T: 'static> Form<T> {
         Content::new(&self.names()).map_err(invalid)
     }
 
+    pub(crate) fn encrypts(&self) -> bool {
+        self.0.transforms.iter().any(|transform| transform.name() == ENCRYPTION)
+    }
+
+    /// The text of a record's decoding error that may be stored. That of a codec can quote the decrypted value.
+    pub(crate) fn public_reason(&self, error: &Error, record: &Record, channel: &ChannelName) -> String {
+        if self.encrypts() && self.restore(record, channel).is_ok() {
+            let error = CodecError::new("the decrypted value is not of the expected type");
+            return decode_error(record, channel, (self.0.codec.name(), error)).to_string();
+        }
+        error.to_string()
+    }
+
     fn names(&self) -> String {
         let transforms = self.0.transforms.iter().map(|transform| transform.name());
         let names: Vec<&str> = [self.0.codec.name()].into_iter().chain(transforms).collect();
@@ -388,6 +401,13 @@ impl<T: 'static> Form<T> {
         }
         Ok(bytes.into())
     }
+}
+
+/// The error for bytes that were given to a handle that encrypts.
+#[cold]
+pub(crate) fn not_encrypted(channel: &ChannelName) -> Error {
+    let text = "this method would store bytes without encrypting them, so nothing was sent; use a method that takes a value";
+    Error::new(ErrorKind::Content, text).about(channel)
 }
 
 fn encode_error(channel: &ChannelName, (name, error): Failure<'_>) -> Error {

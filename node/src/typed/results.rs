@@ -4,7 +4,7 @@ use netchan_proto::groups::UNSTORED;
 use netchan_proto::{ChannelName, Record};
 
 use super::binding::split_labels;
-use super::{Beside, CodecError, Coded, ENCRYPTION, Form, Steps, decode_error};
+use super::{Beside, CodecError, Coded, ENCRYPTION, Form, decode_error};
 use crate::error::Error;
 
 /// Earlier builds can make and answer such a call, so its result keeps the binding that they use (NC-VAL-023).
@@ -44,10 +44,9 @@ impl<T: 'static> Form<T> {
         {
             return Ok(*nothing);
         }
-        let Steps { codec, transforms, .. } = &*self.0;
+        let codec = &self.0.codec;
         let failed = |failure| decode_error(answer, channel, failure);
-        if transforms.iter().any(|transform| transform.name() == ENCRYPTION) && answer.payload == job.payload
-        {
+        if self.encrypts() && answer.payload == job.payload {
             let error = CodecError::new("the answer is the job itself, not a result");
             return Err(failed((ENCRYPTION, error)));
         }

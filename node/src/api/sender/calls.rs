@@ -237,7 +237,8 @@ impl Sender {
     /// ```
     pub fn call(&self, job: impl AsRecord) -> Call {
         let job = job.as_record();
-        let checked = job.check().map_err(|error| Error::from(error).about(self.name()));
+        let checked =
+            self.accept_bytes().and(job.check().map_err(|error| Error::from(error).about(self.name())));
         Call {
             callers: self.callers.clone(),
             group: CursorName::new(DEFAULT_GROUP).map_err(Error::from),

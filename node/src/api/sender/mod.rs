@@ -32,11 +32,12 @@ use crate::client::publisher::{Producer, Publisher, Refused, Ticket};
 use crate::core::receivers::ReceiverRegistry;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
+use crate::typed::not_encrypted;
 
 /// Sends into a channel. Cheap to clone; clones send into the same channel.
 ///
-/// Records that were sent are still written or delivered after the last clone is dropped, however long that
-/// takes.
+/// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
+/// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
 #[derive(Clone)]
 pub struct Sender {
     to: Destination,
@@ -44,6 +45,8 @@ pub struct Sender {
     _node: Option<Arc<dyn Any + Send + Sync>>,
     /// How to call the channel's workers.
     callers: Option<Arc<Callers>>,
+    /// Set in the sender that an encrypting handle dereferences to.
+    refuses_bytes: bool,
 }
 
 #[derive(Clone)]
@@ -64,11 +67,22 @@ impl Sender {
     #[doc(hidden)]
     #[must_use]
     pub fn local(log: Log) -> Sender {
-        Sender {
-            to: Destination::Local { log, jobs: Jobs::default(), receivers: None },
-            _node: None,
-            callers: None,
-        }
+        Sender::new(Destination::Local { log, jobs: Jobs::default(), receivers: None })
+    }
+
+    fn new(to: Destination) -> Sender {
+        Sender { to, _node: None, callers: None, refuses_bytes: false }
+    }
+
+    /// A clone that stores no payloads.
+    pub(crate) fn refusing_bytes(&self) -> Sender {
+        Sender { refuses_bytes: true, ..self.clone() }
+    }
+
+    /// Every method that stores a payload calls this first.
+    #[inline(always)]
+    fn accept_bytes(&self) -> Result<(), Error> {
+        if self.refuses_bytes { Err(not_encrypted(self.name())) } else { Ok(()) }
     }
 
     /// Sets the function that runs blocking jobs, usually on another thread.
@@ -95,7 +109,7 @@ impl Sender {
     #[doc(hidden)]
     #[must_use]
     pub fn remote(publisher: Publisher) -> Sender {
-        Sender { to: Destination::Remote(publisher), _node: None, callers: None }
+        Sender::new(Destination::Remote(publisher))
     }
 
     /// The channel's name.
@@ -161,6 +175,7 @@ impl Sender {
         record: R,
         append: impl Fn(&Log, &RecordRef<'_>) -> Result<Offset, AppendError>,
     ) -> Result<Sent, Error> {
+        self.accept_bytes()?;
         let record = record.as_record();
         match &self.to {
             Destination::Local { log, .. } => match append(log, &record) {
@@ -210,6 +225,7 @@ impl Sender {
         ticket: &mut Option<Ticket>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Sent, Error>> {
+        self.accept_bytes()?;
         match &self.to {
             Destination::Remote(publisher) => {
                 match publisher.queue().push(record, Some((ticket, cx.waker()))) {

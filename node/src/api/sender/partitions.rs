@@ -37,6 +37,11 @@ impl PartitionSenders {
         Ok(PartitionSenders { name, count, senders, turn: AtomicUsize::new(first) })
     }
 
+    pub(crate) fn refusing_bytes(&self) -> PartitionSenders {
+        let senders = self.senders.iter().map(Sender::refusing_bytes).collect();
+        PartitionSenders { name: self.name.clone(), count: self.count, senders, turn: AtomicUsize::new(0) }
+    }
+
     /// The channel's name.
     #[must_use]
     pub fn name(&self) -> &ChannelName {

@@ -29,7 +29,7 @@ impl Sender {
     /// The number of receivers connected to the channel, in this and other programs.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`] for a channel of another node, and for a sender with a
+    /// [`ErrorKind::Config`] for a channel that another program holds, and for a sender with a
     /// [producer](crate::SenderBuilder::producer). [`Node::readers`](crate::Node::readers) works for any
     /// channel.
     pub fn receivers(&self) -> Result<usize, Error> {
@@ -98,6 +98,7 @@ impl Sender {
     /// # Cancel safety
     /// Not cancel safe: if dropped after its first poll, the record may have been sent, at most once.
     pub async fn send_to<R: AsRecord>(&self, receivers: usize, record: R) -> Result<Sent, Error> {
+        self.accept_bytes()?;
         let (log, registry) = self.attended()?;
         let (offset, waiting) = poll_fn(|cx| {
             loop {
@@ -121,7 +122,8 @@ impl Sender {
             Destination::Local { log, receivers: Some(receivers), .. } => return Ok((log, receivers)),
             Destination::Local { .. } => "no node serves this log",
             Destination::Remote(_) => {
-                "a sender that publishes to another node, or with a producer ID, does not know the receivers"
+                "this sender does not know the receivers: it publishes to another node, through the program that holds a shared \
+                 data directory, or with a producer ID; flush() waits until the records are stored"
             }
         };
         Err(Error::new(ErrorKind::Config, text).about(self.name()))

@@ -11,14 +11,12 @@ use crate::api::{PartitionedBuilder, PartitionedSender, ReceiverBuilder, SenderB
 use crate::client::receiver::Wanted;
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
-#[cfg(feature = "postcard")]
-use crate::typed::Postcard;
 use crate::typed::{Codec, Form, Transform};
 #[cfg(feature = "encryption")]
 use crate::typed::{Encryption, EncryptionKey, Lz4};
 
-/// Settings of a sender or receiver of values. Made by [`SenderBuilder::typed`], [`ReceiverBuilder::typed`]
-/// and [`PatternBuilder::typed`](crate::PatternBuilder::typed).
+/// Settings of a sender or receiver of values. Made by the methods `json`, `typed` and
+/// [`typed_as`](SenderBuilder::typed_as) of each builder.
 ///
 /// The channel stores the names of its codec and [transforms](Self::transform). The first sender of values
 /// sets them, while the channel is empty. Opening it later with others fails with
@@ -92,38 +90,6 @@ impl<B, T: 'static> TypedBuilder<B, T> {
     }
 }
 
-impl<Rt: Runtime> SenderBuilder<Rt> {
-    /// Sends values encoded as [postcard](Postcard).
-    #[cfg(feature = "postcard")]
-    pub fn typed<T>(self) -> TypedBuilder<SenderBuilder<Rt>, T>
-    where
-        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        self.typed_as(Postcard)
-    }
-
-    /// Sends values encoded by `codec`.
-    pub fn typed_as<T: 'static>(self, codec: impl Codec<T>) -> TypedBuilder<SenderBuilder<Rt>, T> {
-        TypedBuilder::new(self, codec)
-    }
-}
-
-impl<Rt: Runtime> ReceiverBuilder<Rt> {
-    /// Receives values encoded as [postcard](Postcard).
-    #[cfg(feature = "postcard")]
-    pub fn typed<T>(self) -> TypedBuilder<ReceiverBuilder<Rt>, T>
-    where
-        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        self.typed_as(Postcard)
-    }
-
-    /// Receives values decoded by `codec`.
-    pub fn typed_as<T: 'static>(self, codec: impl Codec<T>) -> TypedBuilder<ReceiverBuilder<Rt>, T> {
-        TypedBuilder::new(self, codec)
-    }
-}
-
 impl<Rt: Handles, T: 'static> TypedBuilder<SenderBuilder<Rt>, T> {
     /// Opens the channel. See [`SenderBuilder::open`].
     ///
@@ -137,24 +103,8 @@ impl<Rt: Handles, T: 'static> TypedBuilder<SenderBuilder<Rt>, T> {
         Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let sender = builder.sending(wanted).opened().await?;
-            Ok(Typed { handle: sender.into(), form })
+            Ok(Typed::of_sender(&sender, form))
         })
-    }
-}
-
-impl<Rt: Runtime> PartitionedBuilder<Rt> {
-    /// Sends values encoded as [postcard](Postcard).
-    #[cfg(feature = "postcard")]
-    pub fn typed<T>(self) -> TypedBuilder<PartitionedBuilder<Rt>, T>
-    where
-        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        self.typed_as(Postcard)
-    }
-
-    /// Sends values encoded by `codec`.
-    pub fn typed_as<T: 'static>(self, codec: impl Codec<T>) -> TypedBuilder<PartitionedBuilder<Rt>, T> {
-        TypedBuilder::new(self, codec)
     }
 }
 
@@ -182,7 +132,11 @@ impl<Rt: Handles, T: 'static> TypedBuilder<PartitionedBuilder<Rt>, T> {
     pub fn open(self) -> Rt::Output<Result<Typed<PartitionedSender<Rt>, T>, Error>> {
         Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
-            Ok(Typed { handle: builder.sending(wanted).opened().await?, form })
+            Ok(Typed::guarded(
+                builder.sending(wanted).opened().await?,
+                form,
+                PartitionedSender::refusing_bytes,
+            ))
         })
     }
 }
@@ -201,7 +155,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<ReceiverBuilder<Rt>, T> {
         Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let receiver = builder.wanting(wanted).opened().await?;
-            Ok(Typed { handle: receiver.into(), form })
+            Ok(Typed::new(receiver.into(), form))
         })
     }
 }

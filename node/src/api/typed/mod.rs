@@ -1,11 +1,14 @@
 //! Senders and receivers of values instead of bytes.
 
 mod builder;
+mod codecs;
 mod pattern;
 mod receive;
 #[cfg(feature = "serde")]
 mod run;
 mod send;
+#[cfg(feature = "serde")]
+mod undecodable;
 mod work;
 
 use std::fmt;
@@ -16,20 +19,42 @@ pub use self::pattern::TypedPatternReceiver;
 #[cfg(feature = "sink")]
 pub use self::send::ValueSink;
 pub use self::work::TypedJob;
+use crate::api::sender::Sender;
 use crate::typed::Form;
 
 /// A sender or receiver of values. It dereferences to the sender or receiver of bytes, for everything that
 /// does not concern values: flushing, sealing, positions, events. Made by [`TypedBuilder::open`]. `H` is that sender or
 /// receiver: `Typed<Receiver, Order>`.
 ///
+/// Methods that only `H` has take and return bytes as they are stored, such as `poll_recv_batch`. If the handle encrypts, those that
+/// would store bytes fail with [`ErrorKind::Content`](crate::ErrorKind::Content).
+///
 /// A typed sender is cheap to clone.
 pub struct Typed<H, T> {
     pub(super) handle: H,
     pub(super) form: Form<T>,
+    /// What the program sees in place of `handle` if the form encrypts: the same handle, but it refuses payloads.
+    guarded: Option<Box<H>>,
 }
 
 impl<H, T: 'static> Typed<H, T> {
-    /// Returns the sender or receiver of bytes.
+    fn new(handle: H, form: Form<T>) -> Typed<H, T> {
+        Typed { handle, form, guarded: None }
+    }
+
+    /// For a handle that can store payloads. `guard` makes its twin that refuses them.
+    fn guarded(handle: H, form: Form<T>, guard: impl FnOnce(&H) -> H) -> Typed<H, T> {
+        Typed { guarded: form.encrypts().then(|| Box::new(guard(&handle))), handle, form }
+    }
+
+    fn of_sender(sender: &Sender, form: Form<T>) -> Typed<H, T>
+    where
+        H: From<Sender>,
+    {
+        Typed::guarded(sender.clone().into(), form, |_| sender.refusing_bytes().into())
+    }
+
+    /// Returns the sender or receiver of bytes, which neither encodes nor encrypts.
     #[must_use]
     pub fn into_inner(self) -> H {
         self.handle
@@ -40,19 +65,19 @@ impl<H, T: 'static> Deref for Typed<H, T> {
     type Target = H;
 
     fn deref(&self) -> &H {
-        &self.handle
+        self.guarded.as_deref().unwrap_or(&self.handle)
     }
 }
 
 impl<H, T: 'static> DerefMut for Typed<H, T> {
     fn deref_mut(&mut self) -> &mut H {
-        &mut self.handle
+        self.guarded.as_deref_mut().unwrap_or(&mut self.handle)
     }
 }
 
 impl<H: Clone, T> Clone for Typed<H, T> {
     fn clone(&self) -> Typed<H, T> {
-        Typed { handle: self.handle.clone(), form: self.form.clone() }
+        Typed { handle: self.handle.clone(), form: self.form.clone(), guarded: self.guarded.clone() }
     }
 }
 

@@ -12,27 +12,8 @@ use crate::api::time_limit::RunInTime;
 use crate::api::{PatternBuilder, PatternReceiver, Receiver};
 use crate::api::{blocking, blocking::BlockingRuntime};
 use crate::client::pattern::Received;
-use crate::driver::Runtime;
 use crate::error::Error;
-#[cfg(feature = "postcard")]
-use crate::typed::Postcard;
-use crate::typed::{Codec, Form, ReceivedValue};
-
-impl<Rt: Runtime> PatternBuilder<Rt> {
-    /// Receives values encoded as [postcard](Postcard), of one type in all channels.
-    #[cfg(feature = "postcard")]
-    pub fn typed<T>(self) -> TypedBuilder<PatternBuilder<Rt>, T>
-    where
-        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        self.typed_as(Postcard)
-    }
-
-    /// Receives values decoded by `codec`, of one type in all channels.
-    pub fn typed_as<T: 'static>(self, codec: impl Codec<T>) -> TypedBuilder<PatternBuilder<Rt>, T> {
-        TypedBuilder::new(self, codec)
-    }
-}
+use crate::typed::{Form, ReceivedValue};
 
 impl<Rt: Handles, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
     /// Opens the receiver. See [`PatternBuilder::open`].
@@ -48,7 +29,7 @@ impl<Rt: Handles, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
         Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
             let receiver = builder.wanting(wanted).opened().await?;
-            Ok(Typed { handle: receiver, form })
+            Ok(Typed::new(receiver, form))
         })
     }
 }

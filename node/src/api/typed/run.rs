@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::undecodable::Undecodable;
 use super::{Typed, TypedJob};
 use crate::api::blocking::BlockingRuntime;
 use crate::api::worker::Worker;
@@ -37,10 +38,13 @@ impl<Rt: BlockingRuntime, U: Send, E: Send> TypedHandling<Rt, U, E, Plain<()>> f
 
 impl<Rt: Runtime, T: Send + Sync + 'static> Typed<Worker<Rt>, T> {
     /// Calls `work` for each job, like [`Worker::run`]. It returns a future of a `Result`, or with threads the `Result` itself. Its value
-    /// is the job's result, encoded like the jobs; `()` is none. A job whose value cannot be decoded has failed.
+    /// is the job's result, encoded like the jobs; `()` is none.
+    ///
+    /// A job whose value cannot be decoded is put off for a second, and fails after that.
     ///
     /// # Errors
-    /// The error that has ended the worker.
+    /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the worker seems to have the wrong key or type: it cannot decode 10 jobs in a row,
+    /// or it has decoded none of at least 3. The remaining jobs stay in the queue. Otherwise the error that has ended the worker.
     ///
     /// # Cancel safety
     /// Like [`Worker::run`].
@@ -52,19 +56,18 @@ impl<Rt: Runtime, T: Send + Sync + 'static> Typed<Worker<Rt>, T> {
         E: fmt::Display + 'static,
     {
         let (work, has_result) = (Arc::new(work), TypeId::of::<U>() != TypeId::of::<()>());
+        let undecodable = Undecodable::default();
         self.handle.for_each(at_once, move |job| {
-            let (job, work) = (TypedJob::decode(job, self.form.clone()), Arc::clone(&work));
+            let (job, work) = (undecodable.decode(job, &self.form), Arc::clone(&work));
             async move {
-                let job = match job {
-                    Ok(job) => Arc::new(job),
-                    Err(error) => return tracing::warn!(%error, "a job has failed"),
-                };
+                let Some(job) = job?.map(Arc::new) else { return Ok(()) };
                 let value = attempt(|| work(Arc::clone(&job)).outcome()).await;
                 match value.map(|value| has_result.then(|| job.encode(&value)).transpose()) {
                     Ok(Ok(result)) => job.finish(result),
                     Ok(Err(error)) => job.fail(error),
                     Err(reason) => job.fail(reason),
                 }
+                Ok(())
             }
         })
     }

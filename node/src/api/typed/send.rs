@@ -83,7 +83,7 @@ impl<T: 'static> Typed<Sender, T> {
     #[cfg(feature = "sink")]
     #[must_use]
     pub fn into_sink(self) -> ValueSink<T> {
-        let Typed { handle, form } = self;
+        let Typed { handle, form, .. } = self;
         ValueSink { sink: handle.into_sink(), form }
     }
 
@@ -217,6 +217,20 @@ impl<Rt: Handles, T: 'static> Typed<PartitionedSender<Rt, Sender>, T> {
         sender.send(record).await
     }
 
+    /// Sends values one after another. See [`PartitionedSender::send_batch`].
+    ///
+    /// # Errors
+    /// Like [`Sender::send_batch`].
+    ///
+    /// # Cancel safety
+    /// Not cancel safe: if dropped before it is ready, some of the values may have been sent.
+    pub async fn send_batch<'a>(&self, values: impl IntoIterator<Item = &'a T>) -> Result<(), Error> {
+        for (index, value) in values.into_iter().enumerate() {
+            self.send(value).await.map_err(|error| after(index, error))?;
+        }
+        Ok(())
+    }
+
     /// Like [`send_with`](Self::send_with), if that is possible without waiting.
     ///
     /// # Errors
@@ -247,6 +261,17 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<PartitionedSender<Rt, blocking::Send
         blocking::Sender::<Rt>::from(sender.clone()).send(record)
     }
 
+    /// Sends values one after another. See [`PartitionedSender::send_batch`].
+    ///
+    /// # Errors
+    /// Like [`blocking::Sender::send_batch`].
+    pub fn send_batch<'a>(&self, values: impl IntoIterator<Item = &'a T>) -> Result<(), Error> {
+        for (index, value) in values.into_iter().enumerate() {
+            self.send(value).map_err(|error| after(index, error))?;
+        }
+        Ok(())
+    }
+
     /// Like [`send_with`](Self::send_with), if that is possible without waiting.
     ///
     /// # Errors
@@ -258,6 +283,17 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<PartitionedSender<Rt, blocking::Send
 }
 
 impl<Rt: Handles, S, T: 'static> Typed<PartitionedSender<Rt, S>, T> {
+    /// The sender of values into one partition, whatever their keys. See [`PartitionedSender::partition`].
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if there is no partition with this number.
+    pub fn typed_partition(&self, number: u16) -> Result<Typed<S, T>, Error>
+    where
+        S: From<Sender>,
+    {
+        Ok(Typed::of_sender(self.handle.of.partition(number)?, self.form.clone()))
+    }
+
     /// The sender into the value's partition, and its record. A value may be encrypted for one partition only.
     fn placed(&self, value: &T, with: NewRecord) -> Result<(&Sender, Coded), Error> {
         let sender = self.handle.of.choose(&with);

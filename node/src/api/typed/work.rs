@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::time::Duration;
 
 use super::{Typed, TypedBuilder};
 #[cfg(feature = "serde")]
@@ -12,25 +13,7 @@ use crate::api::worker::{Job, Worker, WorkerBuilder};
 use crate::api::{PartitionedSender, blocking, blocking::BlockingRuntime, handles::Handles};
 use crate::driver::Runtime;
 use crate::error::Error;
-#[cfg(feature = "postcard")]
-use crate::typed::Postcard;
-use crate::typed::{Codec, Form};
-
-impl<Rt: Runtime> WorkerBuilder<Rt> {
-    /// Gets values encoded as [postcard](Postcard).
-    #[cfg(feature = "postcard")]
-    pub fn typed<T>(self) -> TypedBuilder<WorkerBuilder<Rt>, T>
-    where
-        T: serde::Serialize + serde::de::DeserializeOwned + 'static,
-    {
-        self.typed_as(Postcard)
-    }
-
-    /// Gets values decoded by `codec`.
-    pub fn typed_as<T: 'static>(self, codec: impl Codec<T>) -> TypedBuilder<WorkerBuilder<Rt>, T> {
-        TypedBuilder::new(self, codec)
-    }
-}
+use crate::typed::Form;
 
 impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
     /// Begins to work. See [`WorkerBuilder::open`].
@@ -44,12 +27,12 @@ impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
     pub fn open(self) -> Rt::Output<Result<Typed<Worker<Rt>, T>, Error>> {
         Rt::try_run(async move {
             let (builder, form, wanted) = self.formed()?;
-            Ok(Typed { handle: builder.wanting(wanted).opened().await?, form })
+            Ok(Typed::guarded(builder.wanting(wanted).opened().await?, form, Worker::refusing_bytes))
         })
     }
 }
 
-/// A job with its value. It dereferences to the [`Job`].
+/// A job with its value. It dereferences to the [`Job`], whose `payload` is the value as it is stored.
 #[must_use = "a job that is dropped has failed"]
 pub struct TypedJob<Rt, T> {
     /// What was sent.
@@ -73,7 +56,9 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
         let (intake, form) = (self.handle.intake(), self.form.clone());
         Rt::try_run(async move {
             let Some(job) = intake.next::<Rt>().await? else { return Ok(None) };
-            TypedJob::decode(job, form).map(Some)
+            let fail = |error: &Error| job.fail(form.public_reason(error, &job, job.channel()));
+            let value = form.decode(&job, job.channel()).inspect_err(fail)?;
+            Ok(Some(TypedJob::new(value, job, form)))
         })
     }
 
@@ -90,10 +75,9 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
 }
 
 impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
-    /// The job has failed if its value cannot be decoded.
-    pub(super) fn decode(job: Job<Rt>, form: Form<T>) -> Result<TypedJob<Rt, T>, Error> {
-        let value = form.decode(&job, job.channel()).inspect_err(|error| job.fail(error))?;
-        Ok(TypedJob { value, job, form })
+    pub(super) fn new(value: T, mut job: Job<Rt>, form: Form<T>) -> TypedJob<Rt, T> {
+        job.refuses_bytes = form.encrypts();
+        TypedJob { value, job, form }
     }
 
     #[cfg(feature = "serde")]
@@ -104,7 +88,7 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
         self.form.of_other::<U>()?.encode_result(result, &self.job, self.job.channel())
     }
 
-    /// Returns the value and the job, for its other answers.
+    /// Returns the value and the job. If the worker encrypts, that job refuses [`done_with`](Job::done_with).
     pub fn into_parts(self) -> (T, Job<Rt>) {
         (self.value, self.job)
     }
@@ -131,11 +115,22 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
         self.job.failed(reason)
     }
 
+    /// Has the job handed out again after this time. See [`Job::later`].
+    ///
+    /// # Errors
+    /// Like [`Job::later`].
+    ///
+    /// # Cancel safety
+    /// Like [`Job::done`].
+    pub fn later(self, delay: Duration) -> Rt::Output<Result<(), Error>> {
+        self.job.later(delay)
+    }
+
     /// The job is done, with a result that is encoded like the jobs. See [`Job::done_with`].
     ///
     /// # Errors
-    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode), also for a codec of the program itself: the job has failed then, so use
-    /// [`into_parts`](Self::into_parts). Otherwise like [`Job::done_with`].
+    /// [`ErrorKind::Encode`](crate::ErrorKind::Encode), also for a codec of the program itself: the job has failed then. Without
+    /// encryption, [`into_parts`](Self::into_parts) lets the program encode the result. Otherwise like [`Job::done_with`].
     ///
     /// # Cancel safety
     /// Like [`Job::done`].
@@ -144,13 +139,7 @@ impl<Rt: Runtime, T: 'static> TypedJob<Rt, T> {
     where
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
-        match self.encode(result) {
-            Ok(encoded) => self.job.done_with(encoded),
-            Err(error) => {
-                self.job.fail(&error);
-                Rt::try_run(async move { Err(error) })
-            }
-        }
+        self.job.done_or_failed(self.encode(result))
     }
 }
 
@@ -198,7 +187,7 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<blocking::Sender<Rt>, T> {
     where
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
-        let sender = Typed { handle: self.handle.inner().clone(), form: self.form.clone() };
+        let sender = Typed::new(self.handle.inner().clone(), self.form.clone());
         sender.call(value).into()
     }
 }
@@ -210,7 +199,7 @@ impl<Rt: Handles, T: 'static> Typed<PartitionedSender<Rt, Sender>, T> {
     where
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
-        Typed { handle: self.handle.of.choose(&"").clone(), form: self.form.clone() }.call(value)
+        Typed::new(self.handle.of.choose(&"").clone(), self.form.clone()).call(value)
     }
 }
 
@@ -222,6 +211,6 @@ impl<Rt: BlockingRuntime, T: 'static> Typed<PartitionedSender<Rt, blocking::Send
     where
         U: serde::Serialize + serde::de::DeserializeOwned + 'static,
     {
-        Typed { handle: self.handle.of.choose(&"").clone(), form: self.form.clone() }.call(value).into()
+        Typed::new(self.handle.of.choose(&"").clone(), self.form.clone()).call(value).into()
     }
 }

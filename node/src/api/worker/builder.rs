@@ -253,7 +253,13 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let options = LogOptions { work, content, number: node.seed(), follows: follow, is_one_channel };
         let search = Search { runtime: Arc::clone(&runtime), reach, selection, waits: wait, give_up };
         let single = search.start(Logs::new(options, Arc::clone(&pool), events.clone()));
-        Ok(Worker { intake: Arc::new(Intake { single, pool, retries }), name, events, _runtime: runtime })
+        Ok(Worker {
+            intake: Arc::new(Intake { single, pool, retries }),
+            name,
+            events,
+            refuses_bytes: false,
+            _runtime: runtime,
+        })
     }
 
     pub(crate) fn wanting(self, wanted: Wanted) -> WorkerBuilder<Rt> {

@@ -18,6 +18,7 @@ use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::driver::Runtime;
 use crate::error::{Error, ErrorKind};
+use crate::typed::not_encrypted;
 
 /// A job: a record of the channel that this worker alone has. It dereferences to the [`Record`].
 ///
@@ -33,6 +34,8 @@ pub struct Job<Rt> {
     pool: Option<Arc<Pool>>,
     retries: Retries,
     is_answered: AtomicBool,
+    /// Its worker encrypts, so a result must be a value.
+    pub(crate) refuses_bytes: bool,
     runtime: PhantomData<fn() -> Rt>,
 }
 
@@ -43,7 +46,15 @@ impl<Rt> Job<Rt> {
         pool: Option<Arc<Pool>>,
         retries: Retries,
     ) -> Job<Rt> {
-        Job { job, queue, pool, retries, is_answered: AtomicBool::new(false), runtime: PhantomData }
+        Job {
+            job,
+            queue,
+            pool,
+            retries,
+            is_answered: AtomicBool::new(false),
+            refuses_bytes: false,
+            runtime: PhantomData,
+        }
     }
 
     /// How often the job was handed out, with this time: 1 for the first.
@@ -131,6 +142,12 @@ impl<Rt> Job<Rt> {
         self.answer(self.failure(reason));
     }
 
+    /// Has the job handed out again after this time. Does not wait.
+    #[cfg(feature = "serde")]
+    pub(crate) fn put_off(&self, delay: Duration) {
+        self.answer(JobMessage::Later(self.offset.0, self.attempt(), delay));
+    }
+
     /// The message for a result. It has the job's key if it has none of its own.
     fn result(&self, result: &impl AsRecord) -> JobMessage {
         let mut result = result.as_record();
@@ -173,12 +190,26 @@ impl<Rt: Runtime> Job<Rt> {
     /// channel `NAME.results`, as a record with the job's offset in its header `job`.
     ///
     /// # Errors
-    /// [`ErrorKind::JobLost`]
+    /// [`ErrorKind::JobLost`]; [`ErrorKind::Content`] if the worker encrypts, since these bytes would not be: the job has failed then.
     ///
     /// # Cancel safety
     /// Like [`done`](Self::done).
     pub fn done_with(self, result: impl AsRecord) -> Rt::Output<Result<(), Error>> {
-        self.settled(self.result(&result))
+        self.done_or_failed(if self.refuses_bytes { Err(not_encrypted(self.channel())) } else { Ok(result) })
+    }
+
+    /// The job is done if it has a result that can be sent. Otherwise it has failed, and the error is returned.
+    pub(crate) fn done_or_failed(
+        &self,
+        result: Result<impl AsRecord, Error>,
+    ) -> Rt::Output<Result<(), Error>> {
+        match result {
+            Ok(result) => self.settled(self.result(&result)),
+            Err(error) => {
+                self.fail(&error);
+                Rt::try_run(async move { Err(error) })
+            }
+        }
     }
 
     /// The job has failed: it is handed out again, or moved to the channel `NAME.dead` after too many

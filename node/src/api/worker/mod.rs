@@ -36,10 +36,22 @@ pub struct Worker<Rt: Runtime> {
     intake: Arc<Intake>,
     name: ChannelName,
     events: Events,
+    refuses_bytes: bool,
     _runtime: Arc<NodeRuntime<Rt>>,
 }
 
 impl<Rt: Runtime> Worker<Rt> {
+    /// The same worker, whose jobs take no bytes as results. Dropping it does not close the worker.
+    pub(super) fn refusing_bytes(&self) -> Worker<Rt> {
+        Worker {
+            intake: self.intake(),
+            name: self.name.clone(),
+            events: self.events.clone(),
+            refuses_bytes: true,
+            _runtime: Arc::clone(&self._runtime),
+        }
+    }
+
     pub(super) fn intake(&self) -> Arc<Intake> {
         Arc::clone(&self.intake)
     }
@@ -61,8 +73,12 @@ impl<Rt: Runtime> Worker<Rt> {
     /// # Cancel safety
     /// Cancel safe: no job is lost.
     pub fn next(&self) -> Rt::Output<Result<Option<Job<Rt>>, Error>> {
-        let intake = Arc::clone(&self.intake);
-        Rt::try_run(async move { intake.next().await })
+        let (intake, refuses_bytes) = (self.intake(), self.refuses_bytes);
+        Rt::try_run(async move {
+            let mut job = intake.next().await?;
+            job.iter_mut().for_each(|job| job.refuses_bytes = refuses_bytes);
+            Ok(job)
+        })
     }
 
     /// Waits for the next event of the connection: connected, lost, resumed. `None` if the worker has ended. Jobs come meanwhile.
@@ -100,6 +116,8 @@ impl<Rt: Runtime> fmt::Debug for Worker<Rt> {
 
 impl<Rt: Runtime> Drop for Worker<Rt> {
     fn drop(&mut self) {
-        self.intake.begin_close();
+        if !self.refuses_bytes {
+            self.intake.begin_close();
+        }
     }
 }

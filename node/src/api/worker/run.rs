@@ -5,7 +5,7 @@ use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use bytes::Bytes;
@@ -104,35 +104,45 @@ impl<Rt: Runtime> Worker<Rt> {
                     Ok(result) => job.finish(result),
                     Err(reason) => job.fail(reason),
                 }
+                Ok(())
             }
         })
     }
 
-    /// Has `answer` answer all jobs, `at_once` at a time.
-    pub(crate) fn for_each<A: Future<Output = ()> + Send + 'static>(
+    /// Has `answer` answer all jobs, `at_once` at a time, or until it returns an error.
+    pub(crate) fn for_each<A: Future<Output = Result<(), Error>> + Send + 'static>(
         self,
         at_once: usize,
         answer: impl Fn(Job<Rt>) -> A + Clone + Send + 'static,
     ) -> Rt::Output<Result<(), Error>> {
         Rt::try_run(async move {
+            let failure = Arc::new(OnceLock::new());
             let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
-                .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer))))
+                .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&failure)))))
                 .collect();
             for task in tasks {
                 task.await;
             }
             self.intake.begin_close();
-            poll_fn(|cx| self.intake.poll_ended(cx.waker())).await
+            let ended = poll_fn(|cx| self.intake.poll_ended(cx.waker())).await;
+            failure.get().cloned().map_or(ended, Err)
         })
     }
 }
 
-async fn work_on<Rt, A: Future<Output = ()>>(intake: Arc<Intake>, answer: impl Fn(Job<Rt>) -> A) {
+async fn work_on<Rt, A: Future<Output = Result<(), Error>>>(
+    intake: Arc<Intake>,
+    answer: impl Fn(Job<Rt>) -> A,
+    failure: Arc<OnceLock<Error>>,
+) {
     loop {
         match intake.next::<Rt>().await {
             Ok(Some(job)) => {
                 job.renew_until_answered();
-                answer(job).await;
+                if let Err(error) = answer(job).await {
+                    let _ = failure.set(error);
+                    return intake.begin_close();
+                }
             }
             Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => {
                 tracing::error!(%error, "records are gone before anybody has worked on them");
