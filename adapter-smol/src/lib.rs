@@ -9,7 +9,7 @@ mod sockets;
 
 pub use adapter::Smol;
 pub use netchan_node::api::prelude::*;
-pub use netchan_node::api::sender::Call;
+pub use netchan_node::api::sender::{Append, Call};
 pub use netchan_node::{Sender, Sent};
 pub use sockets::ByteStream;
 

@@ -10,7 +10,7 @@ mod sockets;
 
 pub use adapter::Tokio;
 pub use netchan_node::api::prelude::*;
-pub use netchan_node::api::sender::Call;
+pub use netchan_node::api::sender::{Append, Call};
 pub use netchan_node::{Sender, Sent};
 pub use sockets::ByteStream;
 

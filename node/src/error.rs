@@ -129,6 +129,11 @@ pub enum ErrorKind {
     Bucket,
     /// The data directory can only be used through the node that has its bucket, and that is not running.
     NeedsBucket,
+    /// The channel does not end where an append's `if_next` expects. Nothing was appended: read the new records, and decide again.
+    Conflict {
+        /// The channel's next offset. All records before it are durable.
+        next: Offset,
+    },
 }
 
 impl ErrorKind {
@@ -418,6 +423,7 @@ impl From<AppendError> for Error {
                 ErrorKind::DiskFull
             }
             AppendError::RecordTooLarge(_) => ErrorKind::TooLarge,
+            AppendError::Conflict { next } => ErrorKind::Conflict { next: *next },
             AppendError::NotPublishable { .. } => ErrorKind::Protocol,
             _ => ErrorKind::Io,
         };

@@ -24,6 +24,8 @@ pub const MAX_BATCH: usize = 64 + MAX_BODY + 8;
 pub const BATCH_TARGET: usize = 64 << 10;
 /// Records in one batch.
 pub const MAX_BATCH_RECORDS: usize = 1 << 16;
+/// Bytes of the records of an atomic append, with their length fields: a batch's body without its producer (24).
+pub const MAX_APPEND: usize = MAX_BODY - 24;
 
 /// Bytes of batches in one DATA or PUBLISH frame.
 pub const MAX_DATA: usize = 64 << 10;

@@ -173,6 +173,12 @@ pub enum AppendError {
         /// What is wrong with it.
         why: &'static str,
     },
+    /// The condition of an atomic append has failed.
+    #[error("the channel's next offset is {next}, not the expected one; nothing was appended")]
+    Conflict {
+        /// The offset that the first record would have got.
+        next: Offset,
+    },
 }
 
 /// Why a log could not be read, synced or sealed.

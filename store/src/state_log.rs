@@ -4,6 +4,8 @@
 //! removed, followed by the value. The last record of a key counts. The log is compacted by beginning a new segment with all current
 //! values and removing the older segments.
 
+mod notes;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

@@ -75,6 +75,40 @@ impl<Rt: BlockingRuntime, T> Call<Rt, T> {
     }
 }
 
+/// Records that are stored all or not at all. Made by [`Sender::append`]; nothing is sent before [`wait`](Self::wait).
+#[must_use = "nothing is sent before wait()"]
+#[derive(Debug)]
+pub struct Append<Rt> {
+    append: sender::Append,
+    adapter: PhantomData<fn() -> Rt>,
+}
+
+impl<Rt> From<sender::Append> for Append<Rt> {
+    fn from(append: sender::Append) -> Append<Rt> {
+        Append { append, adapter: PhantomData }
+    }
+}
+
+impl<Rt: BlockingRuntime> Append<Rt> {
+    /// Like [`sender::Append::if_next`].
+    pub fn if_next(self, offset: Offset) -> Append<Rt> {
+        self.append.if_next(offset).into()
+    }
+
+    /// Like [`sender::Append::note`].
+    pub fn note(self, note: Note) -> Append<Rt> {
+        self.append.note(note).into()
+    }
+
+    /// Sends the records, and waits until they are durable.
+    ///
+    /// # Errors
+    /// Like [`sender::Sender::append`].
+    pub fn wait(self) -> Result<sender::Appended, Error> {
+        wait::<Rt, _>(self.append)
+    }
+}
+
 /// Sends into a channel. Cheap to clone; clones send into the same channel.
 ///
 /// After the last clone is dropped, records are still written or delivered while the program runs. They survive its end only
@@ -104,7 +138,6 @@ impl<Rt> fmt::Debug for Sender<Rt> {
 
 impl<Rt: BlockingRuntime> Sender<Rt> {
     /// The sender whose methods return futures.
-    #[cfg(feature = "serde")]
     pub(crate) fn inner(&self) -> &sender::Sender {
         &self.sender
     }
@@ -154,6 +187,11 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
             last = Some(self.send(record).map_err(|error| sender::after(index, error))?);
         }
         Ok(last)
+    }
+
+    /// Prepares to store all of these records, or none. [`Append::wait`] does it. See [`sender::Sender::append`].
+    pub fn append<R: AsRecord>(&self, records: impl IntoIterator<Item = R>) -> Append<Rt> {
+        self.sender.append(records).into()
     }
 
     /// The number of receivers connected to the channel, in this and other programs.
@@ -269,7 +307,7 @@ impl<Rt: BlockingRuntime> Sender<Rt> {
     }
 
     /// Returns the state of this sender's producer ID: the next sequence number, and the last note. Waits for
-    /// the first connection.
+    /// the first connection, and for the answer to an [`append`](Self::append) with a condition or a note.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if the sender has no [producer](crate::SenderBuilder::producer); errors of the other node.

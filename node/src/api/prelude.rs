@@ -27,7 +27,7 @@ pub use netchan_store::{
 pub use crate::api::ValueSink;
 #[cfg(feature = "sink")]
 pub use crate::api::sender::RecordSink;
-pub use crate::api::sender::{AckFuture, SendFuture};
+pub use crate::api::sender::{AckFuture, Appended, SendFuture};
 pub use crate::api::worker::Outcome;
 pub use crate::api::{
     MemberEvent, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver, Typed, TypedBuilder,

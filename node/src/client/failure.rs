@@ -21,6 +21,7 @@ pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
         ClientError::Compression(_) | ClientError::RecordsLost { .. } => ErrorKind::Config,
         ClientError::ForeignRecords { .. } | ClientError::ForeignNote => ErrorKind::Superseded,
         ClientError::Forgotten { .. } => ErrorKind::Forgotten,
+        ClientError::NoAppends => ErrorKind::Unsupported,
         _ => ErrorKind::Protocol,
     };
     Error::new(kind, error.to_string()).about(name)

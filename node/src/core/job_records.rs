@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netchan_proto::batch::{Batch, BatchHeader};
 use netchan_proto::limits::BATCH_TARGET;
-use netchan_proto::{Offset, Record};
+use netchan_proto::{Offset, Record, RecordRef};
 use netchan_store::{Log, LogError, TailRead};
 
 use crate::sync::Mutex;
@@ -68,7 +68,7 @@ impl JobRecords {
             return Ok(Arc::clone(&parts[parts.len() - 1]));
         }
         drop(parts);
-        let part = Arc::new(LogPart::read(log, offset)?);
+        let part = Arc::new(LogPart::read(log, offset)?.cut_at(offset));
         let mut parts = lock(&self.0);
         parts.push(Arc::clone(&part));
         let mut size = 0;
@@ -107,6 +107,25 @@ impl LogPart {
         part.end = if part.end > offset { part.end } else { end };
         part.size += part.records.capacity() * size_of::<Record>();
         Ok(part)
+    }
+
+    /// A piece that begins at `offset`, if the whole is too large to be kept. Otherwise a large atomic append would be decoded again
+    /// for each of its jobs.
+    fn cut_at(self, offset: Offset) -> LogPart {
+        if self.size <= MAX_KEPT || self.records.len() <= 1 {
+            return self;
+        }
+        let mut piece = LogPart { records: Vec::new(), from: offset, end: self.end, size: 0 };
+        for record in self.from(offset) {
+            if piece.size >= MAX_KEPT / 4 {
+                piece.end = record.offset;
+                break;
+            }
+            let RecordRef { payload, key, headers } = record.as_ref();
+            piece.size += size_of::<Record>() + payload.len() + key.map_or(0, <[u8]>::len) + headers.len();
+            piece.records.push(record.detach());
+        }
+        piece
     }
 
     fn covers(&self, offset: Offset) -> bool {

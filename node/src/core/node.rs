@@ -15,8 +15,7 @@ use netchan_proto::wire::{
     Counter, CursorInfo, Cursors, GroupsReply, ListMembers, MembersReply, NodeStatus, Readers, ReadersReply,
 };
 use netchan_proto::{
-    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, ProducerId, Roles,
-    Timestamp, Token,
+    ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Timestamp, Token,
 };
 use netchan_store::bucket::{BucketMode, BucketRole, Replica};
 use netchan_store::{Log, LogOptions, Standby, Store, StoreError};
@@ -463,10 +462,7 @@ impl NodeCore {
         let log = self.existing_log(name)?;
         self.with_store(name, |store| {
             store.delete(name)?;
-            for (key, _) in store.state().scan(&note_keys(log.id())) {
-                store.state().remove(&key)?;
-            }
-            Ok(())
+            store.state().remove_notes(log.id())
         })
     }
 
@@ -514,16 +510,6 @@ pub(crate) fn content_error(actual: Option<&Content>, wanted: &Content) -> Error
 
 fn no_store() -> Error {
     Error::new(ErrorKind::Config, "this node has no data directory, so it has no channels of its own")
-}
-
-/// The prefix of the keys of all producers' notes for one log (spec/08-disk.md).
-fn note_keys(log: LogId) -> Vec<u8> {
-    [b"note/", &log.0[..]].concat()
-}
-
-/// The key of one producer's note for one log. Its value is the sequence that the note belongs to, and the note.
-pub(crate) fn note_key(log: LogId, producer: ProducerId) -> Vec<u8> {
-    [note_keys(log), producer.0.to_vec()].concat()
 }
 
 #[cfg(test)]

@@ -4,112 +4,34 @@
 //! still has to get. Batches are appended as soon as the log has room. They are acknowledged when the log reports that they are
 //! written, or durable.
 
+mod acks;
+mod disk;
+
 use std::collections::VecDeque;
-use std::num::NonZeroU16;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use netchan_proto::batch::Batch;
-use netchan_proto::batch::BatchStream;
+use netchan_proto::batch::{Batch, BatchStream, HEADER_LEN};
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_PRODUCERS, SMALL_WINDOW};
-use netchan_proto::wire::{
-    AckLevel, End, ErrorFrame, KnownProducers, Note, PublishAck, PublishNote, PublishOpen, PublishOpened,
-    ReaderKind, StreamId,
-};
-use netchan_proto::{Durability, ErrorCode, Instant, Offset, Permissions, Rights};
+use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
+use netchan_proto::{ErrorCode, Instant, Offset};
 use netchan_store::{AppendError, Claim, Log, LogError, Watermark};
 
+use self::acks::{Acks, PendingAck};
+use self::disk::{claim, store_note};
 use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult};
 use super::shared::{Shared, Step};
-use crate::core::channels::{check_compression, merge};
-use crate::core::node::{NodeCore, agree, note_key};
-use crate::core::stats::{ConnectionStats, ListedStream, StreamProgress};
-use crate::error::Error;
+use crate::core::stats::{ListedStream, StreamProgress};
 use crate::wake::Ready;
 
 /// Publishers of one connection that get a full window.
 const FULL_WINDOWS: usize = 8;
-/// How often a log is synced for a publisher, in a mode that acknowledges records before they are durable. A sender may wait for
-/// the second acknowledgement, that they are.
-const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the refusal of a batch may wait for the acknowledgements of those before it.
 const REFUSAL_DELAY: Duration = Duration::from_secs(5);
-
-/// Opens a publisher's log, or creates it, and claims it for the producer. Blocks.
-fn claim(node: &NodeCore, open: &PublishOpen, window: u64, rights: &Rights) -> Result<Claimed, ErrorFrame> {
-    let no_channel = || {
-        let text = format!("there is no channel {}, and the publisher does not create it", open.name);
-        ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
-    };
-    let store = node.store().ok_or_else(no_channel)?;
-    let cannot_create = rights.refusal(Permissions::CREATE, Some(&open.name));
-    let mut options = merge(&open.settings, &node.defaults());
-    options.durability = open.durability.unwrap_or(options.durability);
-    options.partitions = open.partitions.and_then(|count| NonZeroU16::new(count.get()));
-    let log = match store.open_existing(&open.name).map_err(error_frame)? {
-        Some(log) => {
-            let may_create = open.create && cannot_create.is_none();
-            match (open.partitions, log.partitions()) {
-                // Creates partitions that are missing, or reports that their number is another.
-                (asked, Some(_))
-                    if may_create || asked.is_some_and(|asked| log.partitions() != Some(asked)) =>
-                {
-                    store.open_partition(&open.name, &options).map_err(error_frame)?
-                }
-                _ => log,
-            }
-        }
-        None if !open.create => return Err(no_channel()),
-        None => {
-            cannot_create.map_or(Ok(()), Err)?;
-            check_compression(&options).map_err(|error| error.about(&open.name))?;
-            store.create_or_open(&open.name, &options).map_err(error_frame)?
-        }
-    };
-    if let Some(content) = &open.content {
-        agree(&log, content).map_err(error_frame)?;
-    }
-    // The publisher drops its records before this sequence, so they must be durable before it is told.
-    let claim = log.claim(open.producer);
-    match log.sync() {
-        Ok(_) | Err(LogError::Sealed { .. }) => {}
-        Err(error) => return Err(error_frame(error)),
-    }
-    let note = store.state().get(&note_key(log.id(), open.producer));
-    // Without records before `known_from`, the producer has none.
-    let is_forgotten = note.is_some() && !claim.is_known && claim.known_from > Offset::ZERO;
-    let opened = PublishOpened {
-        log: log.id(),
-        epoch: log.epoch(),
-        durability: log.durability(),
-        next_sequence: claim.next_sequence,
-        credit: window,
-        // It is stored after the sequence that it belongs to.
-        note: note
-            .filter(|value| value.len() >= 8)
-            .and_then(|value| Note::new(value.slice(8..)).ok())
-            .unwrap_or_default(),
-        partitions: log.partitions(),
-        known: Some(KnownProducers { from: claim.known_from, end: claim.end }),
-    };
-    Ok(Claimed { log, claim, is_forgotten, opened })
-}
-
-/// Stores a note, after the records before it are durable. Blocks.
-fn store_note(node: &NodeCore, log: &Log, claim: &Claim, note: &PublishNote) -> Result<(), Error> {
-    let Some(store) = node.store() else { return Ok(()) };
-    log.sync()?;
-    if !log.is_current(claim) {
-        return Err(AppendError::Superseded.into());
-    }
-    let value = [&note.next_sequence.to_le_bytes(), &note.note.bytes()[..]].concat();
-    store.state().put(&note_key(log.id(), claim.producer), &value)?;
-    log.keep_producer(claim);
-    Ok(())
-}
 
 /// What a publisher has sent, in order.
 #[derive(derive_more::Debug)]
@@ -120,15 +42,7 @@ enum Item {
     /// whole read buffer in memory.
     Copied(#[debug("{} bytes", _0.len())] BytesMut),
     Note(PublishNote),
-}
-
-/// An acknowledgement to send once the log has reached `end`.
-#[derive(Clone, Copy, Debug)]
-struct PendingAck {
-    end: Offset,
-    first_sequence: u64,
-    count: u64,
-    first_offset: Option<Offset>,
+    Append(Append),
 }
 
 /// Appends what came on one stream to its log.
@@ -138,9 +52,8 @@ struct Appender {
     claim: Claim,
     /// The log may have records of this producer that it no longer knows.
     is_forgotten: bool,
-    durability: Durability,
     queue: VecDeque<Item>,
-    /// Notes that are queued, or being stored.
+    /// Notes that are queued, or being stored or withdrawn.
     notes: usize,
     batches: BatchStream,
     /// A batch for which the log had no room.
@@ -156,11 +69,13 @@ struct Appender {
     granted: u64,
     received: u64,
     appended: u64,
-    /// Acknowledgements for records that are not written yet, and for those that are not durable yet.
-    unwritten: VecDeque<PendingAck>,
-    undurable: VecDeque<PendingAck>,
-    /// The earliest time of the next sync, in a mode that acknowledges records before they are durable.
-    next_sync: Instant,
+    acks: Acks,
+    /// The append whose batch is next.
+    atomic: Option<Append>,
+    /// The bytes that must have been received before another APPEND. Credit thus limits how many are queued.
+    next_append_at: u64,
+    /// The offset for an APPEND_REPLY, which is sent when the log is durable up to there. What came after its append waits.
+    reply: Option<Offset>,
     is_closing: bool,
 }
 
@@ -219,12 +134,30 @@ impl PublishStream {
 
     /// Handles PUBLISH_NOTE.
     pub(super) fn on_note(&mut self, note: PublishNote, shared: &mut Shared) -> Step {
+        self.enqueue(Item::Note(note), shared)
+    }
+
+    /// Handles APPEND.
+    pub(super) fn on_append(&mut self, append: Append, shared: &mut Shared) -> Step {
         let Some(appender) = &mut self.appender else { return Step::Idle };
-        if appender.notes == MAX_NOTES {
-            return self.fail(ErrorFrame::new(ErrorCode::CALM, "too many notes at once"), shared);
+        if appender.received < appender.next_append_at {
+            return self.fail(within_batch("APPEND"), shared);
         }
-        appender.notes += 1;
-        appender.queue.push_back(Item::Note(note));
+        if append.count > 0 {
+            appender.next_append_at = appender.received + HEADER_LEN as u64;
+        }
+        self.enqueue(Item::Append(append), shared)
+    }
+
+    fn enqueue(&mut self, item: Item, shared: &mut Shared) -> Step {
+        let Some(appender) = &mut self.appender else { return Step::Idle };
+        if matches!(item, Item::Note(_) | Item::Append(Append { note: Some(_), .. })) {
+            if appender.notes >= MAX_NOTES {
+                return self.fail(ErrorFrame::new(ErrorCode::CALM, "too many notes at once"), shared);
+            }
+            appender.notes += 1;
+        }
+        appender.queue.push_back(item);
         self.ready.set();
         Step::Moved
     }
@@ -268,10 +201,7 @@ impl PublishStream {
 
     /// Whether all that it holds is a part of a batch whose rest has yet to come.
     pub(super) fn awaits_input(&self) -> bool {
-        let awaits = |appender: &Appender| {
-            appender.queue.is_empty() && appender.postponed.is_none() && !appender.is_noting
-        };
-        self.appender.as_ref().is_none_or(awaits)
+        self.appender.as_ref().is_none_or(Appender::is_idle)
     }
 
     /// Appends what it can, and acknowledges what the log has.
@@ -288,7 +218,7 @@ impl PublishStream {
         if let Err(error) = done {
             return self.fail(error, shared);
         }
-        if appender.refuse_at.is_some() && appender.undurable.is_empty() {
+        if appender.refuse_at.is_some() && appender.acks.are_durable() {
             self.waker.wake_by_ref();
         }
         if let Some(error) = appender.poll_deleted(&mut context) {
@@ -328,7 +258,7 @@ impl Drop for PublishStream {
 impl Appender {
     fn new(log: Log, claim: Claim, window: u64, now: Instant) -> Appender {
         Appender {
-            durability: log.durability(),
+            acks: Acks::new(log.durability(), now),
             log,
             claim,
             is_forgotten: false,
@@ -343,15 +273,15 @@ impl Appender {
             granted: window,
             received: 0,
             appended: 0,
-            unwritten: VecDeque::new(),
-            undurable: VecDeque::new(),
-            next_sync: now,
+            atomic: None,
+            next_append_at: 0,
+            reply: None,
             is_closing: false,
         }
     }
 
     fn enqueue(&mut self, data: Bytes) {
-        if !self.is_noting && self.postponed.is_none() {
+        if !self.is_paused() && self.postponed.is_none() {
             return self.queue.push_back(Item::Data(data));
         }
         match self.queue.back_mut() {
@@ -365,10 +295,10 @@ impl Appender {
             Item::Data(data) => data.len(),
             Item::Copied(copied) => copied.capacity(),
             Item::Note(note) => note.note.bytes().len(),
+            Item::Append(_) => size_of::<Item>(),
         });
-        let acks = (self.unwritten.len() + self.undurable.len()) * size_of::<PendingAck>();
         let postponed = self.postponed.as_ref().map_or(0, |batch| batch.stored().len());
-        queued.sum::<usize>() + self.batches.held() + postponed + acks
+        queued.sum::<usize>() + self.batches.held() + postponed + self.acks.held()
     }
 
     /// Appends what is queued, until the log is full or a note has to be stored first.
@@ -379,7 +309,7 @@ impl Appender {
         context: &mut Context<'_>,
         shared: &mut Shared,
     ) -> Result<(), ErrorFrame> {
-        while !self.is_noting {
+        while !self.is_paused() {
             let batch = match self.postponed.take() {
                 Some(batch) => Some(batch),
                 None => self.batches.next_batch().map_err(|error| {
@@ -387,7 +317,7 @@ impl Appender {
                 })?,
             };
             if let Some(batch) = batch {
-                if !self.append(batch, progress, context, &shared.stats, shared.now)? {
+                if !self.append(batch, id, progress, context, shared)? {
                     return Ok(());
                 }
                 continue;
@@ -395,7 +325,12 @@ impl Appender {
             match self.queue.pop_front() {
                 Some(Item::Data(data)) => self.batches.push(data),
                 Some(Item::Copied(copied)) => self.batches.push(copied.freeze()),
-                Some(Item::Note(note)) => self.store_note(note, id, shared)?,
+                Some(Item::Note(note)) => {
+                    self.check_between_batches("PUBLISH_NOTE")?;
+                    self.check_repeats(note.next_sequence)?;
+                    self.store_note(note.next_sequence..note.next_sequence, Some(note.note), id, shared);
+                }
+                Some(Item::Append(append)) => self.begin_atomic(append, id, shared)?,
                 None if self.is_closing => return self.check_between_batches("PUBLISH_CLOSE"),
                 None => return Ok(()),
             }
@@ -403,34 +338,77 @@ impl Appender {
         Ok(())
     }
 
+    /// Stores the note of an append, which its batch then waits for.
+    fn begin_atomic(&mut self, append: Append, id: StreamId, shared: &mut Shared) -> Result<(), ErrorFrame> {
+        self.check_between_batches("APPEND")?;
+        self.check_sequence(append.first_sequence)?;
+        if let Some(at) = self.log.sealed_at().filter(|_| append.count == 0) {
+            return Err(error_frame(AppendError::Sealed { at }));
+        }
+        if append.note.is_some() {
+            // The note of an append that is sent again must not replace a later one.
+            match append.first_sequence < self.log.next_sequence(self.claim.producer) {
+                true => self.notes -= 1,
+                false => self.store_note(append.sequences(), append.note.clone(), id, shared),
+            }
+        }
+        match append.count {
+            0 => self.reply = Some(self.log.queued()),
+            _ => self.atomic = Some(append),
+        }
+        Ok(())
+    }
+
+    /// The condition of the current append has failed. Later records get its sequences, and must not make its note count.
+    fn on_conflict(&mut self, next: Offset, id: StreamId, shared: &mut Shared) {
+        if let Some(append) = self.atomic.take().filter(|append| append.note.is_some()) {
+            self.notes += 1;
+            self.store_note(append.sequences(), None, id, shared);
+        }
+        self.reply = Some(next);
+    }
+
     /// Appends a batch to the log. `false`: the log has no room, and the batch is postponed.
     fn append(
         &mut self,
         batch: Batch,
+        id: StreamId,
         progress: &StreamProgress,
         context: &mut Context<'_>,
-        stats: &ConnectionStats,
-        now: Instant,
+        shared: &mut Shared,
     ) -> Result<bool, ErrorFrame> {
-        let header = *batch.header();
+        let (header, now) = (*batch.header(), shared.now);
         let first = header.base_offset.0;
-        if let Some(expected) = self.next_sequence.filter(|expected| *expected != first) {
-            let text = format!("a batch begins with sequence {first}, but {expected} is next");
-            return Err(ErrorFrame::new(ErrorCode::PROTOCOL, text));
-        }
-        self.check_repeats(first)?;
+        self.check_sequence(first)?;
         let refuse_at = self.refuse_at.take();
-        let appended = match self.log.append_batch(&self.claim, &batch) {
+        let appended = match &self.atomic {
+            None => self.log.append_batch(&self.claim, &batch),
+            Some(append) if append.count == header.record_count => {
+                self.log.append_atomic_batch(&self.claim, &batch, append.if_next)
+            }
+            Some(_) => {
+                return Err(ErrorFrame::new(
+                    ErrorCode::PROTOCOL,
+                    "a batch has another number of records than its APPEND",
+                ));
+            }
+        };
+        let appended = match appended {
             Ok(appended) => appended,
+            Err(AppendError::Conflict { next }) => {
+                self.appended += batch.stored().len() as u64;
+                self.on_conflict(next, id, shared);
+                return Ok(true);
+            }
             Err(AppendError::Full) => {
                 self.postponed = Some(batch);
                 return Ok(self.log.poll_capacity(context).is_ready());
             }
             // The error ends the stream. Without the acknowledgements, the publisher could not tell which records the log has.
             Err(AppendError::AtCeiling { .. } | AppendError::NoSpace { .. } | AppendError::Sealed { .. })
-                if !self.undurable.is_empty() && refuse_at.is_none_or(|at| now < at) =>
+                if !self.acks.are_durable() && refuse_at.is_none_or(|at| now < at) =>
             {
-                (self.postponed, self.next_sync) = (Some(batch), now);
+                (self.postponed, self.acks.next_sync) = (Some(batch), now);
                 self.refuse_at = refuse_at.or(Some(now.plus(REFUSAL_DELAY)));
                 return Ok(false);
             }
@@ -440,43 +418,36 @@ impl Appender {
         self.appended += batch.stored().len() as u64;
         let (count, end) = (u64::from(header.record_count), appended.end);
         let new = if appended.first_offset.is_some() { appended.count.min(count) } else { 0 };
-        stats.records_published.add(new);
+        shared.stats.records_published.add(new);
         progress.records.add(new);
         progress.bytes.add(batch.stored().len() as u64);
         progress.set_offset(end);
         // Records that were published before are acknowledged again, without an offset.
-        if new < count {
-            self.push_ack(PendingAck { end, first_sequence: first, count: count - new, first_offset: None });
-        }
-        if new > 0 {
-            let first_sequence = first + (count - new);
-            self.push_ack(PendingAck {
-                end,
-                first_sequence,
-                count: new,
-                first_offset: appended.first_offset,
-            });
+        let is_atomic = self.atomic.take().is_some();
+        let parts = [(first, count - new, None), (first + (count - new), new, appended.first_offset)];
+        for (first_sequence, count, first_offset) in parts.into_iter().filter(|(_, count, _)| *count > 0) {
+            self.acks.push(PendingAck { end, first_sequence, count, first_offset, is_atomic });
         }
         Ok(true)
     }
 
-    fn push_ack(&mut self, ack: PendingAck) {
-        if self.durability != Durability::Sync {
-            self.unwritten.push_back(ack);
-        }
-        self.undurable.push_back(ack);
-    }
-
-    /// Has a job store a note.
-    fn store_note(&mut self, note: PublishNote, id: StreamId, shared: &mut Shared) -> Result<(), ErrorFrame> {
-        self.check_between_batches("PUBLISH_NOTE")?;
-        self.check_repeats(note.next_sequence)?;
+    /// Has a job store or withdraw a note.
+    fn store_note(&mut self, sequences: Range<u64>, note: Option<Note>, id: StreamId, shared: &mut Shared) {
         self.is_noting = true;
         let (node, log, claim) = (shared.node.clone(), self.log.clone(), self.claim);
-        shared
-            .jobs
-            .push(id, move || JobResult::Noted(store_note(&node, &log, &claim, &note).map_err(error_frame)));
-        Ok(())
+        shared.jobs.push(id, move || {
+            JobResult::Noted(store_note(&node, &log, &claim, sequences, note).map_err(error_frame))
+        });
+    }
+
+    /// Checks the first sequence of a batch or an append.
+    fn check_sequence(&mut self, first: u64) -> Result<(), ErrorFrame> {
+        let expected = *self.next_sequence.get_or_insert(first);
+        if expected != first {
+            let text = format!("a batch begins with sequence {first}, but {expected} is next");
+            return Err(ErrorFrame::new(ErrorCode::PROTOCOL, text));
+        }
+        self.check_repeats(first)
     }
 
     /// Refuses a producer that the log has forgotten and that begins with its first record again. One that continues its numbers
@@ -494,50 +465,29 @@ impl Appender {
     }
 
     fn check_between_batches(&self, frame: &str) -> Result<(), ErrorFrame> {
-        if self.batches.is_between_batches() {
-            return Ok(());
+        if self.batches.is_between_batches() && self.atomic.is_none() {
+            Ok(())
+        } else {
+            Err(within_batch(frame))
         }
-        Err(ErrorFrame::new(ErrorCode::PROTOCOL, format!("{frame} in the middle of a batch")))
     }
 
-    /// Sends the acknowledgements that are due, and waits for the log to reach the next.
+    /// Sends the acknowledgements that are due, and after them the reply to an append.
     fn acknowledge(
         &mut self,
         id: StreamId,
         context: &mut Context<'_>,
         shared: &mut Shared,
     ) -> Result<(), ErrorFrame> {
-        let (epoch, log) = (self.log.epoch(), &self.log);
-        let levels = [
-            (AckLevel::Written, Watermark::Written, log.written(), &mut self.unwritten),
-            (AckLevel::Durable, Watermark::Durable, log.durable(), &mut self.undurable),
-        ];
-        for (level, watermark, mut reached, acks) in levels {
-            while let Some(ack) = acks.front() {
-                if ack.end > reached {
-                    let last = acks.back().map_or(ack.end, |last| last.end);
-                    let wait_for = if level == AckLevel::Durable && self.durability != Durability::Sync {
-                        // Waiting for durable records syncs the log: seldom, and for all of them at once.
-                        if shared.now < self.next_sync {
-                            break;
-                        }
-                        self.next_sync = shared.now.plus(SYNC_INTERVAL);
-                        last
-                    } else {
-                        ack.end
-                    };
-                    match log.poll_reached(watermark, wait_for, context) {
-                        Poll::Pending => break,
-                        Poll::Ready(Ok(())) => reached = reached.max(wait_for),
-                        Poll::Ready(Err(error)) => return Err(error_frame(error)),
-                    }
-                    continue;
-                }
-                let &PendingAck { first_sequence, count, first_offset, .. } = ack;
-                let ack = PublishAck { level, epoch, first_sequence, count, first_offset };
-                shared.connection.publish_ack(id, &ack);
-                acks.pop_front();
-            }
+        let reply = match self.reply.filter(|_| !self.is_noting) {
+            Some(next) => self.log.poll_reached(Watermark::Durable, next, context).map_ok(|()| next),
+            None => Poll::Pending,
+        };
+        self.acks.send(&self.log, id, context, shared)?;
+        if let Poll::Ready(next) = reply {
+            shared.connection.append_reply(id, next.map_err(error_frame)?);
+            self.reply = None;
+            context.waker().wake_by_ref();
         }
         Ok(())
     }
@@ -554,19 +504,23 @@ impl Appender {
         }
     }
 
-    fn sync_deadline(&self) -> Option<Instant> {
-        let needs_sync = self.durability != Durability::Sync && !self.undurable.is_empty();
-        needs_sync.then_some(self.next_sync)
-    }
-
     fn deadline(&self) -> Option<Instant> {
-        self.sync_deadline().into_iter().chain(self.refuse_at).min()
+        self.acks.deadline().into_iter().chain(self.refuse_at).min()
     }
 
     /// Whether everything that came is in the log, and acknowledged at the level of the channel's mode.
     fn is_drained(&self) -> bool {
-        let acks = if self.durability == Durability::Sync { &self.undurable } else { &self.unwritten };
-        self.queue.is_empty() && !self.is_noting && self.postponed.is_none() && acks.is_empty()
+        self.is_idle() && self.acks.are_sent()
+    }
+
+    /// Whether it has handled all whole batches, notes and appends that came.
+    fn is_idle(&self) -> bool {
+        self.queue.is_empty() && self.postponed.is_none() && !self.is_paused()
+    }
+
+    /// Whether the queue waits for the disk, because of a note or a reply.
+    fn is_paused(&self) -> bool {
+        self.is_noting || self.reply.is_some()
     }
 
     /// Grants credit: a window beyond what was appended, or the rest of a larger batch that has begun to arrive. One stream at a
@@ -590,6 +544,10 @@ impl Appender {
             shared.connection.grant(id, total);
         }
     }
+}
+
+fn within_batch(frame: &str) -> ErrorFrame {
+    ErrorFrame::new(ErrorCode::PROTOCOL, format!("{frame} in the middle of a batch"))
 }
 
 #[cfg(test)]

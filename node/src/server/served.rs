@@ -80,7 +80,7 @@ impl Served {
         node.wake_on_change(&driver);
         let shared = Shared {
             node: node.clone(),
-            connection: Connection::new(config, now).accept(Arc::clone(&tokens.granted)),
+            connection: Connection::new(config, now).serving_appends().accept(Arc::clone(&tokens.granted)),
             jobs: JobQueue::new(&driver),
             read_memory: ReadMemory::new(node.budget()),
             budget: ConnectionBudget::new(node.budget(), &driver, now),
@@ -320,6 +320,9 @@ impl Served {
             Event::PublishData(id, range) => (id, publisher(publishers, id).map(|it| it.on_data(range))),
             Event::NoteRequest(id, note) => {
                 (id, publisher(publishers, id).map(|it| it.on_note(note, shared)))
+            }
+            Event::AppendRequest(id, append) => {
+                (id, publisher(publishers, id).map(|it| it.on_append(append, shared)))
             }
             Event::PublishCloseRequest(id) => (id, publisher(publishers, id).map(PublishStream::on_close)),
             Event::Request(id, request) => return requests::start(shared, id, request),

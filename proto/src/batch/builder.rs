@@ -109,6 +109,12 @@ impl BatchBuilder {
         self.buffer.extend_from_slice(record.payload);
     }
 
+    /// Gives the first record this offset and time. The others keep their distance from it.
+    pub(super) fn move_to(&mut self, offset: Offset, time: Timestamp) {
+        self.last_time = time.plus_nanos(self.last_time.0 - self.base_time.0);
+        (self.base_offset, self.base_time) = (offset, time);
+    }
+
     /// The number of records.
     pub fn len(&self) -> usize {
         self.count as usize

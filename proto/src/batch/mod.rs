@@ -12,6 +12,7 @@
 //! 60 u8 kind                61 u8 codec                        62 u16 attributes
 //! ```
 
+mod atomic;
 mod builder;
 pub mod compression;
 mod decode;
@@ -22,6 +23,7 @@ pub mod record;
 mod span;
 mod stream;
 
+pub use self::atomic::{AppendTooLarge, AtomicBatch};
 pub use self::builder::{BatchBuilder, Stamp, seal_batch};
 pub(crate) use self::decode::records_of;
 pub use self::decode::{Batch, RecordView, Records};

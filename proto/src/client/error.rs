@@ -73,6 +73,9 @@ pub enum ClientError {
         /// The sequences of the records that may be in the channel.
         in_doubt: RangeInclusive<u64>,
     },
+    /// The node is older than atomic appends.
+    #[error("the node does not support atomic appends; upgrade it")]
+    NoAppends,
 }
 
 impl ClientError {

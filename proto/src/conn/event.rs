@@ -7,7 +7,7 @@ use crate::error_code::ErrorCode;
 use crate::permissions::Permissions;
 use crate::types::{NodeId, Offset};
 use crate::wire::{
-    Call, End, ErrorFrame, Gap, GoAway, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen,
+    Append, Call, End, ErrorFrame, Gap, GoAway, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen,
     PublishOpened, Reply, Request, Roles, Seek, Seeked, StreamId, Truncated, Watch, Watched, Work,
 };
 
@@ -93,6 +93,10 @@ pub enum Event {
     WorkRequest(StreamId, Work),
     /// Node with the channels: a peer wants to send jobs, and their results. Its messages are [`Event::Data`].
     CallRequest(StreamId, Call),
+    /// Node with the channels: the next published batch is an atomic append.
+    AppendRequest(StreamId, Append),
+    /// Publisher: an append has stored no records, and this is the channel's next offset.
+    AppendReply(StreamId, Offset),
 }
 
 /// Why a connection ended. The ERROR for the peer, if there is one, is in the output already.

@@ -291,7 +291,7 @@ impl Connection {
         let grease = Message::grease(&self.config.nonce);
         self.send(StreamId::CONNECTION, &grease);
         if self.config.roles.has(Roles::ANNOUNCES) && !self.stops_when_ready {
-            self.announce(Serves::of_this_build());
+            self.announce(Serves { appends: self.serves_appends, ..Serves::of_this_build() });
         }
         self.phase = Phase::Serves { peer };
         (!peer.roles.has(Roles::ANNOUNCES)).then(|| self.ready(peer))

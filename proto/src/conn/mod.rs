@@ -142,6 +142,7 @@ pub struct Connection {
     scratch: Vec<u8>,
     streams: Streams,
     peer_serves: Serves,
+    serves_appends: bool,
     /// Streams that were not sent because the peer does not serve their type, until that is reported.
     unserved: VecDeque<(StreamId, FrameType)>,
     shared: SharedCredit,
@@ -162,6 +163,7 @@ impl Connection {
         let mut connection = Connection {
             streams: Streams::new(config.side),
             peer_serves: Serves::default(),
+            serves_appends: false,
             unserved: VecDeque::new(),
             shared: SharedCredit::default(),
             transport: Transport::Plain,

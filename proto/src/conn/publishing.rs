@@ -4,7 +4,10 @@ use bytes::Bytes;
 
 use super::streams::{OutboundFlow, Stream, send_ranges};
 use super::{Connection, Full};
-use crate::wire::{FrameType, Message, PublishAck, PublishNote, PublishOpen, PublishOpened, StreamId};
+use crate::types::Offset;
+use crate::wire::{
+    Append, FrameType, Message, PublishAck, PublishNote, PublishOpen, PublishOpened, StreamId,
+};
 
 impl Connection {
     /// Publisher: asks to publish to a channel.
@@ -31,6 +34,14 @@ impl Connection {
         }
     }
 
+    /// Publisher: begins an atomic append. The peer must [serve](crate::wire::Serves::appends) them. Ignored when
+    /// [`publish_note`](Self::publish_note) is.
+    pub fn append(&mut self, id: StreamId, append: &Append) {
+        if let Some(Stream::Publishing { opened: true, closing: false, .. }) = self.streams.get(id) {
+            self.send(id, &Message::Append(append.clone()));
+        }
+    }
+
     /// Publisher: ends the stream. END arrives after the last acknowledgement. Before PUBLISH_OPENED, the
     /// request is sent later.
     pub fn publish_close(&mut self, id: StreamId) {
@@ -49,6 +60,11 @@ impl Connection {
             flow.granted = publish_opened.credit;
             self.send(id, &Message::PublishOpened(publish_opened.clone()));
         }
+    }
+
+    /// Node: answers an append that has stored no records.
+    pub fn append_reply(&mut self, id: StreamId, next: Offset) {
+        self.send_on(id, &Message::AppendReply(next));
     }
 
     /// Node: acknowledges records.

@@ -13,6 +13,13 @@ impl Connection {
         self.send(StreamId::CONNECTION, &Message::Serves(Serves { node: self.config.node, ..serves }));
     }
 
+    /// Has the handshake announce appends. The owner must then handle [`Event::AppendRequest`].
+    #[must_use]
+    pub fn serving_appends(mut self) -> Connection {
+        self.serves_appends = true;
+        self
+    }
+
     /// What the peer has announced. A stream or request of a type that is missing from its list is not sent, and ends with
     /// [`Event::StreamError`] and the code UNSUPPORTED.
     pub fn peer_serves(&self) -> &Serves {

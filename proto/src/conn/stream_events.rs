@@ -79,6 +79,7 @@ impl Stream {
                     event(Event::Credit(id))
                 }
                 Message::PublishAck(ack) if *opened => event(Event::PublishAck(id, ack)),
+                Message::AppendReply(next) if *opened => event(Event::AppendReply(id, next)),
                 Message::End(end) if *closing => last_event(Event::End(id, end)),
                 Message::Error(error) => last_event(Event::StreamError(id, error)),
                 _ => Err(NOT_ALLOWED),
@@ -114,6 +115,7 @@ impl Stream {
                     event(Event::PublishData(id, range.bytes)).inspect(|_| *flow = bytes)
                 }
                 Message::PublishNote(note) if *opened && !*closing => event(Event::NoteRequest(id, note)),
+                Message::Append(append) if *opened && !*closing => event(Event::AppendRequest(id, append)),
                 Message::PublishClose if *opened && !*closing => {
                     *closing = true;
                     event(Event::PublishCloseRequest(id))

@@ -24,6 +24,7 @@
 //! | `parse`, `decode` | parsers and writers for fields; errors of decoding |
 
 mod admin;
+mod append;
 mod bucket;
 mod control;
 mod counter;
@@ -48,6 +49,7 @@ mod watch;
 mod work;
 
 pub use admin::{Before, Description, SettingsChange, Truncate};
+pub use append::Append;
 pub use control::{ErrorFrame, GoAway};
 pub use counter::{Counter, CounterKind, CounterUnit, Counters};
 pub use cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};

@@ -2,7 +2,7 @@
 //!
 //! They fill the rest of a payload as `{u16 id, u16 len, bytes}*`. An unknown parameter is skipped unless bit
 //! 15 of its id is set; then the frame is refused. Version 1 defines [`CONTENT`], [`PARTITIONS`],
-//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`] and [`ADDRESS`].
+//! [`KNOWN_PRODUCERS`], [`SETTINGS`], [`RIGHTS`], [`BINDING`], [`ADDRESS`] and [`APPENDS`].
 
 use nom::bytes::complete::take;
 use nom::number::complete::le_u16;
@@ -40,6 +40,9 @@ const BINDING: u16 = CRITICAL | 0x0015;
 /// The peer's address, for people. In RELAYED.
 const ADDRESS: u16 = 0x0016;
 
+/// The node accepts APPEND. In SERVES; its value is ignored.
+const APPENDS: u16 = 0x0017;
+
 /// The parameters of RELAYED.
 #[derive(Debug, Default)]
 pub(super) struct RelayedParams {
@@ -60,6 +63,24 @@ pub(super) struct ChannelParams {
 /// Parses parameters to the end of the payload and ignores their values.
 pub(super) fn params(input: &[u8]) -> Parsed<'_, ()> {
     walk(input, |_, _| Ok(()))
+}
+
+/// Like [`params`], but returns whether SERVES declares appends.
+pub(super) fn serves_params(input: &[u8]) -> Parsed<'_, bool> {
+    let mut appends = false;
+    let (input, ()) = walk(input, |id, _| {
+        appends |= id == APPENDS;
+        Ok(())
+    })?;
+    Ok((input, appends))
+}
+
+/// Appends the parameters of SERVES.
+pub(super) fn put_serves_params(appends: bool, out: &mut Vec<u8>) {
+    if appends {
+        out.u16(APPENDS);
+        out.bytes16(&[]);
+    }
 }
 
 /// Like [`params`], but returns those of RELAYED, which has this number of tokens.

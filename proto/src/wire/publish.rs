@@ -93,7 +93,7 @@ impl Note {
         &self.0
     }
 
-    fn parse(input: &[u8]) -> Parsed<'_, Note> {
+    pub(super) fn parse(input: &[u8]) -> Parsed<'_, Note> {
         let (input, note) = bytes16(input, MAX_NOTE, "note")?;
         Ok((input, Note(Bytes::copy_from_slice(note))))
     }

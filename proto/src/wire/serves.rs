@@ -3,7 +3,7 @@
 use nom::number::complete::le_u32;
 
 use super::frame::FrameType;
-use super::params::params;
+use super::params::{put_serves_params, serves_params};
 use super::parse::{Parsed, Put, array, bytes8};
 use crate::limits::MAX_MATCHES;
 use crate::types::NodeId;
@@ -18,6 +18,8 @@ pub struct Serves {
     pub channels: u32,
     /// The node's id, which WELCOME omits if a token is required. The connection sets it.
     pub node: NodeId,
+    /// Whether publishers may send APPEND.
+    pub appends: bool,
 }
 
 impl Serves {
@@ -25,17 +27,22 @@ impl Serves {
     #[must_use]
     pub fn of_this_build() -> Serves {
         let types = FrameType::ALL.iter().copied().filter(|kind| kind.access().is_some()).collect();
-        Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX), node: NodeId::NONE }
+        Serves { types, channels: u32::try_from(MAX_MATCHES).unwrap_or(u32::MAX), ..Serves::default() }
     }
 
     pub(super) fn parse(input: &[u8]) -> Parsed<'_, Serves> {
         let (input, types) = bytes8(input)?;
         let (input, channels) = le_u32(input)?;
         let (input, node) = array(input)?;
-        let (input, ()) = params(input)?;
+        let (input, appends) = serves_params(input)?;
         Ok((
             input,
-            Serves { types: types.iter().copied().map(FrameType).collect(), channels, node: NodeId(node) },
+            Serves {
+                types: types.iter().copied().map(FrameType).collect(),
+                channels,
+                node: NodeId(node),
+                appends,
+            },
         ))
     }
 
@@ -44,5 +51,6 @@ impl Serves {
         out.bytes8(&types);
         out.u32(self.channels);
         out.all(&self.node.0);
+        put_serves_params(self.appends, out);
     }
 }

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use super::admin::{Description, SettingsChange, Truncate};
+use super::append::Append;
 use super::control::{ErrorFrame, GoAway};
 use super::cursor::{CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors, CursorsReply};
 use super::decode::{DecodeError, range, whole};
@@ -317,6 +318,10 @@ frames! {
         0x35 WATCHED Watched(Watched);
         /// Digest of a sealed channel. May be ignored.
         0x81 DIGEST Digest(Digest);
+        /// The next published batch is stored whole or not at all.
+        0x4A APPEND Append(Append);
+        /// Answers an append that stored no records, with the channel's next offset: its condition has failed, or it had only a note.
+        0x4B APPEND_REPLY AppendReply(Offset);
     }
     opening {
         /// Receives a channel.

@@ -1,7 +1,7 @@
 //! Appending: a record gets its offset and a place in the queue. The committer writes it.
 
 use netchan_proto::batch::record::RecordTooLarge;
-use netchan_proto::batch::{Batch, BatchKind};
+use netchan_proto::batch::{AtomicBatch, Batch, BatchKind};
 use netchan_proto::{Compression, Offset, ProducerId, Record, RecordRef};
 
 use super::committer::Effort;
@@ -48,13 +48,7 @@ impl Log {
     /// [`AppendError`]: no record was queued.
     pub fn append_batch(&self, claim: &Claim, batch: &Batch) -> Result<Appended, AppendError> {
         let header = batch.header();
-        if header.kind != BatchKind::Data || header.sparse || header.compression != Compression::None {
-            return Err(AppendError::NotPublishable { why: "it is a seal, compressed or filtered" });
-        }
-        let records: Vec<Record> = batch
-            .records()
-            .collect::<Result<_, _>>()
-            .map_err(|_| AppendError::NotPublishable { why: "a record contradicts the header" })?;
+        let records = published_records(batch)?;
         for record in &records {
             self.0.check(&record.as_ref())?;
         }
@@ -63,6 +57,48 @@ impl Log {
             |state| {
                 state.append_batch(claim, header.base_offset.0, &records, bytes, &*self.0.env.options.clock)
             },
+            WriteBy::Committer,
+        )
+    }
+
+    /// Takes the records out of `batch` and queues them as one batch, of which no crash leaves a part. Returns the offset of the first,
+    /// which must be `if_next` if that is given.
+    ///
+    /// # Errors
+    /// [`AppendError`]: `batch` keeps its records.
+    pub fn append_atomic(
+        &self,
+        batch: &mut AtomicBatch,
+        if_next: Option<Offset>,
+    ) -> Result<Offset, AppendError> {
+        self.0.check_file_limit(batch.byte_len())?;
+        self.0.enqueue(
+            |state| state.append_atomic(batch, if_next, &*self.0.env.options.clock),
+            WriteBy::Committer,
+        )
+    }
+
+    /// As [`append_atomic`](Self::append_atomic), for a [published batch](Self::append_batch). If the log has all its sequences, it is a
+    /// duplicate whatever the condition.
+    ///
+    /// # Errors
+    /// [`AppendError`]: no record was queued. [`AppendError::Superseded`] if the log has only some of the sequences.
+    pub fn append_atomic_batch(
+        &self,
+        claim: &Claim,
+        batch: &Batch,
+        if_next: Option<Offset>,
+    ) -> Result<Appended, AppendError> {
+        let (first, clock) = (batch.header().base_offset.0, &*self.0.env.options.clock);
+        let mut atomic = AtomicBatch::of_producer(claim.producer, first);
+        for record in published_records(batch)? {
+            atomic
+                .push(&record.as_ref())
+                .map_err(|_| AppendError::NotPublishable { why: "it is too large for an append" })?;
+        }
+        self.0.check_file_limit(atomic.byte_len())?;
+        self.0.enqueue(
+            |state| state.append_atomic_batch(claim, first, &mut atomic, if_next, clock),
             WriteBy::Committer,
         )
     }
@@ -103,11 +139,16 @@ impl LogCore {
         self.enqueue(|state| state.append(record, &*self.env.options.clock), by)
     }
 
-    /// Checks a record's lengths. One that no file can hold would keep all later ones from being written.
+    /// Checks a record's lengths.
     #[inline]
     fn check(&self, record: &RecordRef<'_>) -> Result<(), AppendError> {
         record.check()?;
-        let len = record.payload.len() + record.key.map_or(0, <[u8]>::len) + record.headers.len();
+        self.check_file_limit(record.payload.len() + record.key.map_or(0, <[u8]>::len) + record.headers.len())
+    }
+
+    /// A batch that no file can hold would keep all later ones from being written.
+    #[inline]
+    fn check_file_limit(&self, len: usize) -> Result<(), AppendError> {
         if len > self.max_record {
             let part = "exceeds the limit of file sizes (ulimit -f) and is";
             return Err(RecordTooLarge { part, len, limit: self.max_record }.into());
@@ -118,7 +159,7 @@ impl LogCore {
     #[inline]
     fn enqueue<T>(
         &self,
-        append: impl Fn(&mut State) -> Result<T, AppendError>,
+        mut append: impl FnMut(&mut State) -> Result<T, AppendError>,
         by: WriteBy,
     ) -> Result<T, AppendError> {
         let mut state = locked(&self.state);
@@ -152,4 +193,15 @@ impl LogCore {
             self.env.committer.schedule(this, effort);
         }
     }
+}
+
+fn published_records(batch: &Batch) -> Result<Vec<Record>, AppendError> {
+    let header = batch.header();
+    if header.kind != BatchKind::Data || header.sparse || header.compression != Compression::None {
+        return Err(AppendError::NotPublishable { why: "it is a seal, compressed or filtered" });
+    }
+    batch
+        .records()
+        .collect::<Result<_, _>>()
+        .map_err(|_| AppendError::NotPublishable { why: "a record contradicts the header" })
 }

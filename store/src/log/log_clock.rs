@@ -147,6 +147,11 @@ impl LogClock {
         self.newest
     }
 
+    /// Notes that records have got the times up to `last`, as if by [`tick`](Self::tick).
+    pub(super) fn tick_to(&mut self, last: Timestamp) {
+        self.newest = last;
+    }
+
     /// The time of the next record.
     #[inline]
     pub(super) fn read(&mut self, clock: &dyn Clock) -> Timestamp {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use netchan_proto::batch::BatchBuilder;
+use netchan_proto::batch::{AtomicBatch, BatchBuilder};
 use netchan_proto::limits::BATCH_TARGET;
 use netchan_proto::{Offset, ProducerId, RecordRef, Timestamp};
 
@@ -138,6 +138,16 @@ impl BatchQueue {
         open.push(time, record);
         if let Some((_, sequence)) = from {
             self.open_sequence = sequence.saturating_add(1);
+        }
+    }
+
+    /// Takes the records out of `batch`, and adds them as one batch that begins at `offset`.
+    pub(super) fn push_atomic(&mut self, offset: Offset, batch: &mut AtomicBatch, clock: &dyn Clock) {
+        self.close_batch();
+        if let Some(batch) = batch.take(offset, self.times.read(clock)) {
+            self.times.tick_to(batch.last_time());
+            self.backlog.add(batch.byte_len());
+            self.full.push_back(batch);
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::batch::{BatchBuilder, HEADER_LEN, PRODUCER_PREFIX, RECORD_PREFIX};
+use netchan_proto::batch::{AtomicBatch, BatchBuilder, HEADER_LEN, PRODUCER_PREFIX, RECORD_PREFIX};
 use netchan_proto::{
     Compression, Digest, Durability, Epoch, Offset, ProducerId, Record, RecordRef, Timestamp,
 };
@@ -221,6 +221,56 @@ impl State {
         })
     }
 
+    /// Queues the records of `batch` as one batch, and returns the offset of the first.
+    pub(super) fn append_atomic(
+        &mut self,
+        batch: &mut AtomicBatch,
+        if_next: Option<Offset>,
+        clock: &dyn Clock,
+    ) -> Result<Offset, AppendError> {
+        let (next, count) = (self.queued, batch.len() as u64);
+        self.check_refusal()?;
+        if if_next.is_some_and(|expected| expected != next) {
+            return Err(AppendError::Conflict { next });
+        }
+        if count > 0 {
+            self.queue.admit(batch.byte_len() + HEADER_LEN + PRODUCER_PREFIX)?;
+            self.begin_epoch(clock);
+            self.queue.push_atomic(next, batch, clock);
+            self.queued = next.plus(count);
+        }
+        Ok(next)
+    }
+
+    /// As [`append_atomic`](Self::append_atomic) for a producer. Its sequences are checked before the condition, so that an append
+    /// that is sent again does not conflict with itself.
+    pub(super) fn append_atomic_batch(
+        &mut self,
+        claim: &Claim,
+        first_sequence: u64,
+        batch: &mut AtomicBatch,
+        if_next: Option<Offset>,
+        clock: &dyn Clock,
+    ) -> Result<Appended, AppendError> {
+        if !self.is_current(claim) {
+            return Err(AppendError::Superseded);
+        }
+        let count = batch.len() as u64;
+        let next = first_sequence.saturating_add(count);
+        match self.producers.get(claim.producer) {
+            Some(known) if known.next >= next => {
+                Ok(Appended { first_offset: None, first_sequence, count: 0, end: known.last.plus(1) })
+            }
+            // No append is stored in part, so another program has used these sequences.
+            Some(known) if known.next > first_sequence => Err(AppendError::Superseded),
+            _ => {
+                let first = self.append_atomic(batch, if_next, clock)?;
+                self.producers.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
+                Ok(Appended { first_offset: Some(first), first_sequence, count, end: self.queued })
+            }
+        }
+    }
+
     #[inline]
     fn push(&mut self, record: &RecordRef<'_>, from: Option<(ProducerId, u64)>, clock: &dyn Clock) {
         self.queue.push(self.queued, record, from, clock);
@@ -230,6 +280,12 @@ impl State {
     /// Fails if the log takes no records. Else begins an epoch, for the first append since the log was opened.
     #[cold]
     fn begin_append(&mut self, clock: &dyn Clock) -> Result<(), AppendError> {
+        self.check_refusal()?;
+        self.begin_epoch(clock);
+        Ok(())
+    }
+
+    fn check_refusal(&self) -> Result<(), AppendError> {
         if let Some(refusal) = &self.refusal {
             return Err(match refusal {
                 Refusal::Sealed(at) => AppendError::Sealed { at: *at },
@@ -244,7 +300,6 @@ impl State {
                 Refusal::Stalled(why) => AppendError::Stalled { why: Arc::clone(why) },
             });
         }
-        self.begin_epoch(clock);
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Sends into a channel: appends to a log of this node, or hands records to a
 //! [publisher](crate::client::publisher). The futures work on any runtime.
 
+mod append;
 mod calls;
 mod jobs;
 mod partitions;
@@ -20,6 +21,7 @@ use netchan_proto::wire::Note;
 use netchan_proto::{AsRecord, ChannelName, LogInfo, Offset, RecordRef};
 use netchan_store::{AppendError, Log};
 
+pub use self::append::{Append, Appended};
 pub use self::calls::Call;
 pub(crate) use self::calls::Callers;
 pub use self::jobs::JobRunner;
@@ -325,7 +327,7 @@ impl Sender {
     }
 
     /// Returns the state of this sender's producer ID: the next sequence number, and the last note. Waits for
-    /// the first connection.
+    /// the first connection, and for the answer to an [`append`](Self::append) with a condition or a note.
     ///
     /// # Errors
     /// [`ErrorKind::Config`] if the sender has no [producer](crate::SenderBuilder::producer); errors of the other node.
@@ -334,7 +336,7 @@ impl Sender {
     /// Cancel safe.
     pub async fn producer(&self) -> Result<Producer, Error> {
         match &self.to {
-            Destination::Local { log, .. } => Err(no_producer(log)),
+            Destination::Local { log, .. } => Err(no_producer(log.name())),
             Destination::Remote(publisher) => publisher.producer().await,
         }
     }
@@ -352,7 +354,7 @@ impl Sender {
     /// Ready at the first poll.
     pub async fn note(&self, next_sequence: u64, note: Note) -> Result<(), Error> {
         match &self.to {
-            Destination::Local { log, .. } => Err(no_producer(log)),
+            Destination::Local { log, .. } => Err(no_producer(log.name())),
             Destination::Remote(publisher) => publisher.note(next_sequence, note),
         }
     }
@@ -378,9 +380,9 @@ pub(crate) fn after(sent: usize, error: Error) -> Error {
     error.about(format_args!("record {} of the batch (those before it were sent)", sent + 1))
 }
 
-fn no_producer(log: &Log) -> Error {
+fn no_producer(name: &ChannelName) -> Error {
     let text = "this sender has no producer ID: set one with SenderBuilder::producer";
-    Error::new(ErrorKind::Config, text).about(log.name())
+    Error::new(ErrorKind::Config, text).about(name)
 }
 
 /// Ready when the record is queued. Made by [`Sender::send`].

@@ -98,7 +98,7 @@ enum Wait {
 }
 
 impl AckFuture {
-    fn local(log: &Log, mark: Watermark, end: Offset) -> AckFuture {
+    pub(super) fn local(log: &Log, mark: Watermark, end: Offset) -> AckFuture {
         AckFuture(Wait::Local { log: log.clone(), mark, end })
     }
 

@@ -1,5 +1,6 @@
 //! Senders and receivers of values instead of bytes.
 
+mod append;
 mod builder;
 mod codecs;
 mod pattern;

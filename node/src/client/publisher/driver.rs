@@ -177,7 +177,10 @@ impl Machine for PublisherCore {
                 break;
             }
         }
-        has_more |= self.publication.send(&mut self.reconnect, || self.queue.take());
+        match self.publication.send(&mut self.reconnect, || self.queue.take()) {
+            Ok(can_send) => has_more |= can_send,
+            Err(error) => self.on_error(&error, now),
+        }
         self.send_requests();
         self.close();
         if has_more {

@@ -8,6 +8,7 @@ use netchan_proto::client::{ClientError, PublisherEvent};
 use netchan_proto::conn::{ConnectionError, Event as Frame};
 use netchan_proto::wire::{PublishOpened, Reply, StreamId};
 use netchan_proto::{ErrorCode, Instant};
+use netchan_store::AppendError;
 
 use super::driver::PublisherCore;
 use super::queue::{Producer, ReplyValue, RequestKind, closed};
@@ -58,6 +59,12 @@ impl PublisherCore {
             Ok(Some(PublisherEvent::Opened { opened, lost })) => self.on_opened(opened, lost),
             Ok(Some(PublisherEvent::Acknowledged(ack))) => self.queue.acknowledge(&ack),
             Ok(Some(PublisherEvent::Closed)) => self.finish(closed(&self.queue.name)),
+            Ok(Some(PublisherEvent::Noted { next })) => self.queue.on_append_reply(Ok(next)),
+            Ok(Some(PublisherEvent::Conflict { next })) => {
+                self.queue.on_append_reply(Err(
+                    Error::from(AppendError::Conflict { next }).about(&self.queue.name)
+                ));
+            }
             Ok(_) => {}
             Err(error) => self.on_error(&error, now),
         }
@@ -75,6 +82,7 @@ impl PublisherCore {
             Event::Opened { log, durability }
         });
         self.was_opened = true;
+        self.queue.set_serves_appends(self.reconnect.connection().is_some_and(|it| it.peer_serves().appends));
         self.queue.begin(Producer { id: self.queue.producer, next_sequence, note });
         if let Some(lost) = lost {
             self.queue.events.push(Event::RolledBack { from: lost.start, to: lost.end });
@@ -104,7 +112,7 @@ impl PublisherCore {
         request.reply.send(reply);
     }
 
-    fn on_error(&mut self, error: &ClientError, now: Instant) {
+    pub(super) fn on_error(&mut self, error: &ClientError, now: Instant) {
         let why = client_error(error, &self.queue.name);
         match error {
             ClientError::Connection(error) => self.on_failure(error, now),

@@ -71,7 +71,8 @@ impl Publisher {
     /// Cancel safe: it only waits.
     pub fn producer(&self) -> impl Future<Output = Result<Producer, Error>> + Send + use<> {
         let mut waiting = StateWait { queue: Arc::clone(self.queue()), ticket: None };
-        poll_fn(move |cx| waiting.queue.poll_producer(&mut waiting.ticket, cx.waker()))
+        let decisions = self.queue().decisions();
+        poll_fn(move |cx| waiting.queue.poll_producer(decisions, &mut waiting.ticket, cx.waker()))
     }
 
     /// Stores a note between the last record and the next one, whose sequence is `next_sequence`. The node makes the note durable

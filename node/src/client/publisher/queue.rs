@@ -3,6 +3,8 @@
 //! Owns the outbox with the batches that are being filled, how far records are acknowledged, and all waiting tasks. It has
 //! one lock, which is never held while a waker is called. It knows no connection.
 
+mod appends;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
@@ -13,6 +15,7 @@ use netchan_proto::client::parts::{Outbox, Queued};
 use netchan_proto::wire::{AckLevel, Note, PublishAck};
 use netchan_proto::{ChannelName, LogInfo, Offset, ProducerId, RecordRef};
 
+use self::appends::Undecided;
 use super::waiters::{Ticket, Waiters};
 use crate::error::{Error, ErrorKind};
 use crate::event::{Events, Source};
@@ -43,6 +46,8 @@ pub(crate) struct SendQueue {
     pub(super) events: Events,
     /// Bytes that may be unacknowledged.
     limit: usize,
+    /// The program has chosen the producer ID, so a later run can ask for its note.
+    can_resume: bool,
     state: Mutex<State>,
 }
 
@@ -88,6 +93,12 @@ struct State {
     lost: VecDeque<Range<u64>>,
     /// From the first PUBLISH_OPENED.
     producer: Option<Producer>,
+    /// The node of the last connection supports atomic appends.
+    serves_appends: bool,
+    /// Set while the outbox has an undecided append.
+    undecided: Option<Undecided>,
+    /// The number of such appends so far.
+    decisions: u64,
     requests: Vec<ChannelRequest>,
     /// Why no records are accepted now.
     refusal: Option<Error>,
@@ -132,7 +143,7 @@ impl SendQueue {
     pub(super) fn new(name: ChannelName, producer: ProducerId, next: Option<u64>, limit: usize) -> SendQueue {
         let state = State { outbox: Outbox::new(next, limit), ..State::default() };
         let events = Events::new(name.clone(), Source::Publisher);
-        SendQueue { name, producer, events, limit, state: Mutex::new(state) }
+        SendQueue { name, producer, events, limit, can_resume: next.is_none(), state: Mutex::new(state) }
     }
 
     // ---- for senders ----
@@ -192,7 +203,10 @@ impl SendQueue {
             );
             return Err(Error::new(ErrorKind::Config, text));
         }
-        state.outbox.note(note);
+        if !state.outbox.note(note) {
+            let text = "an append with a condition or a note waits for its answer; the note was not stored";
+            return Err(Error::new(ErrorKind::Full, text).about(&self.name));
+        }
         let driver = state.driver_to_wake();
         drop(state);
         wake_one(driver);
@@ -219,7 +233,8 @@ impl SendQueue {
             return Poll::Ready(Err(Error::new(ErrorKind::Poisoned, text)));
         }
         let reached = if level == AckLevel::Durable { state.durable } else { state.written };
-        if sequence < reached {
+        // A flush may wait for sequences that a conflict has freed.
+        if sequence < reached || Some(reached) == state.outbox.next_sequence() {
             return Poll::Ready(Ok(()));
         }
         if let Some(error) = &state.ended {
@@ -269,18 +284,21 @@ impl SendQueue {
         state.outbox.next_sequence().filter(|next| *next > first).map(|next| next - 1)
     }
 
-    /// Ready when publishing has begun, or cannot begin.
+    /// Ready when publishing has begun and the first `decisions` appends are decided, or the publisher has failed.
     pub(super) fn poll_producer(
         &self,
+        decisions: u64,
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<Producer, Error>> {
         let mut state = lock(&self.state);
-        if let Some(producer) = &state.producer {
-            let next_sequence = state.outbox.next_sequence().unwrap_or(producer.next_sequence);
+        let undecided = state.outbox.undecided().map(|sequences| sequences.start);
+        let is_in_doubt = undecided.is_some() && state.decisions == decisions;
+        if let Some(producer) = state.producer.as_ref().filter(|_| !is_in_doubt) {
+            let next_sequence = undecided.or(state.outbox.next_sequence()).unwrap_or(producer.next_sequence);
             return Poll::Ready(Ok(Producer { next_sequence, ..producer.clone() }));
         }
-        if let Some(error) = state.ended.as_ref().or(state.refusal.as_ref()) {
+        if let Some(error) = state.ended.as_ref().or(state.refusal.as_ref().filter(|_| !is_in_doubt)) {
             return Poll::Ready(Err(error.clone()));
         }
         state.waiting_state.wait(0, ticket, waker);
@@ -397,8 +415,8 @@ impl SendQueue {
             let next = producer.next_sequence;
             state.outbox.begin(next);
             (state.written, state.durable) = (next, next);
-            state.waiting_room.take_all(&mut woken);
         }
+        state.waiting_room.take_all(&mut woken);
         state.producer.get_or_insert(producer);
         state.waiting_state.take_all(&mut woken);
         drop(state);
@@ -433,13 +451,17 @@ impl SendQueue {
         }
         if durable > state.durable {
             state.durable = durable;
-            state.waiting_durable.take_below(durable, &mut woken);
+            let is_all = Some(durable) == state.outbox.next_sequence();
+            state.waiting_durable.take_below(if is_all { u64::MAX } else { durable }, &mut woken);
         }
         if let Some(range) = range {
             state.remember(range);
         }
+        let is_decided = state.outbox.on_durable(durable);
+        let decision = if is_decided { state.decide(true, &mut woken) } else { None };
         drop(state);
         wake(woken);
+        decision.inspect(|decision| decision.send(Ok(None)));
     }
 
     /// Batches of `bytes` are acknowledged.
@@ -491,7 +513,7 @@ impl SendQueue {
         state.refusal = Some(why.clone());
         state.ended = Some(why.clone());
         state.outbox.clear();
-        let requests = std::mem::take(&mut state.requests);
+        let (requests, undecided) = (std::mem::take(&mut state.requests), state.undecided.take());
         let mut woken = Vec::new();
         state.waiting_written.take_all(&mut woken);
         state.waiting_durable.take_all(&mut woken);
@@ -502,6 +524,7 @@ impl SendQueue {
         for request in requests {
             request.reply.send(Err(why.clone()));
         }
+        undecided.inspect(|undecided| undecided.fail(&why));
         self.events.finish();
     }
 }

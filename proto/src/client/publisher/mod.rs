@@ -9,9 +9,10 @@ use std::ops::Range;
 use self::outbox::Outbox;
 use self::publication::Publication;
 use super::{ClientError, Reconnect};
+use crate::batch::AtomicBatch;
 use crate::batch::record::RecordTooLarge;
 use crate::wire::{Note, PublishAck, PublishOpen, PublishOpened};
-use crate::{AsRecord, ChannelName, Instant, ProducerId, Settings};
+use crate::{AsRecord, ChannelName, Instant, Offset, ProducerId, Settings};
 
 /// Sends records to a channel, and sends them again on each new connection until they are acknowledged. The node recognises
 /// repeated records by their sequence numbers, so each is stored once. The connection needs the role
@@ -56,13 +57,23 @@ pub enum PublisherEvent {
     Interrupted(ClientError),
     /// All records are acknowledged after [`close`](Publisher::close). Every later poll returns this too.
     Closed,
+    /// The condition of an [append](Publisher::append) has failed. Nothing of it was stored, and its sequences are used again.
+    Conflict {
+        /// The channel's next offset.
+        next: Offset,
+    },
+    /// The note of an append without records is durable.
+    Noted {
+        /// The channel's next offset.
+        next: Offset,
+    },
 }
 
 /// The reason why a record or note was not accepted. The publisher is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// Too many bytes are unacknowledged, or a publisher that resumes lacks its first sequence. Try again after the next event.
+    /// Too many bytes are unacknowledged, or the next sequence is not known yet. Try again after the next event.
     #[error("the publisher has to wait for the node; nothing was sent")]
     Full,
     /// A part of the record exceeds its limit.
@@ -71,6 +82,9 @@ pub enum SendError {
     /// The publisher was closed, or has failed.
     #[error("the publisher is closed; nothing was sent")]
     Closed,
+    /// An append without records has a condition, or no note.
+    #[error("an append without records needs a note, and cannot have a condition")]
+    Empty,
 }
 
 impl Publisher {
@@ -129,6 +143,29 @@ impl Publisher {
         if self.outbox.note(note) { Ok(()) } else { Err(SendError::Full) }
     }
 
+    /// Takes the records out of `batch`, to be stored all or not at all, and returns their sequences. With `if_next`, the first must get
+    /// that offset. The `note` is stored exactly if they are. With one of these two, nothing more is accepted until the records
+    /// are durable, or [`PublisherEvent::Conflict`] or [`PublisherEvent::Noted`] has come.
+    ///
+    /// An older node ends the publisher with [`ClientError::NoAppends`].
+    ///
+    /// # Errors
+    /// [`SendError`]; `batch` keeps its records.
+    pub fn append(
+        &mut self,
+        batch: &mut AtomicBatch,
+        if_next: Option<Offset>,
+        note: Option<&Note>,
+    ) -> Result<Range<u64>, SendError> {
+        if self.is_closing {
+            return Err(SendError::Closed);
+        }
+        if batch.is_empty() && (if_next.is_some() || note.is_none()) {
+            return Err(SendError::Empty);
+        }
+        self.outbox.append(batch, if_next, note).ok_or(SendError::Full)
+    }
+
     /// Accepts no more records. [`PublisherEvent::Closed`] follows when all are acknowledged, at the level that the channel's
     /// durability requires.
     pub fn close(&mut self) {
@@ -173,7 +210,11 @@ impl Publisher {
         while let Some(frame) = reconnect.poll_event(now).transpose().map_err(ClientError::Connection)? {
             let event = publication.on_frame(frame, outbox.next_sequence(), reconnect, now)?;
             outbox.release(publication.take_freed());
+            outbox.on_durable(publication.durable());
             match &event {
+                Some(PublisherEvent::Conflict { .. } | PublisherEvent::Noted { .. }) => {
+                    outbox.on_append_reply()
+                }
                 Some(PublisherEvent::Opened { opened, .. }) => outbox.begin(opened.next_sequence),
                 // An END is no acknowledgement.
                 Some(PublisherEvent::Closed) if publication.has_records() => {
@@ -188,7 +229,7 @@ impl Publisher {
             }
             return Ok(event);
         }
-        while publication.send(reconnect, || outbox.take()) {}
+        while publication.send(reconnect, || outbox.take())? {}
         if *is_closing && outbox.is_empty() {
             if publication.stream_id().is_none() && publication.is_empty() {
                 reconnect.finish();

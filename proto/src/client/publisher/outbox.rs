@@ -2,9 +2,10 @@
 //! a timer.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
-use crate::batch::{BatchBuilder, RECORD_PREFIX};
-use crate::wire::{Note, PublishNote};
+use crate::batch::{AtomicBatch, BatchBuilder, RECORD_PREFIX};
+use crate::wire::{Append, Note, PublishNote};
 use crate::{Offset, RecordRef, Timestamp};
 
 /// Something to send, in order.
@@ -14,6 +15,8 @@ pub enum Queued {
     Batch(BatchBuilder),
     /// A note between two records.
     Note(PublishNote),
+    /// An atomic append, and its records if it has any.
+    Append(Append, Option<BatchBuilder>),
 }
 
 /// Records and notes that were not sent yet. It is apart from the [`Publication`](super::Publication), so that a lock around it
@@ -24,6 +27,8 @@ pub struct Outbox {
     open: Option<BatchBuilder>,
     closed: VecDeque<Queued>,
     next: Option<u64>,
+    /// The sequences of an unanswered append with a condition or a note. Nothing is added behind it, since a conflict frees them.
+    undecided: Option<Range<u64>>,
     bytes: usize,
     limit: usize,
 }
@@ -54,15 +59,54 @@ impl Outbox {
     /// Adds a [checked](RecordRef::check) record, and returns its sequence. `None` if there is no room or no sequence yet.
     #[inline]
     pub fn push(&mut self, record: &RecordRef<'_>) -> Option<u64> {
-        let has_room = self.bytes == 0 || self.bytes + max_cost(record) <= self.limit;
-        let sequence = self.next.filter(|_| has_room)?;
+        let sequence = self.sequence_for(max_cost(record))?;
         self.add(sequence, record);
         Some(sequence)
     }
 
-    /// Adds a note between the last record and the next one. Returns false if there is no sequence yet.
+    /// Takes the records out of `batch` as one append, and returns their sequences. `None` like [`push`](Self::push).
+    pub fn append(
+        &mut self,
+        batch: &mut AtomicBatch,
+        if_next: Option<Offset>,
+        note: Option<&Note>,
+    ) -> Option<Range<u64>> {
+        let first = self.sequence_for(batch.byte_len())?;
+        let append = Append::new(first, u32::try_from(batch.len()).ok()?, if_next, note.cloned());
+        let (sequences, batch) = (append.sequences(), batch.take(Offset(first), Timestamp(0)));
+        self.close_batch();
+        self.bytes += batch.as_ref().map_or(0, BatchBuilder::byte_len);
+        self.closed.push_back(Queued::Append(append, batch));
+        self.next = Some(sequences.end);
+        self.undecided = (if_next.is_some() || note.is_some()).then(|| sequences.clone());
+        Some(sequences)
+    }
+
+    /// The sequences of the append whose answer all further records wait for.
+    pub fn undecided(&self) -> Option<&Range<u64>> {
+        self.undecided.as_ref()
+    }
+
+    /// The records before `end` are durable. Returns true if that decides the undecided append.
+    pub fn on_durable(&mut self, end: u64) -> bool {
+        self.undecided.take_if(|sequences| !sequences.is_empty() && sequences.end <= end).is_some()
+    }
+
+    /// The undecided append has stored no records, so its sequences are free again.
+    pub fn on_append_reply(&mut self) {
+        self.next = self.undecided.take().map(|sequences| sequences.start).or(self.next);
+    }
+
+    /// The next sequence, if this many bytes can be added now.
+    #[inline]
+    fn sequence_for(&self, bytes: usize) -> Option<u64> {
+        let has_room = self.bytes == 0 || self.bytes + bytes <= self.limit;
+        self.next.filter(|_| has_room && self.undecided.is_none())
+    }
+
+    /// Adds a note between the last record and the next one. Returns false if its sequence is not known yet.
     pub fn note(&mut self, note: Note) -> bool {
-        let Some(next_sequence) = self.next else { return false };
+        let Some(next_sequence) = self.next.filter(|_| self.undecided.is_none()) else { return false };
         self.close_batch();
         if let Some(Queued::Note(_)) = self.closed.back() {
             self.closed.pop_back(); // replaced: no record came after it

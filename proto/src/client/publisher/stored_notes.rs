@@ -15,6 +15,16 @@ impl StoredNotes {
         self.0.push_back(note);
     }
 
+    /// The node has refused the newest note.
+    pub(super) fn refuse_last(&mut self) {
+        self.0.pop_back();
+    }
+
+    /// The node has stored the newest note.
+    pub(super) fn confirm_last(&mut self) {
+        self.0.drain(..self.0.len().saturating_sub(1));
+    }
+
     /// True if the node can have this note if it has the records before `next_sequence`, and all of them are from here.
     pub(super) fn allow(&self, note: &Note, next_sequence: u64) -> bool {
         self.0.range(self.last_before(next_sequence)..).any(|stored| stored.note == *note)

@@ -36,6 +36,11 @@ impl Publication {
                 reconnect.mark_progress();
                 Ok(Some(PublisherEvent::Acknowledged(ack)))
             }
+            Event::AppendReply(id, next) if stream == Some(id) => {
+                let event = self.on_append_reply(next, connection).map_err(ClientError::Connection)?;
+                reconnect.mark_progress();
+                Ok(Some(event))
+            }
             Event::End(id, _) if stream == Some(id) => Ok(Some(PublisherEvent::Closed)),
             Event::StreamError(id, error) if stream == Some(id) => Err(self.on_stream_error(error)),
             // For a stream that was closed here; or a request of the peer, which the connection has refused.
@@ -62,10 +67,7 @@ impl Publication {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
         let is_forgotten = self.is_forgotten(&opened);
-        let first_unacked = self.outgoing.iter().find_map(|item| match item {
-            Outgoing::Batch(batch) => Some(batch.first),
-            Outgoing::Note(_) => None,
-        });
+        let first_unacked = self.outgoing.iter().find_map(Outgoing::batch).map(|batch| batch.first);
         let first_kept = first_unacked.unwrap_or(self.written);
         // Checked before the note, which a restore sets back too. No other program lowers the sequence.
         if self.can_resume && reported < first_kept && !is_forgotten {
@@ -116,10 +118,8 @@ impl Publication {
 
     fn on_ack(&mut self, ack: &PublishAck, connection: &mut Connection) -> Result<(), ConnectionError> {
         let end = ack.first_sequence.saturating_add(ack.count);
-        let sent = self.outgoing.iter().take(self.sent).rev().find_map(|item| match item {
-            Outgoing::Batch(batch) => Some(batch.end),
-            Outgoing::Note(_) => None,
-        });
+        let sent =
+            self.outgoing.iter().take(self.sent).rev().find_map(Outgoing::batch).map(|batch| batch.end);
         if end > sent.unwrap_or(0).max(self.written) {
             let text = "PUBLISH_ACK for records that were not published";
             tracing::warn!(channel = %self.open.name, end, "{text}");
@@ -146,12 +146,39 @@ impl Publication {
     fn drop_acknowledged(&mut self, done: u64, count: usize) {
         let is_done = |item: &Outgoing| matches!(item, Outgoing::Batch(batch) if batch.end <= done);
         let Some(last) = self.outgoing.iter().take(count).rposition(is_done) else { return };
-        self.sent = self.sent.saturating_sub(last + 1);
-        let freed = self.outgoing.drain(..=last).map(|item| match item {
-            Outgoing::Batch(batch) => batch.cost,
-            Outgoing::Note(_) => 0,
-        });
-        self.freed += freed.sum::<usize>();
+        self.drop_first(last + 1);
+    }
+
+    fn drop_first(&mut self, count: usize) {
+        self.sent = self.sent.saturating_sub(count);
+        self.freed += self.outgoing.drain(..count).filter_map(|item| Some(item.batch()?.cost)).sum::<usize>();
+    }
+
+    /// Handles APPEND_REPLY. All records before its append are acknowledged, and nothing is sent after that.
+    fn on_append_reply(
+        &mut self,
+        next: Offset,
+        connection: &mut Connection,
+    ) -> Result<PublisherEvent, ConnectionError> {
+        let is_sent = self.sent == self.outgoing.len();
+        let event = match self.outgoing.iter().find(|item| !matches!(item, Outgoing::Note(_))) {
+            Some(Outgoing::Append(append)) if is_sent && append.count == 0 => {
+                self.notes.confirm_last();
+                PublisherEvent::Noted { next }
+            }
+            Some(Outgoing::Append(append))
+                if is_sent && append.if_next.is_some() && self.written <= append.first_sequence =>
+            {
+                if append.note.is_some() {
+                    self.notes.refuse_last();
+                }
+                self.unsent = append.first_sequence;
+                PublisherEvent::Conflict { next }
+            }
+            _ => return Err(connection.close_with(ErrorCode::PROTOCOL, "APPEND_REPLY answers no append")),
+        };
+        self.drop_first(self.sent);
+        Ok(event)
     }
 
     fn on_stream_error(&mut self, error: ErrorFrame) -> ClientError {
@@ -161,7 +188,7 @@ impl Publication {
         let mut before_last = self.outgoing.iter().take(self.sent.saturating_sub(1));
         if error.code == ErrorCode::SEALED
             && self.sent == self.outgoing.len()
-            && before_last.all(|item| matches!(item, Outgoing::Note(_)))
+            && before_last.all(|item| item.batch().is_none())
         {
             self.unsent = self.written;
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::outbox::Queued;
 use super::stored_notes::StoredNotes;
 use crate::batch::{BatchBuilder, Stamp};
-use crate::client::Reconnect;
-use crate::wire::{Note, PublishNote, PublishOpen, StreamId};
+use crate::client::{ClientError, Reconnect};
+use crate::wire::{Append, Note, PublishNote, PublishOpen, StreamId};
 use crate::{Durability, Epoch, LogId, Offset, ProducerId};
 
 /// Steps that one [`Publication::send`] takes before it yields.
@@ -35,6 +35,14 @@ struct UnackedBatch {
 enum Outgoing {
     Batch(UnackedBatch),
     Note(PublishNote),
+    /// Its batch is the next item, if it has records.
+    Append(Append),
+}
+
+impl Outgoing {
+    fn batch(&self) -> Option<&UnackedBatch> {
+        if let Outgoing::Batch(batch) = self { Some(batch) } else { None }
+    }
 }
 
 /// The publisher's stream on the current connection.
@@ -121,9 +129,9 @@ impl Publication {
         self.unsent
     }
 
-    /// True if it keeps records that are not acknowledged.
+    /// True if it keeps records or appends that are not acknowledged.
     pub fn has_records(&self) -> bool {
-        self.outgoing.iter().any(|item| matches!(item, Outgoing::Batch(_)))
+        self.outgoing.iter().any(|item| !matches!(item, Outgoing::Note(_)))
     }
 
     /// True if it keeps neither records nor notes.
@@ -138,17 +146,24 @@ impl Publication {
 
     /// Sends unacknowledged batches and then those from `take`, as far as room and credit allow.
     /// Returns true if there is more to send at once.
-    pub fn send(&mut self, reconnect: &mut Reconnect, mut take: impl FnMut() -> Option<Queued>) -> bool {
-        let Some(Stream { id, is_opened: true, is_closing: false }) = self.stream else { return false };
+    ///
+    /// # Errors
+    /// An append is next, and the node does not serve them.
+    pub fn send(
+        &mut self,
+        reconnect: &mut Reconnect,
+        mut take: impl FnMut() -> Option<Queued>,
+    ) -> Result<bool, ClientError> {
+        let Some(Stream { id, is_opened: true, is_closing: false }) = self.stream else { return Ok(false) };
         for _ in 0..SEND_BUDGET {
-            let Some(connection) = reconnect.connection() else { return false };
+            let Some(connection) = reconnect.connection() else { return Ok(false) };
             let room = connection.room(id);
             if room == 0 {
-                return false;
+                return Ok(false);
             }
             match self.outgoing.get(self.sent) {
                 Some(Outgoing::Note(_)) if count_notes(self.outgoing.iter().take(self.sent)) >= MAX_NOTES => {
-                    return false;
+                    return Ok(false);
                 }
                 Some(Outgoing::Batch(batch)) => {
                     let end = batch.bytes.len().min(self.sent_bytes + room);
@@ -163,24 +178,37 @@ impl Publication {
                     connection.publish_note(id, note);
                     self.sent += 1;
                 }
+                Some(Outgoing::Append(append)) if connection.peer_serves().appends => {
+                    connection.append(id, append);
+                    self.sent += 1;
+                }
+                Some(Outgoing::Append(_)) => return Err(ClientError::NoAppends),
                 None => match take() {
-                    Some(Queued::Batch(batch)) => {
-                        if std::mem::take(&mut self.needs_note) {
-                            let next_sequence = batch.base_offset().0;
-                            self.push_note(PublishNote { next_sequence, note: Note::default() });
-                        }
-                        let batch = UnackedBatch::new(batch, &self.open.producer);
-                        self.outgoing.push_back(Outgoing::Batch(batch));
-                    }
-                    Some(Queued::Note(note)) => {
-                        self.needs_note = false;
-                        self.push_note(note);
-                    }
-                    None => return false,
+                    Some(queued) => self.push(queued),
+                    None => return Ok(false),
                 },
             }
         }
-        true
+        Ok(true)
+    }
+
+    fn push(&mut self, queued: Queued) {
+        let needs_note = std::mem::take(&mut self.needs_note);
+        let (next_sequence, append, batch) = match queued {
+            Queued::Note(note) => return self.push_note(note),
+            Queued::Batch(batch) => (batch.base_offset().0, None, Some(batch)),
+            Queued::Append(append, batch) => (append.first_sequence, Some(append), batch),
+        };
+        if needs_note {
+            self.push_note(PublishNote { next_sequence, note: Note::default() });
+        }
+        // Like a note before the batch, the node has that of an append if it has one of the records.
+        if let Some(note) = append.as_ref().and_then(|append| append.note.clone()) {
+            self.notes.push(PublishNote { next_sequence, note }, self.written);
+        }
+        self.outgoing.extend(append.map(Outgoing::Append));
+        self.outgoing
+            .extend(batch.map(|batch| Outgoing::Batch(UnackedBatch::new(batch, &self.open.producer))));
     }
 
     /// Adds a note. It replaces the last one if there is no record between them.

@@ -1,0 +1,165 @@
+//! Atomic appends: records that are stored all or not at all, optionally on a condition and with a note.
+
+use std::fmt;
+use std::future::{Future, poll_fn};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use netchan_proto::batch::AtomicBatch;
+use netchan_proto::wire::Note;
+use netchan_proto::{AsRecord, Offset, RecordRef};
+use netchan_store::{AppendError, Log, Watermark};
+
+use super::{AckFuture, Destination, Sender, no_producer};
+use crate::driver::BoxFuture;
+use crate::error::{Error, ErrorKind};
+
+/// Where the records of an [`Append`] are.
+///
+/// With [`if_next`](Append::if_next) the offsets are always known. Otherwise they are `None` if the acknowledgement was lost
+/// with a connection, and may be for an append without records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Appended {
+    /// The offset of the first record.
+    pub first: Option<Offset>,
+    /// The offset after the last record.
+    pub next: Option<Offset>,
+}
+
+/// Records that are stored all or not at all. Made by [`Sender::append`]. Set its options, then await it.
+///
+/// # Cancel safety
+/// If dropped after its first poll, all records and the note are stored, or nothing is. With a note, [`Sender::producer`] tells which.
+#[must_use = "nothing is sent before it is awaited"]
+pub struct Append {
+    /// Taken by the first poll.
+    records: Option<(Sender, Result<AtomicBatch, Error>)>,
+    if_next: Option<Offset>,
+    note: Option<Note>,
+    running: Option<BoxFuture<Result<Appended, Error>>>,
+}
+
+impl Append {
+    /// Appends only if the first record gets this offset, which means that nobody else has written since the program read up to there.
+    /// Otherwise the append fails with [`ErrorKind::Conflict`], and the sender remains usable.
+    pub fn if_next(self, offset: Offset) -> Self {
+        Append { if_next: Some(offset), ..self }
+    }
+
+    /// Stores this note exactly if the records are stored, for instance how far the input was read. [`Sender::producer`] returns it, also
+    /// in a later run. It needs a [producer ID](crate::SenderBuilder::producer), and costs a second sync. There may be no records.
+    pub fn note(self, note: Note) -> Self {
+        Append { note: Some(note), ..self }
+    }
+}
+
+impl Future for Append {
+    type Output = Result<Appended, Error>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some((sender, batch)) = self.records.take() {
+            self.running = Some(Box::pin(sender.store(batch?, self.if_next, self.note.take())));
+        }
+        let Some(running) = &mut self.running else {
+            return Poll::Ready(Err(Error::new(ErrorKind::Closed, "the result was returned before")));
+        };
+        let appended = ready!(running.as_mut().poll(cx));
+        self.running = None;
+        Poll::Ready(appended)
+    }
+}
+
+impl fmt::Debug for Append {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Append").field("if_next", &self.if_next).finish_non_exhaustive()
+    }
+}
+
+/// Adds a record to an append.
+type Push<'a> = &'a mut dyn FnMut(RecordRef<'_>) -> Result<(), Error>;
+
+impl Sender {
+    /// Stores all of these records at consecutive offsets, or none of them, whatever crashes. Ready when they are durable, whatever the
+    /// channel's [`Durability`](netchan_proto::Durability). Receivers get them as ordinary records.
+    ///
+    /// While an append with a [condition](Append::if_next) or a [note](Append::note) waits for its answer, further records of this sender
+    /// may have to wait too.
+    ///
+    /// # Errors
+    /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
+    /// [`ErrorKind::Unsupported`] if the channel's node is older than appends; [`ErrorKind::Config`] for a note without a producer ID, or a
+    /// condition without records; [`ErrorKind::Sealed`]. After an error of the disk or the connection, all or nothing was stored.
+    ///
+    /// ```
+    /// # async fn example(account: netchan_node::Sender) -> Result<(), netchan_node::Error> {
+    /// # use netchan_proto::Offset;
+    /// let appended = account.append(["opened", "deposited 10"]).if_next(Offset(0)).await?;
+    /// assert_eq!(appended.next, Some(Offset(2)));
+    /// # Ok(()) }
+    /// ```
+    pub fn append<R: AsRecord>(&self, records: impl IntoIterator<Item = R>) -> Append {
+        self.append_by(|push| records.into_iter().try_for_each(|record| push(record.as_record())))
+    }
+
+    /// An append of the records that `fill` pushes.
+    pub(crate) fn append_by(&self, fill: impl FnOnce(Push<'_>) -> Result<(), Error>) -> Append {
+        let mut batch = AtomicBatch::default();
+        let filled = fill(&mut |record| {
+            self.accept_bytes()?;
+            batch
+                .push(&record)
+                .map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()).about(self.name()))
+        });
+        Append {
+            records: Some((self.clone(), filled.map(|()| batch))),
+            if_next: None,
+            note: None,
+            running: None,
+        }
+    }
+
+    async fn store(
+        self,
+        batch: AtomicBatch,
+        if_next: Option<Offset>,
+        note: Option<Note>,
+    ) -> Result<Appended, Error> {
+        if batch.is_empty() && if_next.is_some() {
+            return Err(Error::new(ErrorKind::Config, "an append with if_next needs at least one record")
+                .about(self.name()));
+        }
+        if note.is_some() && !self.publisher().is_some_and(|publisher| publisher.queue().can_resume()) {
+            return Err(no_producer(self.name()));
+        }
+        let count = batch.len() as u64;
+        let first = match &self.to {
+            Destination::Local { log, .. } => Some(append_to_log(log, batch, if_next).await?),
+            Destination::Remote(publisher) => {
+                publisher.queue().append(batch, if_next, note).await?.or(if_next)
+            }
+        };
+        Ok(Appended { first, next: first.map(|first| first.plus(count)) })
+    }
+}
+
+/// Returns the offset of the first record.
+async fn append_to_log(log: &Log, mut batch: AtomicBatch, if_next: Option<Offset>) -> Result<Offset, Error> {
+    let count = batch.len() as u64;
+    let queued = poll_fn(|cx| {
+        loop {
+            match log.append_atomic(&mut batch, if_next) {
+                Err(AppendError::Full) => ready!(log.poll_capacity(cx)),
+                queued => return Poll::Ready(queued),
+            }
+        }
+    })
+    .await;
+    match queued {
+        Ok(first) => AckFuture::local(log, Watermark::Durable, first.plus(count)).await?,
+        // The program will want to read the records that were in its way.
+        Err(AppendError::Conflict { next }) => AckFuture::local(log, Watermark::Durable, next).await?,
+        Err(_) => {}
+    }
+    queued.map_err(|error| Error::from(error).about(log.name()))
+}

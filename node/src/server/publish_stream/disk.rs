@@ -1,0 +1,95 @@
+//! The jobs of a publisher's stream that wait for the disk.
+
+use std::num::NonZeroU16;
+use std::ops::Range;
+
+use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
+use netchan_proto::{ErrorCode, Offset, Permissions, Rights};
+use netchan_store::{AppendError, Claim, Log, LogError};
+
+use crate::core::channels::{check_compression, merge};
+use crate::core::node::{NodeCore, agree};
+use crate::error::Error;
+use crate::server::error_frame::error_frame;
+use crate::server::job_result::Claimed;
+
+/// Opens a publisher's log, or creates it, and claims it for the producer. Blocks.
+pub(super) fn claim(
+    node: &NodeCore,
+    open: &PublishOpen,
+    window: u64,
+    rights: &Rights,
+) -> Result<Claimed, ErrorFrame> {
+    let no_channel = || {
+        let text = format!("there is no channel {}, and the publisher does not create it", open.name);
+        ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
+    };
+    let store = node.store().ok_or_else(no_channel)?;
+    let cannot_create = rights.refusal(Permissions::CREATE, Some(&open.name));
+    let mut options = merge(&open.settings, &node.defaults());
+    options.durability = open.durability.unwrap_or(options.durability);
+    options.partitions = open.partitions.and_then(|count| NonZeroU16::new(count.get()));
+    let log = match store.open_existing(&open.name).map_err(error_frame)? {
+        Some(log) => {
+            let may_create = open.create && cannot_create.is_none();
+            match (open.partitions, log.partitions()) {
+                // Creates partitions that are missing, or reports that their number is another.
+                (asked, Some(_))
+                    if may_create || asked.is_some_and(|asked| log.partitions() != Some(asked)) =>
+                {
+                    store.open_partition(&open.name, &options).map_err(error_frame)?
+                }
+                _ => log,
+            }
+        }
+        None if !open.create => return Err(no_channel()),
+        None => {
+            cannot_create.map_or(Ok(()), Err)?;
+            check_compression(&options).map_err(|error| error.about(&open.name))?;
+            store.create_or_open(&open.name, &options).map_err(error_frame)?
+        }
+    };
+    if let Some(content) = &open.content {
+        agree(&log, content).map_err(error_frame)?;
+    }
+    // The publisher drops its records before this sequence, so they must be durable before it is told.
+    let claim = log.claim(open.producer);
+    match log.sync() {
+        Ok(_) | Err(LogError::Sealed { .. }) => {}
+        Err(error) => return Err(error_frame(error)),
+    }
+    let note = store.state().claim_note(&log, &claim).map_err(error_frame)?;
+    // Without records before `known_from`, the producer has none.
+    let is_forgotten = note.is_some() && !claim.is_known && claim.known_from > Offset::ZERO;
+    let opened = PublishOpened {
+        log: log.id(),
+        epoch: log.epoch(),
+        durability: log.durability(),
+        next_sequence: claim.next_sequence,
+        credit: window,
+        note: note.unwrap_or_default(),
+        partitions: log.partitions(),
+        known: Some(KnownProducers { from: claim.known_from, end: claim.end }),
+    };
+    Ok(Claimed { log, claim, is_forgotten, opened })
+}
+
+/// Stores or withdraws a [note](netchan_store::StateLog::put_note), after the records before it are durable. Blocks.
+pub(super) fn store_note(
+    node: &NodeCore,
+    log: &Log,
+    claim: &Claim,
+    sequences: Range<u64>,
+    note: Option<Note>,
+) -> Result<(), Error> {
+    let Some(store) = node.store() else { return Ok(()) };
+    log.sync()?;
+    if !store.state().put_note(log, claim, sequences, note)? {
+        return Err(log
+            .poisoned()
+            .map_or(AppendError::Superseded, |why| AppendError::Poisoned { why })
+            .into());
+    }
+    log.keep_producer(claim);
+    Ok(())
+}

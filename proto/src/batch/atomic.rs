@@ -1,0 +1,80 @@
+//! The records of an atomic append. They are stored as one batch, which is whole or missing after any crash.
+
+use super::builder::BatchBuilder;
+use super::header::{PRODUCER_PREFIX, RECORD_PREFIX};
+use super::record::{RecordRef, RecordTooLarge};
+use crate::limits::{MAX_APPEND, MAX_BATCH_RECORDS, MAX_BODY};
+use crate::types::{Offset, ProducerId, Timestamp};
+
+const _: () = assert!(MAX_APPEND + PRODUCER_PREFIX == MAX_BODY);
+
+/// Records that are stored together or not at all. They are encoded before their offsets and times are known.
+#[derive(Debug, Default)]
+pub struct AtomicBatch {
+    /// `None` without records.
+    builder: Option<BatchBuilder>,
+    producer: Option<(ProducerId, u64)>,
+    bytes: usize,
+}
+
+/// The reason why a record does not fit an [`AtomicBatch`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum AppendTooLarge {
+    /// A part of the record exceeds its limit.
+    #[error(transparent)]
+    Record(#[from] RecordTooLarge),
+    /// The records together exceed a limit.
+    #[error("an append has at most {MAX_BATCH_RECORDS} records and {MAX_APPEND} bytes; nothing was appended")]
+    Batch,
+}
+
+impl AtomicBatch {
+    /// An empty batch for a log, which stores the producer and the sequence of the first record with it.
+    #[doc(hidden)]
+    pub fn of_producer(producer: ProducerId, sequence: u64) -> AtomicBatch {
+        AtomicBatch { producer: Some((producer, sequence)), ..AtomicBatch::default() }
+    }
+
+    /// Adds a record.
+    ///
+    /// # Errors
+    /// [`AppendTooLarge`]: the batch is unchanged.
+    #[inline]
+    pub fn push(&mut self, record: &RecordRef<'_>) -> Result<(), AppendTooLarge> {
+        record.check()?;
+        let (count, bytes) = (self.len(), self.bytes + RECORD_PREFIX + record.body_len());
+        if count == MAX_BATCH_RECORDS || bytes > MAX_APPEND {
+            return Err(AppendTooLarge::Batch);
+        }
+        let builder = self
+            .builder
+            .get_or_insert_with(|| BatchBuilder::reusing(Vec::new(), Offset::ZERO, self.producer));
+        builder.push(Timestamp(i64::try_from(count).unwrap_or(i64::MAX)), record);
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// The number of records.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.builder.as_ref().map_or(0, BatchBuilder::len)
+    }
+
+    /// Whether there are no records.
+    pub fn is_empty(&self) -> bool {
+        self.builder.is_none()
+    }
+
+    /// The bytes of the records, with their length fields.
+    pub fn byte_len(&self) -> usize {
+        self.bytes
+    }
+
+    /// Takes the records out, as a batch that begins at this offset and time. They are a nanosecond apart.
+    pub fn take(&mut self, offset: Offset, time: Timestamp) -> Option<BatchBuilder> {
+        let mut builder = std::mem::take(self).builder?;
+        builder.move_to(offset, time);
+        Some(builder)
+    }
+}

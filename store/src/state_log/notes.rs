@@ -1,0 +1,135 @@
+//! The notes of producers (spec/08-disk.md).
+//!
+//! The note of an atomic append must be stored exactly if its records are, but they go to another log. So it is stored first, as
+//! *pending*, with the sequence at which the records end. It counts once the channel's log has that sequence.
+//!
+//! Every change checks its claim under the lock of the state log, and a new claim reads under that lock. No older publisher can
+//! therefore change a note that a newer one has read.
+
+use std::ops::Range;
+
+use netchan_proto::wire::Note;
+use netchan_proto::{LogId, Offset};
+
+use super::{Change, StateLog, Values};
+use crate::StoreError;
+use crate::log::{Claim, Log};
+
+/// Follows the key of a producer's note in that of its pending note.
+const PENDING: &[u8] = b"+";
+
+/// A note, and the sequence that it belongs to.
+type Entry = (u64, Note);
+
+/// What is stored of one producer.
+#[derive(Clone)]
+struct Notes {
+    current: Option<Entry>,
+    pending: Option<Entry>,
+}
+
+impl Notes {
+    /// The log has the producer's sequences before `next`. The pending note becomes the current one, or is discarded.
+    fn settle(&mut self, next: u64) {
+        // A release that knows no pending notes may have stored a later note since.
+        let is_newest = |end| self.current.as_ref().is_none_or(|(sequence, _)| *sequence < end);
+        if let Some(pending) = self.pending.take().filter(|(end, _)| *end <= next && is_newest(*end)) {
+            self.current = Some(pending);
+        }
+    }
+}
+
+fn prefix(log: LogId) -> Vec<u8> {
+    [b"note/", &log.0[..]].concat()
+}
+
+fn key(log: &Log, claim: &Claim) -> Vec<u8> {
+    [&prefix(log.id()), &claim.producer.0[..]].concat()
+}
+
+fn read(values: &Values<'_>, key: &[u8]) -> Option<Entry> {
+    let value = values.get(key)?;
+    Some((u64::from_le_bytes(*value.first_chunk()?), Note::new(value.slice(8..)).ok()?))
+}
+
+fn change(key: Vec<u8>, old: &Option<Entry>, new: &Option<Entry>) -> Option<Change> {
+    let encode = |(sequence, note): &Entry| [&sequence.to_le_bytes(), &note.bytes()[..]].concat();
+    (old != new).then(|| (key, new.as_ref().map(encode)))
+}
+
+impl StateLog {
+    /// Returns the note of a producer that was just claimed, and whose records are durable. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As [`StateLog::put`].
+    pub fn claim_note(&self, log: &Log, claim: &Claim) -> Result<Option<Note>, StoreError> {
+        if self.get(&key(log, claim)).is_none() {
+            return Ok(None);
+        }
+        let (notes, _) = self.change_notes(log, claim, |notes| {
+            // If the log may have forgotten the producer, nothing tells whether its last append was stored.
+            if claim.is_known || claim.known_from == Offset::ZERO {
+                notes.settle(claim.next_sequence);
+            }
+        })?;
+        Ok(notes.current.map(|(_, note)| note))
+    }
+
+    /// Durably stores a note that counts once the log has these `sequences`, or at once if there are none. The producer's earlier records
+    /// must be durable. Without a note, it withdraws the one that waits for these sequences. Blocks on the disk.
+    ///
+    /// Returns false, and changes nothing, if the claim is not current.
+    ///
+    /// # Errors
+    /// As [`StateLog::put`].
+    pub fn put_note(
+        &self,
+        log: &Log,
+        claim: &Claim,
+        sequences: Range<u64>,
+        note: Option<Note>,
+    ) -> Result<bool, StoreError> {
+        let (_, is_current) = self.change_notes(log, claim, |notes| {
+            notes.settle(sequences.start);
+            let earlier = notes.current.take().map(|(_, note)| note).unwrap_or_default();
+            match note {
+                Some(note) if sequences.is_empty() => notes.current = Some((sequences.start, note)),
+                note => {
+                    notes.current = Some((sequences.start, earlier));
+                    notes.pending = note.map(|note| (sequences.end, note));
+                }
+            }
+        })?;
+        Ok(is_current)
+    }
+
+    /// Removes the notes of all producers of a log. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As [`StateLog::put`].
+    pub fn remove_notes(&self, log: LogId) -> Result<(), StoreError> {
+        self.scan(&prefix(log)).iter().try_for_each(|(key, _)| self.remove(key))
+    }
+
+    /// Returns the notes after `edit`, and whether the claim is current. Only then are they stored.
+    fn change_notes(
+        &self,
+        log: &Log,
+        claim: &Claim,
+        edit: impl FnOnce(&mut Notes),
+    ) -> Result<(Notes, bool), StoreError> {
+        let key = key(log, claim);
+        let pending_key = [&key, PENDING].concat();
+        self.change(|values| {
+            let old = Notes { current: read(values, &key), pending: read(values, &pending_key) };
+            let mut new = old.clone();
+            edit(&mut new);
+            // A log that has failed is opened again, with claims of its own.
+            let is_current = log.is_current(claim) && log.poisoned().is_none();
+            // In this order, a power cut between the two loses no note that counts.
+            let changes =
+                [change(key, &old.current, &new.current), change(pending_key, &old.pending, &new.pending)];
+            Ok(((new, is_current), changes.into_iter().flatten().filter(|_| is_current).collect()))
+        })
+    }
+}
