@@ -3,6 +3,7 @@
 //!
 //! `NETCHAN_CANCELS` is the number of schedules, `NETCHAN_CANCELS_FROM` the seed of the first one.
 
+mod appends;
 mod async_runtime;
 mod channel;
 mod coverage;
@@ -37,8 +38,8 @@ const MANY: u64 = 2000;
 /// The number of concurrent schedules.
 const AT_A_TIME: u64 = 3;
 /// One in this many schedules is about starting and stopping a node, one about values, one about patterns,
-/// one about partitions, one about settings, one about clusters, and three about workers.
-const LIVES: u64 = 11;
+/// one about partitions, one about settings, one about clusters, one about appends, and three about workers.
+const LIVES: u64 = 13;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|number| number.parse().unwrap())
@@ -74,6 +75,7 @@ fn run<A: AsyncRuntime>() {
                         6 => A::block_on(workers::share(&fixture, seed)),
                         7 => A::block_on(workers::call(&fixture, seed)),
                         8 => A::block_on(workers::exchange(&fixture, seed)),
+                        9 => A::block_on(appends::append(&fixture, seed)),
                         _ => A::block_on(channel::run(&fixture, seed)),
                     }
                 }

@@ -30,6 +30,16 @@ pub(crate) async fn split<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) 
         let key = format!("{}", rng.u8(..7));
         let record = NewRecord::new([payload(number), vec![0; heavy]].concat()).key(key.clone());
         let when = DropAfter::random(rng);
+        if rng.u8(..8) == 0 {
+            // A batch of one record is sent exactly if it is ready.
+            if let Some(done) =
+                counts.cut("PartitionedSender::send_batch", when, sender.send_batch([record])).await.ready()
+            {
+                done.unwrap();
+                sent[usize::from(sender.count().of_key(key.as_bytes()))].push(number);
+            }
+            continue;
+        }
         let (partition, done) = if rng.u8(..3) == 0 {
             let partition = rng.u16(..partitions);
             let sending = sender.send_to_partition(partition, record);

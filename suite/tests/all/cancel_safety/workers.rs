@@ -256,6 +256,9 @@ pub(crate) async fn exchange<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u6
             let (value, when) = (job.value, DropAfter::random(rng));
             let answered = match rng.u8(..6) {
                 0 => counts.cut("TypedJob::failed", when, A::future(job.failed("once more"))).await,
+                2 => {
+                    counts.cut("TypedJob::later", when, A::future(job.later(Duration::from_millis(1)))).await
+                }
                 1 if value >= 1000 => counts.cut("TypedJob::done", when, A::future(job.done())).await,
                 _ => {
                     let next = value + 1;

@@ -1,0 +1,10 @@
+//! The promises of the guide, tried as programs that embed netchan would: with other processes, which are killed.
+#![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
+
+mod appends;
+mod handle;
+mod kills;
+mod place;
+mod process;
+mod promises;
+mod values;
