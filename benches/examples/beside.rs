@@ -1,0 +1,125 @@
+//! Compares the rates of plain records with those of a release, and appends with batches. `benches/beside` builds it with that release;
+//! otherwise this build stands on both sides, which shows the noise.
+
+use std::error::Error;
+use std::time::{Duration, Instant};
+
+#[cfg(not(released))]
+use netchan_tokio as released;
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+const RECORD: &[u8] = &[7; 100];
+const RECORDS: u32 = 2_000_000;
+/// The batches or appends of one round, each of 100 records.
+const BATCHES: u32 = 500;
+const ROUNDS: usize = 41;
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Runs `$body` with a sender into a new channel, another node, and the channel's address.
+macro_rules! with_channel {
+    ($netchan:ident, $is_remote:expr, |$sender:ident, $other:ident, $target:ident| $body:block) => {{
+        let dir = tempfile::tempdir()?;
+        let node = $netchan::Node::builder().data_dir(dir.path()).listen("127.0.0.1:0").start().await?;
+        let $other = $netchan::Node::builder().start().await?;
+        let $target = format!("{}/log", node.local_addr().ok_or("not listening")?);
+        let $sender = if $is_remote { $other.sender(&$target) } else { node.sender("log") }.open().await?;
+        $sender.info().await?;
+        let rates = $body;
+        $other.shutdown(DEADLINE).await?;
+        node.shutdown(DEADLINE).await?;
+        Ok(rates)
+    }};
+}
+
+/// The rates of sending until all is durable, and of receiving that over TCP.
+macro_rules! plain {
+    ($netchan:ident, $is_remote:expr) => {
+        with_channel!($netchan, $is_remote, |sender, other, target| {
+            let began = Instant::now();
+            for _ in 0..RECORDS {
+                sender.send(RECORD).await?;
+            }
+            sender.flush().await?;
+            let sending = rate(RECORDS, began);
+            let mut receiver = other.receiver(&target).from($netchan::Start::Earliest).open().await?;
+            let began = Instant::now();
+            for _ in 0..RECORDS {
+                std::hint::black_box(receiver.recv().await?.ok_or("sealed")?);
+            }
+            [sending, rate(RECORDS, began)]
+        })
+    };
+}
+
+/// The rate of batches that `$store` makes durable one after another.
+macro_rules! batches {
+    ($netchan:ident, $is_remote:expr, |$sender:ident| $store:expr) => {
+        with_channel!($netchan, $is_remote, |$sender, other, target| {
+            let began = Instant::now();
+            for _ in 0..BATCHES {
+                $store.await?;
+            }
+            [rate(100 * BATCHES, began)]
+        })
+    };
+}
+
+fn rate(records: u32, began: Instant) -> f64 {
+    f64::from(records) / began.elapsed().as_secs_f64()
+}
+
+fn quartiles(values: impl Iterator<Item = f64>) -> [f64; 3] {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    [1, 2, 3].map(|quarter| values[values.len() * quarter / 4])
+}
+
+/// Measures both sides in turns, and prints the medians of their rates and of the ratios.
+async fn compare<const N: usize>(
+    place: &str,
+    names: [&str; N],
+    ours: impl AsyncFn() -> Outcome<[f64; N]>,
+    theirs: impl AsyncFn() -> Outcome<[f64; N]>,
+) -> Outcome<()> {
+    let mut rounds = Vec::new();
+    for round in 0..ROUNDS {
+        rounds.push(if round % 2 == 0 {
+            [ours().await?, theirs().await?]
+        } else {
+            let first = theirs().await?;
+            [ours().await?, first]
+        });
+    }
+    for (index, name) in names.into_iter().enumerate() {
+        let [ours, theirs] =
+            [0, 1].map(|side| quartiles(rounds.iter().map(|round| round[side][index]))[1] / 1e6);
+        let [low, median, high] = quartiles(rounds.iter().map(|[ours, theirs]| ours[index] / theirs[index]));
+        println!(
+            "{place}, {name}: {ours:.2} and {theirs:.2} M records/s, ratio {median:.2} (quartiles {low:.2} to {high:.2})"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Outcome<()> {
+    for (place, is_remote) in [("local sender", false), ("remote sender", true)] {
+        compare(
+            place,
+            ["send", "recv"],
+            async || plain!(netchan_tokio, is_remote),
+            async || plain!(released, is_remote),
+        )
+        .await?;
+        let appends = async || batches!(netchan_tokio, is_remote, |sender| sender.append([RECORD; 100]));
+        let flushes = async || {
+            batches!(released, is_remote, |sender| {
+                sender.send_batch([RECORD; 100]).await?;
+                sender.flush()
+            })
+        };
+        compare(place, ["append beside send_batch with flush"], appends, flushes).await?;
+    }
+    Ok(())
+}
