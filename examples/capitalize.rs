@@ -11,7 +11,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = server.local_addr().ok_or("not listening")?;
     let key = EncryptionKey::random()?; // shared by the server and its workers
 
-    let texts = server.sender("texts").typed::<String>().encrypt(&key).open().await?;
+    let texts = server.sender("texts").json::<String>().encrypt(&key).open().await?;
     let workers = [(); 2].map(|()| tokio::spawn(capitalize(format!("{address}/texts"), key.clone())));
     texts.workers("workers", 2).await?; // optional: jobs wait for workers
 
@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         texts.send(&text.into()).await?;
     }
     texts.seal().await?; // tells the workers that no more jobs come
-    let results = server.receiver("texts.results").from(Start::Earliest).typed::<String>().encrypt(&key);
+    let results = server.receiver("texts.results").from(Start::Earliest).json::<String>().encrypt(&key);
     let (mut results, mut capitals) = (results.open().await?, Vec::new());
     while let Some(result) = results.recv().await? {
         println!("{}", result.value);
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn capitalize(target: String, key: EncryptionKey) -> Result<(), Error> {
     let node = Node::builder().start().await?;
-    let worker = node.worker(target).typed::<String>().encrypt(&key).open().await?;
+    let worker = node.worker(target).json::<String>().encrypt(&key).open().await?;
     while let Some(job) = worker.next().await? {
         let capitals = job.value.to_uppercase();
         job.done_with(&capitals).await?;

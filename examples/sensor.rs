@@ -5,7 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use netchan::{Node, Offset, ProducerId, Retention, Start};
+use netchan::{ErrorKind, Node, Note, ProducerId, Retention, Start};
 
 /// Identifies the sensor, also after a restart.
 const SENSOR: ProducerId = ProducerId(*b"sensor in room 7");
@@ -29,14 +29,28 @@ async fn measure(data: &Path, readings: std::ops::Range<u32>) -> Result<(), Box<
 async fn forward(data: &Path, house: &str) -> Result<usize, Box<dyn Error>> {
     let node = Node::builder().data_dir(data).start().await?;
     let there = node.sender(format!("{house}/room7")).producer(SENSOR).open().await?;
-    let next = Offset(there.producer().await?.next_sequence);
-    let mut stored = node.receiver("readings").from(Start::Offset(next)).follow(false).open().await?;
+    // The other node stores this position together with the readings before it.
+    let start = match str::from_utf8(there.producer().await?.note.bytes())? {
+        "" => Start::Earliest,
+        position => Start::Resume(position.parse()?),
+    };
+    let mut stored = node.receiver("readings").from(start).follow(false).wait(false).open().await?;
     let mut count = 0;
-    while let Some(record) = stored.recv().await? {
-        there.send(record.payload).await?;
-        count += 1;
+    loop {
+        match stored.recv_batch(1000).await {
+            Ok(readings) if readings.is_empty() => break,
+            Ok(readings) => {
+                let note = Note::new(stored.position().ok_or("no position")?.to_string())?;
+                count += readings.len();
+                there.append(readings).note(note).await?;
+            }
+            // Retention has deleted readings before they were forwarded.
+            Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => eprintln!("{error}"),
+            // The position is from a disk that was replaced, so all readings here are new.
+            Err(error) if error.kind() == ErrorKind::OtherLog => stored.seek(Start::Earliest),
+            Err(error) => return Err(error.into()),
+        }
     }
-    there.flush().await?; // on disk at the other node
     node.shutdown(DEADLINE).await?;
     Ok(count)
 }
@@ -67,4 +81,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
 #[test]
 fn sensor() {
     main().expect("sensor");
+}
+
+#[tokio::test]
+async fn it_goes_on_after_deleted_readings_and_with_a_new_disk() -> Result<(), Box<dyn Error>> {
+    let dir = tempfile::tempdir()?;
+    let [house, old, new] = ["house", "old", "new"].map(|name| dir.path().join(name));
+    let house = Node::builder().data_dir(house).listen("127.0.0.1:0").start().await?;
+    let address = house.local_addr().ok_or("not listening")?.to_string();
+    measure(&old, 0..2).await?;
+    assert_eq!(forward(&old, &address).await?, 2);
+
+    measure(&old, 2..8).await?;
+    let sensor = Node::builder().data_dir(&old).start().await?;
+    sensor.truncate("readings", netchan::Before::Offset(netchan::Offset(5))).await?;
+    sensor.shutdown(DEADLINE).await?;
+    assert_eq!([forward(&old, &address).await?, forward(&old, &address).await?], [3, 0]);
+
+    measure(&new, 8..18).await?;
+    assert_eq!([forward(&new, &address).await?, forward(&new, &address).await?], [10, 0]);
+    assert_eq!(house.info("room7").await?.records(), 15);
+    Ok(())
 }

@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = here.local_addr().ok_or("not listening")?;
     let key = EncryptionKey::random()?; // shared by sender and receiver; nodes between them do not need it
 
-    let orders = here.sender("orders").typed::<Order>().encrypt(&key).open().await?;
+    let orders = here.sender("orders").json::<Order>().encrypt(&key).open().await?;
     for (article, cents) in [("coffee", 320), ("cake", 410)] {
         orders.send(&Order { article: article.into(), cents }).await?;
     }
@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A receiver with the key can read the channel from its start at any time.
     let there = Node::builder().start().await?;
     let target = format!("{address}/orders");
-    let receiver = there.receiver(&target).from(Start::Earliest).typed::<Order>().encrypt(&key);
+    let receiver = there.receiver(&target).from(Start::Earliest).json::<Order>().encrypt(&key);
     let mut receiver = receiver.open().await?;
     let mut total = 0;
     while let Some(order) = receiver.recv().await? {
@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(total, 730);
 
     // Opening the channel with another type of content fails at once.
-    let plain = there.receiver(&target).typed::<Order>().open().await;
+    let plain = there.receiver(&target).json::<Order>().open().await;
     assert_eq!(plain.map(|_| ()).map_err(|error| error.kind()), Err(ErrorKind::Content));
     Ok(())
 }

@@ -33,6 +33,7 @@
 //! |---|---|
 //! | hold channels, listen, shut down | [`Node`], [`NodeBuilder`] |
 //! | send, to this or another node | [`Sender`], [`Sent`], [`SenderBuilder`] |
+//! | store records together, on a condition, or exactly once | [`Sender::append`], [`Append`] |
 //! | receive, from this or another node | [`Receiver`], [`ReceiverBuilder`], [`Start`], [`Record`] |
 //! | choose when a record is acknowledged | [`Durability`] |
 //! | handle errors, and know whether to retry | [`Error`], [`ErrorKind`] |

@@ -1,6 +1,8 @@
 //! Runs the test at the end of each example.
-#![cfg(all(feature = "postcard", feature = "encryption"))]
+#![cfg(all(feature = "json", feature = "postcard", feature = "encryption"))]
 
+#[path = "../examples/account.rs"]
+mod account;
 #[path = "../examples/capitalize.rs"]
 mod capitalize;
 #[path = "../examples/fan_out.rs"]
@@ -18,6 +20,8 @@ mod pipeline;
 mod rewind;
 #[path = "../examples/sensor.rs"]
 mod sensor;
+#[path = "../examples/stage.rs"]
+mod stage;
 #[path = "../examples/typed.rs"]
 mod typed;
 #[allow(dead_code, reason = "its test does not call `main`")]

@@ -1,4 +1,4 @@
-//! Values from one node to another, encrypted on the way and where they are stored, in one program on smol: `cargo run -p netchan-smol --example smol_typed`.
+//! Values from one node to another, encrypted on the way and where they are stored, in one program on smol: `cargo run -p netchan-smol --features json --example smol_typed`.
 
 use netchan_smol::{EncryptionKey, ErrorKind, Node, Start};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ async fn orders() -> Result<(), Box<dyn std::error::Error>> {
     let address = here.local_addr().ok_or("not listening")?;
     let key = EncryptionKey::random()?; // shared by sender and receiver; nodes between them do not need it
 
-    let orders = here.sender("orders").typed::<Order>().encrypt(&key).open().await?;
+    let orders = here.sender("orders").json::<Order>().encrypt(&key).open().await?;
     for (article, cents) in [("coffee", 320), ("cake", 410)] {
         orders.send(&Order { article: article.into(), cents }).await?;
     }
@@ -28,7 +28,7 @@ async fn orders() -> Result<(), Box<dyn std::error::Error>> {
     // A receiver with the key can read the channel from its start at any time.
     let there = Node::builder().start().await?;
     let target = format!("{address}/orders");
-    let receiver = there.receiver(&target).from(Start::Earliest).typed::<Order>().encrypt(&key);
+    let receiver = there.receiver(&target).from(Start::Earliest).json::<Order>().encrypt(&key);
     let mut receiver = receiver.open().await?;
     let mut total = 0;
     while let Some(order) = receiver.recv().await? {
@@ -38,7 +38,7 @@ async fn orders() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(total, 730);
 
     // Opening the channel with another type of content fails at once.
-    let plain = there.receiver(&target).typed::<Order>().open().await;
+    let plain = there.receiver(&target).json::<Order>().open().await;
     assert_eq!(plain.map(|_| ()).map_err(|error| error.kind()), Err(ErrorKind::Content));
     Ok(())
 }

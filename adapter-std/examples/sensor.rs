@@ -5,7 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use netchan_std::{Node, Offset, ProducerId, Retention, Start};
+use netchan_std::{ErrorKind, Node, Note, ProducerId, Retention, Start};
 
 /// Identifies the sensor, also after a restart.
 const SENSOR: ProducerId = ProducerId(*b"sensor in room 7");
@@ -29,14 +29,28 @@ fn measure(data: &Path, readings: std::ops::Range<u32>) -> Result<(), Box<dyn Er
 fn forward(data: &Path, house: &str) -> Result<usize, Box<dyn Error>> {
     let node = Node::builder().data_dir(data).start()?;
     let there = node.sender(format!("{house}/room7")).producer(SENSOR).open()?;
-    let next = Offset(there.producer()?.next_sequence);
-    let stored = node.receiver("readings").from(Start::Offset(next)).follow(false).open()?;
+    // The other node stores this position together with the readings before it.
+    let start = match str::from_utf8(there.producer()?.note.bytes())? {
+        "" => Start::Earliest,
+        position => Start::Resume(position.parse()?),
+    };
+    let mut stored = node.receiver("readings").from(start).follow(false).wait(false).open()?;
     let mut count = 0;
-    for record in stored {
-        there.send(record?.payload)?;
-        count += 1;
+    loop {
+        match stored.recv_batch(1000) {
+            Ok(readings) if readings.is_empty() => break,
+            Ok(readings) => {
+                let note = Note::new(stored.position().ok_or("no position")?.to_string())?;
+                count += readings.len();
+                there.append(readings).note(note).wait()?;
+            }
+            // Retention has deleted readings before they were forwarded.
+            Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => eprintln!("{error}"),
+            // The position is from a disk that was replaced, so all readings here are new.
+            Err(error) if error.kind() == ErrorKind::OtherLog => stored.seek(Start::Earliest),
+            Err(error) => return Err(error.into()),
+        }
     }
-    there.flush()?; // on disk at the other node
     node.shutdown(DEADLINE)?;
     Ok(count)
 }

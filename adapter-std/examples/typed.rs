@@ -1,4 +1,4 @@
-//! Values from one node to another, encrypted on the way and where they are stored, in one program of plain threads: `cargo run -p netchan-std --example std_typed`.
+//! Values from one node to another, encrypted on the way and where they are stored, in one program of plain threads: `cargo run -p netchan-std --features json --example std_typed`.
 
 use netchan_std::{EncryptionKey, ErrorKind, Node, Start};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let address = here.local_addr().ok_or("not listening")?;
     let key = EncryptionKey::random()?; // shared by sender and receiver; nodes between them do not need it
 
-    let orders = here.sender("orders").typed::<Order>().encrypt(&key).open()?;
+    let orders = here.sender("orders").json::<Order>().encrypt(&key).open()?;
     for (article, cents) in [("coffee", 320), ("cake", 410)] {
         orders.send(&Order { article: article.into(), cents })?;
     }
@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A receiver with the key can read the channel from its start at any time.
     let there = Node::builder().start()?;
     let target = format!("{address}/orders");
-    let receiver = there.receiver(&target).from(Start::Earliest).typed::<Order>().encrypt(&key);
+    let receiver = there.receiver(&target).from(Start::Earliest).json::<Order>().encrypt(&key);
     let mut receiver = receiver.open()?;
     let mut total = 0;
     while let Some(order) = receiver.recv()? {
@@ -34,7 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     assert_eq!(total, 730);
 
     // Opening the channel with another type of content fails at once.
-    let plain = there.receiver(&target).typed::<Order>().open();
+    let plain = there.receiver(&target).json::<Order>().open();
     assert_eq!(plain.map(|_| ()).map_err(|error| error.kind()), Err(ErrorKind::Content));
     Ok(())
 }

@@ -1,5 +1,4 @@
 //! Runs the test at the end of each example.
-#![cfg(all(feature = "postcard", feature = "encryption"))]
 
 #[path = "../examples/fan_out.rs"]
 mod fan_out;
@@ -11,5 +10,6 @@ mod pipeline;
 mod rewind;
 #[path = "../examples/sensor.rs"]
 mod sensor;
+#[cfg(all(feature = "json", feature = "encryption"))]
 #[path = "../examples/typed.rs"]
 mod typed;
