@@ -3,9 +3,12 @@
 mod channels;
 mod delivery;
 mod handles;
+mod limits;
 mod remote;
 mod runtimes;
 mod shared;
+mod shared_streams;
+mod shutdown;
 mod silence;
 mod status;
 mod streams;

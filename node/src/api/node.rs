@@ -19,7 +19,6 @@ use crate::api::{Members, PatternBuilder, ReceiverBuilder, SenderBuilder, Worker
 use crate::client::request::MAX_READERS;
 use crate::core::tokens::Tokens;
 use crate::driver::client_driver::drive;
-use crate::driver::tls::{Security, TlsStream};
 use crate::driver::{FromStream, NodeRuntime, Runtime, ShutdownReport, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::machine::{DisconnectReason, Machine};
@@ -31,8 +30,8 @@ use crate::target::{Remote, Target, parse_channels, parse_names, parse_node};
 ///
 /// Senders and receivers hold their node. When the last clone and the last of these are dropped, the node stops
 /// serving. Records that were sent are still written, and records sent to other nodes are still delivered,
-/// however long those cannot be reached. Dropping never blocks. [`shutdown`](Self::shutdown) waits for all of
-/// this, up to a deadline.
+/// but only while the program and its runtime run. Dropping never blocks, so call [`shutdown`](Self::shutdown)
+/// before leaving `main`.
 pub struct Node<Rt: Runtime>(pub(crate) Arc<NodeRuntime<Rt>>);
 
 impl<Rt: Runtime> Clone for Node<Rt> {
@@ -480,8 +479,11 @@ impl<Rt: Runtime> Node<Rt> {
     /// Serves this node's channels over one stream, for instance standard input and output, ssh or TLS, until
     /// it ends. The peer needs the node's [token](crate::NodeBuilder::token), if it has one.
     ///
+    /// While another program holds the data directory, the stream is passed on to it, and ends when that program does.
+    ///
     /// # Errors
-    /// Why the connection ended, unless the peer closed it.
+    /// Why the connection ended, unless the peer or the holder closed it. [`ErrorKind::Locked`] while another program holds
+    /// the directory, if `side` is [`Side::Dialler`] or the node has a [bucket](crate::NodeBuilder::bucket).
     ///
     /// # Cancel safety
     /// Dropping it closes the stream.
@@ -492,8 +494,7 @@ impl<Rt: Runtime> Node<Rt> {
         let (runtime, stream) = (Arc::clone(&self.0), Rt::from_stream(stream));
         Rt::try_run(async move {
             let stream = stream.map_err(|error| Error::new(ErrorKind::Io, error.to_string()))?;
-            let stream = TlsStream::new(stream, Security::Plain);
-            match runtime.serve(stream, side, false, "a stream").await {
+            match runtime.serve_stream(stream, side).await? {
                 DisconnectReason::Eof | DisconnectReason::Connection(ConnectionError::Closed) => Ok(()),
                 DisconnectReason::Connection(
                     ConnectionError::Ours { code, text } | ConnectionError::Theirs { code, text },
@@ -508,7 +509,8 @@ impl<Rt: Runtime> Node<Rt> {
     /// down.
     ///
     /// # Errors
-    /// Errors that reconnecting cannot solve, for instance a wrong token.
+    /// Errors that reconnecting cannot solve, for instance a wrong token. [`ErrorKind::Locked`] if another program
+    /// holds the data directory.
     ///
     /// # Cancel safety
     /// Dropping it closes the connection.
@@ -516,6 +518,10 @@ impl<Rt: Runtime> Node<Rt> {
         let (runtime, remote) = (Arc::clone(&self.0), address.as_ref().parse::<Remote>());
         Rt::try_run(async move {
             let remote = remote?;
+            if runtime.other_holder().await?.is_some() {
+                let what = "dial() works only in the program that holds the data directory";
+                return Err(Error::new(ErrorKind::Locked, what));
+            }
             let calling = DialOut::new(&runtime.node(), remote.to_string(), runtime.runtime().timer().now());
             let way = runtime.connector(Some(remote))?;
             let error =
@@ -524,17 +530,21 @@ impl<Rt: Runtime> Node<Rt> {
         })
     }
 
-    /// Tells peers that the node stops, makes everything sent durable, and closes the data directory, for all
+    /// Makes everything sent durable, tells peers that the node stops, and closes the data directory, for all
     /// clones of this node. After `deadline` it no longer waits for peers and for the nodes that it publishes
-    /// to; the report counts what was left. Several tasks may call it; each returns when the directory is
-    /// closed.
+    /// to. **Check the report**: it counts the records that were left or refused, which are also logged as a warning.
+    /// Several tasks may call it; the earliest deadline counts, and each returns when the directory is closed.
+    ///
+    /// Allow some seconds: without [`Durability::Sync`](netchan_proto::Durability::Sync), a node syncs for a publisher
+    /// only once a second. A sender that was closed or dropped earlier may have ended without waiting for that.
     ///
     /// With a [bucket](crate::NodeBuilder::bucket) it uploads the rest, however long that takes, and a follower takes over at once.
     /// It gives up when the bucket has not answered for `deadline`, or 5 s if that is longer.
     ///
     /// # Errors
-    /// [`ErrorKind::Bucket`] if not everything is in the bucket; the directory has it, and is closed. Fails if the runtime is
-    /// shutting down.
+    /// [`ErrorKind::Poisoned`] or [`ErrorKind::DiskFull`] if a channel of this node has records that could not be written or synced.
+    /// [`ErrorKind::Bucket`] if not everything is in the bucket; the directory has it. The directory is closed after each of
+    /// these. Also fails if the runtime is shutting down.
     ///
     /// # Cancel safety
     /// The shutdown begins at the first poll and continues if the future is dropped. The next call waits for

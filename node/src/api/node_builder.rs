@@ -11,6 +11,7 @@ use netchan_store::{LogOptions, StoreOptions};
 
 use crate::api::Node;
 use crate::api::time_limit::RunInTime;
+use crate::core::config::Limits;
 use crate::core::tokens::Tokens;
 use crate::driver::node_runtime::Settings;
 use crate::driver::{Keepalive, NodeRuntime, Runtime, TlsMode};
@@ -268,6 +269,13 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
         self
     }
 
+    /// Limits the connections, memory and disk jobs that all peers together may use. [`start`](Self::start) refuses a limit of 0, and
+    /// less than 1 MiB of memory.
+    pub fn limits(mut self, limits: Limits) -> NodeBuilder<Rt> {
+        self.settings.node.limits = limits;
+        self
+    }
+
     /// Limits and threads of the storage in the data directory.
     pub fn store(mut self, options: StoreOptions) -> NodeBuilder<Rt> {
         self.settings.store = options;
@@ -299,7 +307,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// # Errors
     /// [`ErrorKind::Locked`] if another program holds the data directory, or another node of this one, with its
     /// senders and receivers. A node that was dropped is waited for, up to 10 s. [`ErrorKind::Config`] for an
-    /// address that needs a token; [`ErrorKind::Bucket`] if the bucket cannot be used, and [`ErrorKind::NeedsBucket`] if the
+    /// address that needs a token, and for settings that are unusable or contradict each other;
+    /// [`ErrorKind::Bucket`] if the bucket cannot be used, and [`ErrorKind::NeedsBucket`] if the
     /// directory cannot be used without one; errors of the disk and the network.
     ///
     /// # Cancel safety
@@ -309,6 +318,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
             let mut settings = self.settings;
             // Otherwise those who create channels here would get the error.
             netchan_store::check_limits(&settings.node.created)?;
+            settings.node.limits.check()?;
             settings.tokens = self.tokens.check()?;
             settings.joining.seeds = self.seeds.into_iter().collect::<Result<_, _>>()?;
             if let Some(address) = self.advertised.transpose()?.filter(|_| settings.joining.is_member) {

@@ -35,6 +35,7 @@ pub use crate::api::{
 };
 pub use crate::client::pattern::{ChannelPositions, MERGE_WINDOW, Received};
 pub use crate::client::publisher::Producer;
+pub use crate::core::config::Limits;
 pub use crate::core::tokens::Tokens;
 #[allow(deprecated)]
 pub use crate::driver::Left;

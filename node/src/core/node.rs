@@ -18,7 +18,7 @@ use netchan_proto::{
     ChannelName, Content, LogId, LogInfo, NodeId, Offset, Partitions, Permissions, Roles, Timestamp, Token,
 };
 use netchan_store::bucket::{BucketMode, BucketRole, Replica};
-use netchan_store::{Log, LogOptions, Standby, Store, StoreError};
+use netchan_store::{Log, LogError, LogOptions, Standby, Store, StoreError};
 
 use crate::core::budget::Budget;
 use crate::core::cluster::Cluster;
@@ -352,10 +352,19 @@ impl NodeCore {
     /// Closes the store, and uploads the rest to the bucket. Blocks.
     ///
     /// # Errors
-    /// The bucket lacks something that the store has.
+    /// The bucket lacks something that the store has, or the disk lacks records that a log has taken.
     pub(crate) fn close(&self) -> Result<(), Error> {
         self.store().inspect(|store| store.close());
-        Ok(self.replica().map_or(Ok(()), |replica| replica.close())?)
+        self.replica().map_or(Ok(()), |replica| replica.close())?;
+        let Some((name, from, cause)) = self.store().and_then(Store::lost_at_close) else { return Ok(()) };
+        let (kind, why) = match cause {
+            LogError::Stalled { why } => (ErrorKind::DiskFull, why),
+            LogError::Poisoned { why } => (ErrorKind::Poisoned, why),
+            cause => (ErrorKind::Poisoned, cause.to_string().into()),
+        };
+        let what =
+            format!("the records from offset {from} on could not be made durable, and may be lost ({why})");
+        Err(Error::new(kind, what).about(name).for_good())
     }
 
     /// Whether it was [shut down](NodeCore::shut_down).

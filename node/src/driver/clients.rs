@@ -1,4 +1,4 @@
-//! Runs the clients of a node: requests, within the calling task, and publishers, in the background.
+//! Runs the clients of a node: requests, within the calling task, and workers and callers, in the background.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use netchan_proto::LogInfo;
 use netchan_proto::wire::{List, NamePrefix, Reply, Request};
 
 use crate::client::jobs::{Closing, JobClient, Role};
-use crate::client::publisher::PublisherCore;
 use crate::client::request::{MAX_READERS, PendingRequest, listed_channels};
 use crate::driver::client_driver::drive;
 use crate::driver::{Connector, NodeRuntime, Runtime};
@@ -68,7 +67,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// This node's own state, if it owns the data directory. A connection to itself would change what it reports.
     async fn own_reply(self: &Arc<Self>, request: &Request) -> Result<Option<Reply>, Error> {
-        if !matches!(request, Request::Status | Request::Readers(_)) || !self.holds().await? {
+        if !matches!(request, Request::Status | Request::Readers(_)) || !self.serves_channels().await? {
             return Ok(None);
         }
         let (node, request) = (self.node(), request.clone());
@@ -88,7 +87,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         names: Names,
         remote: Option<Remote>,
     ) -> Result<Vec<LogInfo>, Error> {
-        if remote.is_none() && self.holds().await? {
+        if remote.is_none() && self.serves_channels().await? {
             let node = self.node();
             return Rt::spawn_blocking(move || node.list(None, &names, usize::MAX)).await?;
         }
@@ -118,11 +117,5 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     ) {
         self.close_client_at_shutdown(queue);
         self.spawn(drive(Arc::clone(self), client, connector, |client| client.is_over().then_some(())));
-    }
-
-    /// Runs a publisher in the background until it ends. A shutdown tells it to finish.
-    pub(crate) fn publish(self: &Arc<Self>, core: PublisherCore, connector: Connector<Rt::Stream>) {
-        self.close_at_shutdown(&core);
-        self.spawn(drive(Arc::clone(self), core, connector, |core| core.is_over().then_some(())));
     }
 }

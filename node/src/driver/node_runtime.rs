@@ -1,18 +1,19 @@
 //! The shared state of a node: its data directory, its listeners, and its connections to other nodes.
 //!
 //! Each attempt to reach the data directory decides anew whether this program holds it, see [`location`]; listening starts
-//! once it does, or on request, and connections are then [passed on](relay). Also decides in which order a node shuts down. [`listening`] has
-//! the listeners, [`bucket`] the roles of a node with a bucket.
+//! once it does, or on request, and connections are then [passed on](relay). [`listening`] has the listeners, [`bucket`] the roles
+//! of a node with a bucket, and [`shutdown`] the order in which a node stops.
 
 mod bucket;
 mod listening;
+mod shutdown;
 
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -21,8 +22,7 @@ use netchan_proto::{Instant, Side};
 use netchan_store::bucket::BucketOptions;
 use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
 
-use crate::client::jobs::Closing;
-use crate::client::publisher::{PublisherCore, SendQueue};
+use self::shutdown::{Shutdown, Stage};
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
 use crate::core::held::Holder;
@@ -80,7 +80,8 @@ pub(crate) struct Settings {
 pub struct ShutdownReport {
     /// Connections that were cut off, both of peers that this node served and to nodes that it published to.
     pub connections: usize,
-    /// Records sent to other nodes and not acknowledged. They may or may not be in their channels.
+    /// Records that are not acknowledged as durable. They may or may not be in their channels. Only those can be left that were sent
+    /// to another node, through another program, or with a producer ID.
     pub records: u64,
 }
 
@@ -124,16 +125,7 @@ pub struct NodeRuntime<Rt: Runtime> {
     tls: Tls,
     /// Cloned for each rejected connection that still gets its error.
     turned_away: Arc<()>,
-    stop: Mutex<Stop>,
-}
-
-#[derive(Debug, Default)]
-struct Stop {
-    is_stopping: bool,
-    /// Told to finish at the shutdown.
-    publishers: Vec<Weak<SendQueue>>,
-    /// Workers and callers, told the same.
-    clients: Vec<Weak<dyn Closing>>,
+    shutdown: Shutdown<Rt::TaskHandle>,
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
@@ -182,7 +174,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             spare_buffers: SpareBuffers::default(),
             tls,
             turned_away: Arc::default(),
-            stop: Mutex::default(),
+            shutdown: Shutdown::default(),
         });
         if let Some(dir) = &runtime.settings.data_dir
             && !runtime.settings.guest
@@ -263,8 +255,16 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.settings.data_dir.as_deref().ok_or_else(|| Error::new(ErrorKind::Config, text))
     }
 
-    /// True if this program holds the data directory, and serves its channels.
+    /// True if this program holds the data directory, and serves its channels. Fails once a shutdown has begun.
     pub(crate) async fn holds(self: &Arc<Self>) -> Result<bool, Error> {
+        if self.stage() != Stage::Running {
+            return Err(was_shut_down());
+        }
+        self.serves_channels().await
+    }
+
+    /// Like [`holds`](Self::holds), for requests: publishers need them to find their channels during a shutdown.
+    pub(super) async fn serves_channels(self: &Arc<Self>) -> Result<bool, Error> {
         match self.find(self.data_dir()?).await {
             // The node with the bucket ran when this one started, and may come back.
             Err(error) if error.kind() == ErrorKind::NeedsBucket => Ok(false),
@@ -272,9 +272,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
+    /// Like [`find`](Self::find), but also `None` for a node that has no data directory or has stopped.
+    pub(crate) async fn other_holder(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
+        match &self.settings.data_dir {
+            Some(dir) if !self.is_closing() => self.find(dir).await,
+            _ => Ok(None),
+        }
+    }
+
     /// The socket of the program that holds the data directory, or `None` if this one does.
     pub(super) async fn find(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
-        if !lock(&self.stop).is_stopping && self.node().has_directory() {
+        if !self.is_closing() && self.node().has_directory() {
             return Ok(None);
         }
         let (runtime, dir) = (Arc::clone(self), dir.to_owned());
@@ -284,7 +292,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Tries to hold the data directory, one thread at a time; see [`find`](Self::find). Blocks.
     fn take_directory(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
         let _turn = lock(&self.finding);
-        if lock(&self.stop).is_stopping {
+        if self.is_closing() {
             return Err(was_shut_down());
         }
         if self.node().has_directory() {
@@ -315,7 +323,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let (node, listeners) = prepared.inspect_err(|_| store.close())?;
         self.replace_node(&node);
         self.begin_holding(dir, listeners);
-        self.join_cluster(&node)?;
+        if self.stage() == Stage::Running {
+            self.join_cluster(&node)?;
+        }
         Ok(None)
     }
 
@@ -455,7 +465,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     /// Serves this node's channels on a stream from `peer`. Returns why it ended.
-    pub(crate) fn serve(
+    pub(super) fn serve(
         &self,
         stream: TlsStream<Rt>,
         side: Side,
@@ -509,62 +519,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let served = self.serve(TlsStream::new(far, Security::Plain), Side::Listener, true, "this program");
         self.spawn(async move { drop(served.await) });
         Ok(near)
-    }
-
-    /// Closes a publisher when the node shuts down, or now if it already does.
-    pub(super) fn close_at_shutdown(&self, core: &PublisherCore) {
-        let mut stop = lock(&self.stop);
-        if stop.is_stopping {
-            core.begin_close();
-        } else {
-            stop.publishers.retain(|publisher| publisher.strong_count() > 0);
-            stop.publishers.push(Arc::downgrade(core.queue()));
-        }
-    }
-
-    /// Has a worker or a caller finish at the shutdown.
-    pub(super) fn close_client_at_shutdown(&self, client: &Arc<impl Closing + 'static>) {
-        let mut stop = lock(&self.stop);
-        if stop.is_stopping {
-            return client.begin_close();
-        }
-        stop.clients.retain(|client| client.strong_count() > 0);
-        let client = Arc::downgrade(client);
-        stop.clients.push(client);
-    }
-
-    /// See [`Node::shutdown`](crate::Node::shutdown).
-    pub(crate) async fn shut_down(self: Arc<Self>, deadline: Duration) -> Result<ShutdownReport, Error> {
-        let (publishers, clients): (Vec<Arc<SendQueue>>, Vec<_>) = {
-            let mut stop = lock(&self.stop);
-            stop.is_stopping = true;
-            let clients = std::mem::take(&mut stop.clients);
-            (stop.publishers.iter().filter_map(Weak::upgrade).collect(), clients)
-        };
-        clients.iter().filter_map(Weak::upgrade).for_each(|client| client.begin_close());
-        tracing::info!(?deadline, "the node stops");
-        publishers.iter().for_each(|publisher| publisher.begin_close());
-        if let Some(cluster) = self.node().cluster() {
-            cluster.leave();
-        }
-        self.node().shut_down(deadline);
-        self.bucket.stop(deadline);
-        // Waits for a thread that is just taking over the data directory, whose node must be shut down too.
-        let runtime = Arc::clone(&self);
-        Rt::spawn_blocking(move || drop(lock(&runtime.finding))).await?;
-        self.bucket.stop(deadline);
-        self.node().shut_down(deadline);
-        if let Some(cluster) = self.node().cluster() {
-            cluster.leave();
-        }
-        self.forget_seeds();
-        let connections = self.tasks.end(self.now().plus(deadline), self.runtime.timer()).await;
-        let records = publishers.iter().map(|publisher| publisher.unacknowledged()).sum();
-        let node = self.node();
-        if node.has_directory() {
-            Rt::spawn_blocking(move || node.close()).await??;
-        }
-        Ok(ShutdownReport { connections, records })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Passes connections on to the program that holds the data directory, while this one listens but does not hold it.
+//! Passes connections on to the program that holds the data directory, while this one serves peers but does not hold it.
 //!
 //! 1. This node does the handshake with the peer, as the holder would: TLS ends here, and the limits are this node's.
 //! 2. It connects to the holder, and introduces the peer with the token and the rights that it has proven to have (RELAYED in
@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
@@ -30,6 +31,7 @@ use crate::driver::stream_driver::{StreamDriver, work};
 use crate::driver::tls::{Security, TlsStream};
 use crate::driver::waiting::within;
 use crate::driver::{BoxFuture, NodeRuntime, Runtime, Timer};
+use crate::error::{Error, ErrorKind};
 use crate::machine::{DisconnectReason, Machine};
 use crate::server::Served;
 
@@ -57,6 +59,38 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         });
     }
 
+    /// Serves this machine's channels on a stream of the program, whichever program holds them. Returns why the stream ended.
+    pub(crate) async fn serve_stream(
+        self: Arc<Self>,
+        stream: Rt::Stream,
+        side: Side,
+    ) -> Result<DisconnectReason, Error> {
+        let (stream, peer) = (TlsStream::new(stream, Security::Plain), "a stream");
+        let Some(socket) = self.other_holder().await? else {
+            return Ok(self.serve(stream, side, false, peer).await);
+        };
+        // The holder expects the stream numbers of a dialling peer, and would acknowledge records without the bucket.
+        if side == Side::Dialler || self.settings.bucket.is_some() {
+            let with = if side == Side::Dialler { "Side::Dialler" } else { "a bucket" };
+            let what =
+                format!("serve_stream() with {with} works only in the program that holds the data directory");
+            return Err(Error::new(ErrorKind::Locked, what));
+        }
+        let (node, timer) = (self.node(), self.runtime().timer());
+        node.pass_on();
+        let served = Served::new(&node, side, false, timer.now()).called_from(peer);
+        let mut relayed = pin!(relay(Arc::downgrade(&self), node.clone(), &socket, served, stream, timer));
+        // A shutdown cancels only the node's own tasks. It wakes this one through `served`.
+        let ended = poll_fn(|cx| match relayed.as_mut().poll(cx) {
+            Poll::Pending if node.is_stopping() => {
+                let text = "the node is stopping".to_owned();
+                Poll::Ready(ConnectionError::Ours { code: ErrorCode::GOING_AWAY, text }.into())
+            }
+            polled => polled,
+        });
+        Ok(ended.await)
+    }
+
     async fn pass_to_holder(
         self: Arc<Self>,
         stream: TlsStream<Rt>,
@@ -76,13 +110,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let served = served.called_from(peer).with_permit(permit);
         match socket {
             None => drop(drive_served::<Rt>(served, stream, timer).await),
-            Some(socket) => relay(runtime, node, &socket, served, stream, timer).await,
+            Some(socket) => drop(relay(runtime, node, &socket, served, stream, timer).await),
         }
         Ok(())
     }
 }
 
-/// Serves a connection by passing it on to the holder, until it ends.
+/// Serves a connection by passing it on to the holder, until it ends. Returns why it did.
 async fn relay<Rt: Runtime>(
     runtime: Weak<NodeRuntime<Rt>>,
     node: NodeCore,
@@ -90,13 +124,14 @@ async fn relay<Rt: Runtime>(
     mut served: Served,
     peer: TlsStream<Rt>,
     mut timer: Rt::Timer,
-) {
+) -> DisconnectReason {
     // What follows the handshake is for the holder.
     served.connection().into_iter().for_each(|connection| connection.stop_when_ready(true));
     let mut driver = StreamDriver::<Rt>::new(peer, timer);
     let admitted = poll_fn(|cx| driver.poll_handshake(&mut served, cx)).await;
     if let Err(lost) = admitted {
-        return driver.report(lost, &mut served);
+        driver.report(lost.clone(), &mut served);
+        return served.ended().cloned().unwrap_or(lost);
     }
     let peer;
     (peer, timer) = driver.into_parts();
@@ -117,7 +152,7 @@ async fn relay<Rt: Runtime>(
             // The peer is not at fault, whatever the holder says.
             let ended = ConnectionError::Ours { code: ErrorCode::GOING_AWAY, text };
             served.disconnected(ended.into(), timer.now());
-            return drop(drive_served::<Rt>(served, peer, timer).await);
+            return drive_served::<Rt>(served, peer, timer).await;
         }
     };
     if let Some(connection) = served.connection() {
@@ -129,9 +164,11 @@ async fn relay<Rt: Runtime>(
     let ended = poll_fn(|cx| relay.poll(&mut timer, &mut until, cx)).await;
     let Relay { mut served, peer, .. } = relay;
     if served.is_over() {
-        return drop(drive_served::<Rt>(served, peer, timer).await);
+        return drive_served::<Rt>(served, peer, timer).await;
     }
-    served.disconnected(ended.map_or_else(DisconnectReason::from, |()| DisconnectReason::Eof), timer.now());
+    let why = ended.map_or_else(DisconnectReason::from, |()| DisconnectReason::Eof);
+    served.disconnected(why.clone(), timer.now());
+    why
 }
 
 /// Connects to the holder, and does the handshake there in the place of a peer that has done its own. Returns the stream, and what

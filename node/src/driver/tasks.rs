@@ -75,23 +75,30 @@ impl<R: TaskHandle> Tasks<R> {
     /// were cancelled.
     ///
     /// Several callers may wait at a time. If dropped before `until`, it has cancelled no task but the listeners.
-    pub(crate) async fn end(&self, until: Instant, mut timer: impl Timer) -> usize {
+    pub(crate) async fn end(&self, until: Instant, timer: impl Timer) -> usize {
         let listeners = std::mem::take(&mut *lock(&self.listeners));
         for listener in listeners {
             listener.end().await;
         }
-        poll_fn(|cx| {
-            self.waiters.add(cx.waker());
-            if self.have_ended() { Poll::Ready(()) } else { timer.poll(Some(until), cx) }
-        })
-        .await;
+        self.wait(until, timer).await;
         let mut others = std::mem::take(&mut lock(&self.others).running);
         others.retain(|task| !task.is_finished());
         let cut_off = others.len();
         for task in others {
             task.end().await;
         }
+        // Other callers may have a later deadline.
+        self.waiters.wake_by_ref();
         cut_off
+    }
+
+    /// Waits until all tasks but the listeners have ended, or until `until`.
+    pub(crate) async fn wait(&self, until: Instant, mut timer: impl Timer) {
+        poll_fn(|cx| {
+            self.waiters.add(cx.waker());
+            if self.have_ended() { Poll::Ready(()) } else { timer.poll(Some(until), cx) }
+        })
+        .await;
     }
 
     /// Whether all tasks but the listeners have ended. If not, the waiters are woken when the last one does.

@@ -123,6 +123,20 @@ impl LogCore {
         CloseNote { durable: writer.durable, last_batch: writer.last_batch, is_sealed }
     }
 
+    /// The offset from which a failure has kept appended records from becoming durable, and that failure.
+    pub(crate) fn lost(&self) -> Option<(Offset, LogError)> {
+        let writer = locked(&self.writer);
+        let state = locked(&self.state);
+        // Records of an earlier run do not count: a log on a full disk can be read without a sync.
+        let has_appended = writer.written < state.queued || writer.unsynced_since.is_some();
+        let cause = match state.failure() {
+            Some(LogError::Deleted) => return None,
+            Some(poisoned @ LogError::Poisoned { .. }) => poisoned,
+            _ => LogError::Stalled { why: writer.stalled.clone()? },
+        };
+        (has_appended && writer.durable < state.queued).then_some((writer.durable, cause))
+    }
+
     /// Refuses everything, because the channel's files are about to be removed.
     pub(crate) fn begin_delete(&self) {
         let mut wake = Vec::new();
@@ -287,6 +301,26 @@ mod tests {
     use super::*;
     use crate::disk::SimDisk;
     use crate::{Commit, LogOptions, Store, StoreOptions};
+
+    #[test]
+    fn closing_reports_a_failed_write_a_failed_sync_and_a_full_disk() {
+        let lost = |fault: fn(&SimDisk)| {
+            let (disk, options) =
+                (SimDisk::new(1), StoreOptions { commit: Commit::Manual, ..StoreOptions::default() });
+            let store = Store::open(Arc::new(disk.clone()), options).unwrap();
+            let log = store.create_or_open(&ChannelName::new("a").unwrap(), &LogOptions::default()).unwrap();
+            log.append(&"durable".as_record()).unwrap();
+            log.sync().unwrap();
+            log.append(&"queued".as_record()).unwrap();
+            fault(&disk);
+            store.close();
+            store.lost_at_close()
+        };
+        assert!(lost(|_| ()).is_none());
+        assert!(matches!(lost(|disk| disk.fail_write(1)), Some((_, Offset(1), _))));
+        assert!(matches!(lost(|disk| disk.fail_sync(1)), Some((_, Offset(1), LogError::Poisoned { .. }))));
+        assert!(matches!(lost(|disk| disk.set_full(true)), Some((_, Offset(1), LogError::Stalled { .. }))));
+    }
 
     // A deletion first refuses appends, and then waits for the writer, which syncing and sealing hold.
     #[test]

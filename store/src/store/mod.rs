@@ -22,7 +22,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use netchan_proto::{LogId, NodeId, Timestamp};
+use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
 use crate::counters::Counters;
 use crate::disk::{Disk, DiskLock};
@@ -35,7 +35,7 @@ use crate::log::{CloseNote, Env};
 use crate::meta::failed;
 use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
-use crate::{Commit, Cursors, StateLog, StoreError, StoreOptions, reserve};
+use crate::{Commit, Cursors, LogError, StateLog, StoreError, StoreOptions, reserve};
 
 pub(crate) mod ahead;
 mod channel;
@@ -211,7 +211,7 @@ impl Store {
     }
 
     /// Refuses further appends, commits everything, ends the threads and releases the directory's lock. If another thread is closing the
-    /// store, waits for it. Blocks on the disk.
+    /// store, waits for it. Blocks on the disk. [`lost_at_close`](Self::lost_at_close) reports a failure.
     pub fn close(&self) {
         let _closing = locked(&self.0.closing);
         if self.0.is_closed.swap(true, Ordering::AcqRel) {
@@ -248,6 +248,16 @@ impl Store {
         tracing::info!(disk = ?self.0.env.disk, "closed the data directory");
         let lock: Option<Box<dyn DiskLock>> = locked(&self.0.env.lock).take();
         drop(lock);
+    }
+
+    /// After [`close`](Self::close): the first channel with records that could not be made durable, the offset of the first of them,
+    /// and the cause.
+    pub fn lost_at_close(&self) -> Option<(ChannelName, Offset, LogError)> {
+        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        channels.iter().find_map(|channel| {
+            let log = locked(&channel.slot).log.clone()?;
+            log.0.lost().map(|(from, cause)| (log.name().clone(), from, cause))
+        })
     }
 
     /// How a log ended when it was last closed.

@@ -93,7 +93,7 @@ impl ConnectionSlots {
             }
             table.unproven += 1;
             table.candidates.push_back(Arc::downgrade(&state));
-            if table.candidates.len() > 2 * limits.unproven.max(16) {
+            if table.candidates.len() > limits.unproven.max(16).saturating_mul(2) {
                 table.candidates.retain(|state| state.upgrade().is_some_and(|state| state.is(UNPROVEN)));
             }
         }

@@ -2,6 +2,11 @@
 
 use netchan_proto::limits::{MAX_CONNECTIONS, MAX_HANDSHAKES, MAX_MEMORY, MAX_NODE_JOBS, MAX_PER_ADDRESS};
 
+use crate::error::{Error, ErrorKind};
+
+/// A connection gets an eighth of the free memory, which must hold a frame.
+const MIN_MEMORY: usize = 1 << 20;
+
 /// Limits on what all peers of a node together may use (spec/12-limits.md). The defaults suit a node that can spare some
 /// tens of MiB for its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +23,26 @@ pub struct Limits {
     pub memory: usize,
     /// Disk jobs that run for peers at once. Each runs on a thread that keeps some memory. Default 8.
     pub jobs: usize,
+}
+
+impl Limits {
+    /// Refuses values with which a node could not serve.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let Limits { connections, unproven, per_address, memory, jobs } = *self;
+        for (name, value, least) in [
+            ("connections", connections, 1),
+            ("unproven", unproven, 1),
+            ("per_address", per_address, 1),
+            ("memory", memory, MIN_MEMORY),
+            ("jobs", jobs, 1),
+        ] {
+            if value < least {
+                let what = format!("the limit `{name}` is {value}, but must be at least {least}");
+                return Err(Error::new(ErrorKind::Config, what));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Default for Limits {

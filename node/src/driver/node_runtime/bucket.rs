@@ -93,7 +93,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// Starts the next replica. `None`: another program has the data directory. Blocks.
     fn follow_again(&self) -> Result<Option<Arc<Replica>>, Error> {
         let _turn = lock(&self.finding);
-        let bucket = self.settings.bucket.as_ref().filter(|_| !lock(&self.stop).is_stopping);
+        let bucket = self.settings.bucket.as_ref().filter(|_| !self.is_closing());
         let replica = location::start_replica(self.data_dir()?, bucket.ok_or_else(was_shut_down)?)?;
         if let Some(replica) = &replica {
             self.set_replica(self.new_node(None)?, replica);
@@ -129,7 +129,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             let outcome = lock(&self.bucket.outcome).clone();
             match outcome {
                 Some(Err(error)) => Poll::Ready(Err(error)),
-                _ if lock(&self.stop).is_stopping => Poll::Ready(Err(was_shut_down())),
+                _ if self.is_closing() => Poll::Ready(Err(was_shut_down())),
                 Some(Ok(())) if is_ready() => Poll::Ready(Ok(())),
                 _ => Poll::Pending,
             }
@@ -140,7 +140,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
 /// The task holds its node only for moments, so that dropping the node ends it.
 fn alive<Rt: Runtime>(runtime: &Weak<NodeRuntime<Rt>>) -> Result<Arc<NodeRuntime<Rt>>, Error> {
-    runtime.upgrade().filter(|runtime| !lock(&runtime.stop).is_stopping).ok_or_else(was_shut_down)
+    runtime.upgrade().filter(|runtime| !runtime.is_closing()).ok_or_else(was_shut_down)
 }
 
 /// Runs one replica after the other, until the node cannot become the owner any more.
@@ -208,7 +208,7 @@ async fn take_role<Rt: Runtime>(
             let runtime = alive(runtime)?;
             let join = move || {
                 let _turn = lock(&runtime.finding);
-                if lock(&runtime.stop).is_stopping { Ok(()) } else { runtime.join_cluster(&node) }
+                if runtime.is_closing() { Ok(()) } else { runtime.join_cluster(&node) }
             };
             Rt::spawn_blocking(join).await??;
         }

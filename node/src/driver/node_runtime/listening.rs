@@ -14,6 +14,7 @@ use std::time::Duration;
 use netchan_proto::wire::Request;
 use netchan_proto::{LogOptions, Settings};
 
+use super::Stage;
 use crate::core::config::{is_reachable, may_listen};
 use crate::core::location;
 use crate::core::spare_port::ANY_PORT;
@@ -110,7 +111,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) else {
             return Ok(true);
         };
-        if self.node().has_directory() || lock(&self.stop).is_stopping {
+        if self.node().has_directory() || self.is_closing() {
             return Ok(true);
         }
         match self.bind(address)? {
@@ -149,7 +150,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Listens on the configured address, unless this node does so already, or need not and cannot. Blocks.
     fn port_listener(&self) -> Result<Option<TrustedListener<Rt>>, Error> {
-        let Some(address) = self.settings.listen.as_ref().filter(|_| self.local_addr().is_none()) else {
+        // A node that takes the directory during its shutdown only stores its last records.
+        let is_needed = self.local_addr().is_none() && self.stage() == Stage::Running;
+        let Some(address) = self.settings.listen.as_ref().filter(|_| is_needed) else {
             return Ok(None);
         };
         match self.listen(address) {

@@ -1,0 +1,178 @@
+//! The order in which a node stops.
+//!
+//! Its publishers finish first, while it still serves: they may publish to this very node, need the cluster to find their channel, or
+//! have to take over the data directory. Then it tells its peers, ends its tasks, and closes the directory.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use netchan_proto::Instant;
+
+use crate::client::jobs::Closing;
+use crate::client::publisher::{PublisherCore, SendQueue};
+use crate::driver::client_driver::drive;
+use crate::driver::tasks::Tasks;
+use crate::driver::{Connector, NodeRuntime, Runtime, ShutdownReport};
+use crate::error::Error;
+use crate::machine::Machine;
+use crate::reply::oneshot;
+use crate::sync::Mutex;
+use crate::wake::lock;
+
+/// Peers are told at the latest when one part in so many of the time is left, so that an unreachable node does not take all of it.
+const PEERS_PART: u32 = 10;
+
+/// The progress of a shutdown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stage {
+    #[default]
+    Running,
+    /// Publishers take no more records, and deliver those that they have.
+    Delivering,
+    /// The node serves no new streams, and does not take the data directory.
+    Closing,
+}
+
+/// The state that a node keeps for its shutdown.
+#[derive(Debug)]
+pub(super) struct Shutdown<Task> {
+    state: Mutex<State>,
+    publishers: Tasks<Task>,
+    /// Each call has a task, which goes on if its future is dropped.
+    calls: Tasks<Task>,
+}
+
+impl<Task> Default for Shutdown<Task> {
+    fn default() -> Shutdown<Task> {
+        Shutdown { state: Mutex::default(), publishers: Tasks::default(), calls: Tasks::default() }
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    stage: Stage,
+    /// The queues of publishers, until the shutdown moves them to `deliveries`.
+    queues: Vec<Weak<SendQueue>>,
+    deliveries: Vec<Delivery>,
+    /// Workers and callers.
+    clients: Vec<Weak<dyn Closing>>,
+}
+
+/// A publisher that was told to finish. It is kept so that each call reports its records.
+#[derive(Clone, Debug)]
+struct Delivery {
+    queue: Arc<SendQueue>,
+    /// A sender that was closed before may have ended its stream, and then never learns of a sync.
+    was_closed: bool,
+}
+
+impl Delivery {
+    /// Counts the records that are left, and warns of them.
+    fn report(&self) -> u64 {
+        let records = if self.was_closed { self.queue.unacknowledged() } else { self.queue.undurable() };
+        if records > 0 {
+            tracing::warn!(channel = %self.queue.name(), records, "the node has shut down with records that may be lost");
+        }
+        records
+    }
+}
+
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    pub(super) fn stage(&self) -> Stage {
+        lock(&self.shutdown.state).stage
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.stage() == Stage::Closing
+    }
+
+    /// Runs a publisher in the background until it ends. A shutdown tells it to finish.
+    pub(crate) fn publish(self: &Arc<Self>, core: PublisherCore, connector: Connector<Rt::Stream>) {
+        let queue = Arc::clone(core.queue());
+        let task = drive(Arc::clone(self), core, connector, |core| core.is_over().then_some(()));
+        self.shutdown.publishers.add(Rt::spawn(Box::pin(task)));
+        let mut state = lock(&self.shutdown.state);
+        if state.stage != Stage::Running {
+            return queue.begin_close();
+        }
+        state.queues.retain(|queue| queue.strong_count() > 0);
+        state.queues.push(Arc::downgrade(&queue));
+    }
+
+    /// Has a worker or a caller finish at the shutdown.
+    pub(in crate::driver) fn close_client_at_shutdown(&self, client: &Arc<impl Closing + 'static>) {
+        let mut state = lock(&self.shutdown.state);
+        if state.stage != Stage::Running {
+            return client.begin_close();
+        }
+        state.clients.retain(|client| client.strong_count() > 0);
+        let client = Arc::downgrade(client);
+        state.clients.push(client);
+    }
+
+    /// See [`Node::shutdown`](crate::Node::shutdown).
+    pub(crate) async fn shut_down(self: Arc<Self>, deadline: Duration) -> Result<ShutdownReport, Error> {
+        tracing::info!(?deadline, "the node stops");
+        let deliveries = self.close_clients();
+        let (runtime, began, (reply, result)) = (Arc::clone(&self), self.now(), oneshot());
+        self.shutdown.calls.add(Rt::spawn(Box::pin(async move {
+            let result = runtime.finish_shutdown(began, deadline, deliveries).await;
+            match result {
+                Err(error) if !reply.is_awaited() => tracing::error!(%error, "the shutdown has failed"),
+                result => reply.send(result),
+            }
+        })));
+        result.await?
+    }
+
+    /// Tells publishers, workers and callers to finish.
+    fn close_clients(&self) -> Vec<Delivery> {
+        let mut state = lock(&self.shutdown.state);
+        if state.stage == Stage::Running {
+            state.stage = Stage::Delivering;
+            let queues = state.queues.drain(..).filter_map(|queue| queue.upgrade());
+            state.deliveries =
+                queues.map(|queue| Delivery { was_closed: queue.is_refusing(), queue }).collect();
+        }
+        let (clients, deliveries) = (std::mem::take(&mut state.clients), state.deliveries.clone());
+        drop(state);
+        clients.iter().filter_map(Weak::upgrade).for_each(|client| client.begin_close());
+        deliveries.iter().for_each(|delivery| delivery.queue.close_durably());
+        deliveries
+    }
+
+    async fn finish_shutdown(
+        self: Arc<Self>,
+        began: Instant,
+        deadline: Duration,
+        deliveries: Vec<Delivery>,
+    ) -> Result<ShutdownReport, Error> {
+        let (until, publishers) = (began.plus(deadline), &self.shutdown.publishers);
+        self.bucket.stop(deadline);
+        publishers.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
+
+        lock(&self.shutdown.state).stage = Stage::Closing;
+        self.stop_serving(until, deadline);
+        // Waits for a thread that is just taking over the data directory, whose node must be shut down too.
+        let finding = Arc::clone(&self.finding);
+        Rt::spawn_blocking(move || drop(lock(&finding))).await?;
+        self.stop_serving(until, deadline);
+        self.forget_seeds();
+        let connections = self.tasks.end(until, self.runtime.timer()).await
+            + publishers.end(until, self.runtime.timer()).await;
+
+        let records = deliveries.iter().map(Delivery::report).sum();
+        let node = self.node();
+        if node.has_directory() {
+            Rt::spawn_blocking(move || node.close()).await??;
+        }
+        Ok(ShutdownReport { connections, records })
+    }
+
+    fn stop_serving(&self, until: Instant, deadline: Duration) {
+        let node = self.node();
+        node.cluster().inspect(|cluster| cluster.leave());
+        node.shut_down(until.since(self.now()));
+        self.bucket.stop(deadline);
+    }
+}
