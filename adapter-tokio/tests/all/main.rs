@@ -3,6 +3,7 @@
 mod channels;
 mod delivery;
 mod handles;
+mod in_memory;
 mod limits;
 mod remote;
 mod runtimes;

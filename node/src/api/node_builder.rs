@@ -50,9 +50,22 @@ impl<Rt> Default for NodeBuilder<Rt> {
 
 impl<Rt: Runtime> NodeBuilder<Rt> {
     /// The directory for the node's channels, created if it is missing. A node without one can only receive
-    /// from other nodes and send to them.
+    /// from other nodes and send to them, unless it is [in memory](Self::in_memory).
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> NodeBuilder<Rt> {
         self.settings.data_dir = Some(dir.into());
+        self
+    }
+
+    /// Keeps the node's channels in memory, for unit tests. The node has no files and no port, and its channels end with it.
+    ///
+    /// All its times follow the runtime's timer. Under tokio's paused time, delays, leases and retention by age therefore need no real
+    /// waiting. Let time pass with `sleep`: a large `advance` skips heartbeats, and connections then count as lost.
+    ///
+    /// Each record takes twice its size until the node ends, also after it was deleted. The clock and the threads in the
+    /// [store's options](Self::store) are not used. [`start`](Self::start) refuses a data directory, sharing, a bucket, listening
+    /// and clusters with [`ErrorKind::Config`].
+    pub fn in_memory(mut self) -> NodeBuilder<Rt> {
+        self.settings.in_memory = true;
         self
     }
 

@@ -103,8 +103,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     pub(crate) async fn require_port(self: &Arc<Self>, text: &str) -> Result<(), Error> {
         let Some(host) = host_without_port(text) else { return Ok(()) };
         let below = NamePrefix::new(&format!("{host}/")).map_err(|_| missing_port(text))?;
-        let has_channels = self.settings.data_dir.is_some()
-            && !Arc::clone(self).channels(below.into(), None).await?.is_empty();
+        let has_channels =
+            self.has_storage() && !Arc::clone(self).channels(below.into(), None).await?.is_empty();
         if has_channels { Ok(()) } else { Err(missing_port(text)) }
     }
 

@@ -2,10 +2,11 @@
 //!
 //! Each attempt to reach the data directory decides anew whether this program holds it, see [`location`]; listening starts
 //! once it does, or on request, and connections are then [passed on](relay). [`listening`] has the listeners, [`bucket`] the roles
-//! of a node with a bucket, and [`shutdown`] the order in which a node stops.
+//! of a node with a bucket, [`memory`] the store of a node without a disk, and [`shutdown`] the order in which a node stops.
 
 mod bucket;
 mod listening;
+mod memory;
 mod shutdown;
 
 use std::future::{Future, poll_fn};
@@ -56,6 +57,7 @@ const CLOSING_PAUSE: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
     pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) in_memory: bool,
     pub(crate) shared: bool,
     pub(crate) guest: bool,
     pub(crate) standby: bool,
@@ -94,6 +96,8 @@ pub type Left = ShutdownReport;
 pub struct NodeRuntime<Rt: Runtime> {
     runtime: Rt,
     tasks: Tasks<Rt::TaskHandle>,
+    /// The task that commits for a node in memory. It outlasts the other tasks at a shutdown.
+    committer: Mutex<Option<Rt::TaskHandle>>,
     pub(crate) settings: Settings,
     /// Has a store once this program holds the data directory.
     node: RwLock<NodeCore>,
@@ -129,8 +133,10 @@ pub struct NodeRuntime<Rt: Runtime> {
 }
 
 impl<Rt: Runtime> NodeRuntime<Rt> {
-    pub(crate) async fn start(settings: Settings) -> Result<Arc<NodeRuntime<Rt>>, Error> {
+    pub(crate) async fn start(mut settings: Settings) -> Result<Arc<NodeRuntime<Rt>>, Error> {
         Rt::check()?;
+        let runtime = Rt::new();
+        let committer = settings.in_memory.then(|| memory::open(&runtime, &mut settings)).transpose()?;
         if settings.listen.is_some() && settings.data_dir.is_none() && !settings.joining.is_member {
             let what = "a node without a data directory cannot listen, unless it joins a cluster";
             return Err(Error::new(ErrorKind::Config, what));
@@ -144,7 +150,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let spare_port = Arc::default();
         let tls = Rt::spawn_blocking(move || Tls::new(tls, dir.as_deref())).await??;
         let runtime = Arc::new(NodeRuntime {
-            runtime: Rt::new(),
+            runtime,
+            committer: Mutex::new(committer),
             tasks: Tasks::default(),
             node: RwLock::new(NodeCore::with(
                 settings.node.clone(),
@@ -197,7 +204,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     /// was dropped and is still writing.
     async fn open_directory(self: &Arc<Self>, dir: &Path) -> Result<(), Error> {
         let until = self.now().plus(CLOSING_TIMEOUT);
-        while self.find(dir).await?.is_some() && !self.settings.shared {
+        while self.find().await?.is_some() && !self.settings.shared {
             let path = dir.to_owned();
             let what = match Rt::spawn_blocking(move || held::holder(&path)).await? {
                 Holder::Closing if self.now() < until => {
@@ -250,9 +257,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.local_addr.get().copied()
     }
 
+    /// True if a name without an address can mean a channel of this node: it has a data directory, or is in memory.
+    pub(crate) fn has_storage(&self) -> bool {
+        self.settings.data_dir.is_some() || self.settings.in_memory
+    }
+
     pub(super) fn data_dir(&self) -> Result<&Path, Error> {
-        let text = "this node has no data directory";
-        self.settings.data_dir.as_deref().ok_or_else(|| Error::new(ErrorKind::Config, text))
+        self.settings.data_dir.as_deref().ok_or_else(no_directory)
     }
 
     /// True if this program holds the data directory, and serves its channels. Fails once a shutdown has begun.
@@ -265,7 +276,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Like [`holds`](Self::holds), for requests: publishers need them to find their channels during a shutdown.
     pub(super) async fn serves_channels(self: &Arc<Self>) -> Result<bool, Error> {
-        match self.find(self.data_dir()?).await {
+        match self.find().await {
             // The node with the bucket ran when this one started, and may come back.
             Err(error) if error.kind() == ErrorKind::NeedsBucket => Ok(false),
             found => Ok(found?.is_none() && self.node().served_store().is_some()),
@@ -274,18 +285,18 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     /// Like [`find`](Self::find), but also `None` for a node that has no data directory or has stopped.
     pub(crate) async fn other_holder(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
-        match &self.settings.data_dir {
-            Some(dir) if !self.is_closing() => self.find(dir).await,
-            _ => Ok(None),
-        }
+        if self.has_storage() && !self.is_closing() { self.find().await } else { Ok(None) }
     }
 
     /// The socket of the program that holds the data directory, or `None` if this one does.
-    pub(super) async fn find(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
-        if !self.is_closing() && self.node().has_directory() {
+    pub(super) async fn find(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
+        if self.is_closing() {
+            return Err(was_shut_down());
+        }
+        if self.node().has_directory() {
             return Ok(None);
         }
-        let (runtime, dir) = (Arc::clone(self), dir.to_owned());
+        let (runtime, dir) = (Arc::clone(self), self.data_dir()?.to_path_buf());
         Rt::spawn_blocking(move || runtime.take_directory(&dir)).await?
     }
 
@@ -489,11 +500,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         remote: Option<Remote>,
     ) -> Result<Connector<Rt::Stream>, Error> {
         let Some(remote) = remote else {
-            let (runtime, dir) = (Arc::clone(self), self.data_dir()?.to_owned());
+            let runtime = self.has_storage().then(|| Arc::clone(self)).ok_or_else(no_directory)?;
             return Ok(Box::new(move || {
-                let (runtime, dir) = (Arc::clone(&runtime), dir.clone());
+                let runtime = Arc::clone(&runtime);
                 Box::pin(async move {
-                    let stream = runtime.connect_local(&dir).await?;
+                    let stream = runtime.connect_local().await?;
                     Ok(Connected { trusted: true, ..Connected::new(stream, Side::Dialler) })
                 })
             }));
@@ -506,8 +517,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     /// Connects to the program that holds the data directory now, which may be this one.
-    async fn connect_local(self: &Arc<Self>, dir: &Path) -> Result<Rt::Stream, DisconnectReason> {
-        if let Some(socket) = self.find(dir).await.map_err(|error| DisconnectReason::Io(error.to_string()))? {
+    async fn connect_local(self: &Arc<Self>) -> Result<Rt::Stream, DisconnectReason> {
+        if let Some(socket) = self.find().await.map_err(|error| DisconnectReason::Io(error.to_string()))? {
             let connected = self.in_time(Rt::connect_unix(&socket)).await;
             return connected.map_err(|error: io::Error| match self.settings.guest {
                 // Perhaps no program has it open.
@@ -520,6 +531,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.spawn(async move { drop(served.await) });
         Ok(near)
     }
+}
+
+fn no_directory() -> Error {
+    Error::new(ErrorKind::Config, "this node has no data directory")
 }
 
 fn was_shut_down() -> Error {

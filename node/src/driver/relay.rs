@@ -97,8 +97,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         peer: &str,
         permit: ConnectionPermit,
     ) -> io::Result<()> {
-        let dir = self.data_dir().map_err(io::Error::other)?;
-        let socket = self.find(dir).await.map_err(io::Error::other)?;
+        let socket = self.find().await.map_err(io::Error::other)?;
         let (node, timer) = (self.node(), self.runtime().timer());
         // A node that is dropped stops listening.
         let runtime = Arc::downgrade(&self);

@@ -1,4 +1,5 @@
-//! Runs the commits, timers and cache sweeps of all logs: in a small pool of threads, or in the caller of `run_commits`.
+//! Runs the commits, timers and cache sweeps of all logs: in a small pool of threads, or in the caller of `run_commits` or
+//! `poll_commits`.
 //!
 //! A log is in the queue at most once, and one thread at a time works on it. Meanwhile its appends gather, and the next commit
 //! takes them all: there is no other group commit.
@@ -12,6 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, PoisonError, Weak};
+use std::task::Waker;
 use std::time::Duration;
 
 use netchan_proto::Timestamp;
@@ -80,6 +82,8 @@ struct Queue<L> {
     timers_made: u64,
     next_sweep: Option<Timestamp>,
     is_stopping: bool,
+    /// The task that commits in place of threads, while it waits.
+    task: Option<Waker>,
 }
 
 enum Work<L> {
@@ -103,6 +107,7 @@ impl<L> Queue<L> {
             timers_made: 0,
             next_sweep: None,
             is_stopping: false,
+            task: None,
         }
     }
 
@@ -191,8 +196,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
         let had_commit = queue.has_commit();
         queue.logs(effort).push_back(log);
         if !had_commit && queue.has_commit() {
-            drop(queue);
-            self.work.notify_one();
+            self.notify(queue);
         }
     }
 
@@ -202,8 +206,7 @@ impl<L: CommitTarget + Evict> Committer<L> {
         if queue.next_sweep.is_none() {
             let nanos = i64::try_from(self.sweep_interval.as_nanos()).unwrap_or(i64::MAX);
             queue.next_sweep = Some(now.plus_nanos(nanos));
-            drop(queue);
-            self.work.notify_one();
+            self.notify(queue);
         }
     }
 
@@ -218,11 +221,17 @@ impl<L: CommitTarget + Evict> Committer<L> {
         let timer = Timer { when, number: queue.timers_made };
         queue.timers.insert(timer, Arc::downgrade(log));
         let is_first = queue.timers.first_key_value().is_some_and(|(first, _)| *first == timer);
-        drop(queue);
         if is_first {
-            self.work.notify_one();
+            self.notify(queue);
         }
         timer
+    }
+
+    /// Wakes the task, or a thread.
+    fn notify(&self, mut queue: MutexGuard<'_, Queue<L>>) {
+        let task = queue.task.take();
+        drop(queue);
+        task.map_or_else(|| self.work.notify_one(), Waker::wake);
     }
 
     #[cfg(test)]
@@ -241,6 +250,20 @@ impl<L: CommitTarget + Evict> Committer<L> {
             }
             did_work = true;
         }
+    }
+
+    /// See [`Store::poll_commits`](crate::Store::poll_commits).
+    pub(crate) fn poll_due(&self, waker: &Waker) -> Option<Duration> {
+        let now = self.clock.now();
+        let mut queue = locked(&self.queue);
+        let Some(work) = queue.take(now) else {
+            queue.task = Some(waker.clone());
+            return queue.due().map(|due| Duration::from_nanos(due.0.abs_diff(now.0)));
+        };
+        drop(queue);
+        self.work_on(work, now);
+        waker.wake_by_ref();
+        None
     }
 
     fn work_on(&self, work: Work<L>, now: Timestamp) {

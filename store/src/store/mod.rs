@@ -21,6 +21,8 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
+use std::time::Duration;
 
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
@@ -208,6 +210,12 @@ impl Store {
     /// there was anything to do.
     pub fn run_commits(&self, now: Timestamp) -> bool {
         self.0.env.committer.run_due(now)
+    }
+
+    /// With [`Commit::Manual`]: runs one commit or timer that is due, for a task that takes the place of the committer's threads. Call it
+    /// again when `waker` is woken, or after the time that it returns. Blocks on the disk.
+    pub fn poll_commits(&self, waker: &Waker) -> Option<Duration> {
+        self.0.env.committer.poll_due(waker)
     }
 
     /// Refuses further appends, commits everything, ends the threads and releases the directory's lock. If another thread is closing the

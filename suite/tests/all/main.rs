@@ -6,6 +6,7 @@ mod bucket_nodes;
 mod builders;
 mod cancel_safety;
 mod conformance;
+mod in_memory;
 mod killed_receiver;
 mod killed_workers;
 mod large_records;

@@ -166,6 +166,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if node.has_directory() {
             Rt::spawn_blocking(move || node.close()).await??;
         }
+        lock(&self.committer).take();
         Ok(ShutdownReport { connections, records })
     }
 
