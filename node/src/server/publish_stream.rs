@@ -348,7 +348,8 @@ impl Appender {
         if append.note.is_some() {
             // The note of an append that is sent again must not replace a later one.
             match append.first_sequence < self.log.next_sequence(self.claim.producer) {
-                true => self.notes -= 1,
+                true if self.log.is_current(&self.claim) => self.notes -= 1,
+                true => return Err(error_frame(AppendError::Superseded)),
                 false => self.store_note(append.sequences(), append.note.clone(), id, shared),
             }
         }

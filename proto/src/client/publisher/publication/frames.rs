@@ -63,7 +63,12 @@ impl Publication {
         if self.channel.is_some_and(|channel| channel.log != opened.log) {
             return Err(ClientError::Recreated);
         }
-        if next.is_some_and(|next| reported > next) {
+        // No append is stored in part. The node would refuse this one on every connection.
+        let splits_append = self.outgoing.iter().any(|item| match item {
+            Outgoing::Append(append) => append.first_sequence < reported && reported < append.sequences().end,
+            _ => false,
+        });
+        if splits_append || next.is_some_and(|next| reported > next) {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
         let is_forgotten = self.is_forgotten(&opened);
