@@ -15,7 +15,7 @@ use crate::wire::{NodeEnd, WakeCount};
 pub(crate) struct ServedNode {
     pub node: Arc<TestNode>,
     pub served: Option<Served>,
-    /// It announces no streams for watched channels, like an earlier release.
+    /// It announces neither appends nor streams for watched channels, like an earlier release.
     pub is_old: bool,
     must_announce: bool,
     woken: Arc<WakeCount>,

@@ -1,5 +1,7 @@
 //! A receiver and a publisher by themselves, against a scripted node in virtual time.
 
+mod appends;
+
 use std::time::Duration;
 
 use netchan_proto::batch::{Batch, BatchBuilder, Stamp};
@@ -42,7 +44,11 @@ impl<C, E> Script<C, E> {
 
     /// Replaces the connection, and runs until the client has asked for its stream.
     fn connect(&mut self) {
-        (self.node, self.seen) = (connection(Side::Listener), Vec::new());
+        self.connect_to(connection(Side::Listener));
+    }
+
+    fn connect_to(&mut self, node: Connection) {
+        (self.node, self.seen) = (node, Vec::new());
         self.reconnect.on_connected(config(Side::Dialler, None), NOW);
         assert!(self.next().unwrap().is_none());
     }
@@ -71,13 +77,17 @@ impl Script<Publisher, PublisherEvent> {
     }
 
     fn accept(&mut self, next_sequence: u64) -> Result<Option<PublisherEvent>, ClientError> {
+        self.accept_with(next_sequence, Note::default())
+    }
+
+    fn accept_with(&mut self, next_sequence: u64, note: Note) -> Result<Option<PublisherEvent>, ClientError> {
         let opened = PublishOpened {
             log: LOG,
             epoch: Epoch(1),
             durability: Durability::Sync,
             next_sequence,
             credit: 1 << 30,
-            note: Note::default(),
+            note,
             partitions: None,
             known: None,
         };

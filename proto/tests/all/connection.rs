@@ -15,7 +15,7 @@ use netchan_proto::limits::{
     MAX_STREAMS, MIN_READ, PEER_TIMEOUT, PING_INTERVAL,
 };
 use netchan_proto::wire::{
-    AckLevel, Assign, Auth, Before, Call, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake,
+    AckLevel, Append, Assign, Auth, Before, Call, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake,
     Cursors, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, GoAway, Hello, List, LogInfo, Message,
     NamePrefix, Note, Open, Opened, PREFACE, Progress, PublishAck, PublishNote, PublishOpen, PublishOpened,
     Range, Readers, Reject, Relayed, Reply, Request, Roles, Seek, Seeked, SettingsChange, Start, StreamId,

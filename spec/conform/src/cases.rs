@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files![
     "server-handshake",
     "server-receiving",
     "server-publishing",
+    "server-appends",
     "server-requests",
     "server-workers"
 ];

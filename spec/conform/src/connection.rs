@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use crate::decode::{self, FRAME_HEADER};
-use crate::layouts::{Place, TABLES};
+use crate::layouts::{Place, TABLES, parameters};
 use crate::scope::Scope;
 use crate::stream::{MAX_RANGE, Stream};
 use crate::transcript::Transcript;
@@ -17,6 +17,8 @@ use crate::{Profile, Stop};
 const PREFACE: &[u8] = b"\x89NCH\r\n\x1a\n";
 /// The number of items that may wait for a step.
 const MAX_UNREAD: usize = 4096;
+/// The parameter of SERVES that declares APPEND.
+const APPENDS: u64 = 0x17;
 
 /// The state that all connections of a case share.
 #[derive(Default)]
@@ -34,6 +36,7 @@ pub(crate) struct Connection {
     has_preface: bool,
     /// The frame types in the peer's SERVES; empty if they are not known.
     served: Vec<u8>,
+    serves_appends: bool,
     streams: BTreeMap<u64, Stream>,
     last_peer_stream: u64,
     /// Items that no step has taken, by stream. Frames that open a stream are under 0.
@@ -66,6 +69,7 @@ impl Connection {
             input: Vec::new(),
             has_preface: false,
             served: Vec::new(),
+            serves_appends: false,
             streams: BTreeMap::new(),
             last_peer_stream: 0,
             unread: BTreeMap::new(),
@@ -103,6 +107,9 @@ impl Connection {
     pub(crate) fn send(&mut self, frame: Item, context: &mut Context) -> Result<(), Stop> {
         let frame = context.scope.complete(frame)?;
         let (layout, number) = (TABLES.layout(frame.name)?, frame.number("stream")?);
+        if frame.name == "APPEND" && !self.serves_appends {
+            return Err(Stop::Skipped("SERVES does not declare appends".into()));
+        }
         if layout.place == Place::Opening {
             let is_served = self.served.iter().any(|served| layout.frame_type == Some(u64::from(*served)));
             if !is_served && !self.served.is_empty() {
@@ -168,7 +175,11 @@ impl Connection {
         match frame.name {
             "UNKNOWN" => return Ok(()),
             "PING" => return self.send(Item { name: "PONG", ..frame }, context),
-            "SERVES" => self.served = frame.bytes("types")?.to_vec(),
+            "SERVES" => {
+                self.served = frame.bytes("types")?.to_vec();
+                self.serves_appends =
+                    parameters(frame.bytes("parameters")?).into_iter().flatten().any(|(id, _)| id == APPENDS);
+            }
             "ERROR" if number == 0 => self.error = Some(frame.clone()),
             name if TABLES.place(name) == Place::Opening => return self.on_opening(number, frame, context),
             _ if number != 0 => return self.on_stream_frame(number, frame, context),

@@ -21,7 +21,8 @@ const PAGES: &[&str] = pages![
     "17-cursors",
     "18-patterns",
     "21-minimal",
-    "23-workers"
+    "23-workers",
+    "29-append"
 ];
 
 /// Returns the text of the statement with this id, if it is on a page that the cases cover.

@@ -5,6 +5,7 @@
 
 mod ages;
 mod append_queue;
+mod atomic_appends;
 mod bit_flips;
 mod bucket;
 mod channel_names;

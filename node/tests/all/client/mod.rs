@@ -1,5 +1,6 @@
 //! Receivers, publishers and requests, with a scripted or a served node, over a wire that can be cut.
 
+mod appends;
 mod cursors;
 mod end_to_end;
 mod late_start;

@@ -1,6 +1,7 @@
 //! Connections that a node serves, with a scripted peer.
 
 mod admin;
+mod appends;
 mod connection;
 mod cursors;
 mod durability;

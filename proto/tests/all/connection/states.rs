@@ -49,6 +49,8 @@ pub(crate) fn every_frame() -> Vec<Message> {
         }),
         Message::PublishNote(PublishNote { next_sequence: 0, note: Note::default() }),
         Message::PublishClose,
+        Message::Append(Append::new(0, 1, None, None)),
+        Message::AppendReply(Offset(0)),
         Message::Watch(watch()),
         Message::Watched(Watched::default()),
         Message::Work(work()),
@@ -181,7 +183,7 @@ fn states() -> Vec<State> {
                 let opened = Message::PublishOpened(publish_opened(10));
                 dialler_after(|c| c.publish_open(&publish_open()).unwrap(), &[opened])
             },
-            allowed: vec![T::CREDIT, T::PUBLISH_ACK, T::ERROR],
+            allowed: vec![T::CREDIT, T::PUBLISH_ACK, T::APPEND_REPLY, T::ERROR],
         },
         State {
             what: "publishing, closing",
@@ -192,7 +194,7 @@ fn states() -> Vec<State> {
                 dialler.publish_close(StreamId(id));
                 (dialler, id)
             },
-            allowed: vec![T::CREDIT, T::PUBLISH_ACK, T::ERROR, T::END],
+            allowed: vec![T::CREDIT, T::PUBLISH_ACK, T::APPEND_REPLY, T::ERROR, T::END],
         },
         State {
             what: "asking STAT",
@@ -375,7 +377,7 @@ fn states() -> Vec<State> {
                     c.publish_opened(StreamId(1), &publish_opened(10));
                 })
             },
-            allowed: vec![T::PUBLISH, T::PUBLISH_NOTE, T::PUBLISH_CLOSE],
+            allowed: vec![T::PUBLISH, T::PUBLISH_NOTE, T::APPEND, T::PUBLISH_CLOSE],
         },
         State {
             what: "asked",
@@ -399,6 +401,7 @@ fn states() -> Vec<State> {
                 T::AWAIT,
                 T::PUBLISH,
                 T::PUBLISH_NOTE,
+                T::APPEND,
                 T::PUBLISH_CLOSE,
                 T::OPENED,
                 T::SEEKED,
@@ -411,6 +414,7 @@ fn states() -> Vec<State> {
                 T::WAITING,
                 T::PUBLISH_OPENED,
                 T::PUBLISH_ACK,
+                T::APPEND_REPLY,
                 T::WATCHED,
                 T::ERROR,
             ]

@@ -146,3 +146,12 @@ fn published_ranges_in_examples_are_batches_of_the_producer() {
     );
     assert_eq!(batch.records().next().unwrap().unwrap().payload, "hello");
 }
+
+#[test]
+fn both_attempts_of_the_example_append_have_the_same_sequences() {
+    let run = run(&session("29"), FrameType::PUBLISH);
+    for attempt in [run.slice(..96), run.slice(96..)] {
+        let batch = Batch::verify(attempt, &[0x77; 16]).unwrap();
+        assert!(batch.records().map(|record| record.unwrap().offset.0).eq(0..2));
+    }
+}

@@ -75,6 +75,7 @@ fn message_form(stream: StreamId, message: &Message) -> String {
     let note = match message {
         Message::PublishOpened(opened) => Some(&opened.note),
         Message::PublishNote(note) => Some(&note.note),
+        Message::Append(append) => append.note.as_ref(),
         _ => None,
     };
     let fields = note.map_or(fields.clone(), |note| {
@@ -119,6 +120,7 @@ fn plain(debug: &str) -> String {
         .replace(", settings: {}", "")
         .replace(", defaults: None", "")
         .replace(", known: None", "")
+        .replace(", appends: false", "")
         .replace(", address: None", "")
         .replace(", binding: None", "");
     let mut out = String::new();

@@ -262,6 +262,16 @@ fn known() -> impl Strategy<Value = Option<KnownProducers>> {
     prop::option::of(known.prop_map(|(from, end)| KnownProducers { from: Offset(from), end: Offset(end) }))
 }
 
+fn append() -> impl Strategy<Value = Append> {
+    let with_records = (number(), 1..=65_536u32, maybe_offset(), proptest::option::of(note())).prop_map(
+        |(first, count, if_next, note)| {
+            Append::new(first.min(u64::MAX - u64::from(count)), count, if_next, note)
+        },
+    );
+    let note_alone = (number(), note()).prop_map(|(first, note)| Append::new(first, 0, None, Some(note)));
+    prop_oneof![with_records, note_alone]
+}
+
 fn publishing() -> BoxedStrategy<Message> {
     let level = prop_oneof![Just(AckLevel::Written), Just(AckLevel::Durable)];
     prop_oneof![
@@ -303,6 +313,8 @@ fn publishing() -> BoxedStrategy<Message> {
         (number(), note())
             .prop_map(|(next_sequence, note)| Message::PublishNote(PublishNote { next_sequence, note })),
         Just(Message::PublishClose),
+        append().prop_map(Message::Append),
+        (0..u64::MAX).prop_map(|next| Message::AppendReply(Offset(next))),
     ]
     .boxed()
 }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod any;
+mod append;
 mod cursors;
 mod header;
 mod jobs;
@@ -38,6 +39,7 @@ fn bare(mut message: Message) -> Message {
             (open.content, open.partitions, open.settings) = (None, None, Settings::default());
         }
         Message::PublishOpened(opened) => (opened.partitions, opened.known) = (None, None),
+        Message::Serves(serves) => serves.appends = false,
         Message::Relayed(relayed) => {
             *relayed = Relayed { tokens: relayed.tokens.clone(), ..Relayed::default() }
         }
@@ -185,6 +187,9 @@ fn reserved_bytes_and_unknown_numbers_are_refused() {
         (FrameType::PUBLISH_ACK, 0, &[1, 2]),
         (FrameType::PUBLISH_ACK, 1, &[0]),
         (FrameType::PUBLISH_ACK, 3, &[0]),
+        (FrameType::APPEND, 0, &[0, 1]),
+        (FrameType::APPEND, 1, &[0]),
+        (FrameType::APPEND, 3, &[0]),
         (FrameType::LIST_REPLY, 0, &[0, 1]),
     ];
     let samples = one_of_each();
