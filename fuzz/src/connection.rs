@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes};
 use netchan_proto::conn::{Connection, ConnectionConfig, Event, Side};
 use netchan_proto::limits::{MAX_DATA, MAX_OUTBOUND_BYTES, PEER_TIMEOUT};
 use netchan_proto::wire::{
-    AckLevel, Before, Counter, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors,
+    AckLevel, Append, Before, Counter, CursorCommit, CursorInfo, CursorKey, CursorSet, CursorTake, Cursors,
     CursorsReply, Description, End, ErrorFrame, FrameHeader, FrameType, Gap, GapReason, Message, NodeStatus,
     Note, Open, Opened, Progress, PublishAck, PublishNote, PublishOpen, PublishOpened, ReaderInfo,
     ReaderKind, Readers, ReadersReply, Reply, Request, Roles, Seek, Seeked, SettingsChange, Start, StreamId,
@@ -20,7 +20,11 @@ use netchan_proto::{
 use crate::Operations;
 
 fn new(side: Side, token: Option<&str>) -> Connection {
-    let config = ConnectionConfig {
+    Connection::new(config(side, token), Instant(0))
+}
+
+pub(crate) fn config(side: Side, token: Option<&str>) -> ConnectionConfig {
+    ConnectionConfig {
         side,
         node: NodeId([1; 16]),
         roles: Roles::SENDS,
@@ -29,8 +33,7 @@ fn new(side: Side, token: Option<&str>) -> Connection {
         grants: std::sync::Arc::default(),
         trusted: false,
         peer_timeout: PEER_TIMEOUT,
-    };
-    Connection::new(config, Instant(0))
+    }
 }
 
 /// Runs a list of operations on a connection: raw bytes, valid frames, method calls, time, output that is
@@ -144,7 +147,32 @@ fn opened(input: &mut Operations<'_>) -> Opened {
     }
 }
 
-fn publish_opened(input: &mut Operations<'_>) -> PublishOpened {
+pub(crate) fn publish_open() -> PublishOpen {
+    PublishOpen {
+        name: name(),
+        create: true,
+        durability: None,
+        producer: ProducerId([1; 16]),
+        content: None,
+        partitions: None,
+        settings: Settings::default(),
+    }
+}
+
+/// An append of up to three records.
+pub(crate) fn append(first_sequence: u64, input: &mut Operations<'_>) -> Append {
+    let bits = input.byte();
+    let count = u32::from(bits & 3);
+    let if_next = (count > 0 && bits & 4 != 0).then_some(Offset(u64::from(bits >> 4)));
+    Append::new(
+        first_sequence,
+        count,
+        if_next,
+        Note::new(vec![bits]).ok().filter(|_| count == 0 || bits & 8 != 0),
+    )
+}
+
+pub(crate) fn publish_opened(input: &mut Operations<'_>) -> PublishOpened {
     PublishOpened {
         log: LogId([7; 16]),
         epoch: Epoch(1),
@@ -217,16 +245,10 @@ fn plausible(input: &mut Operations<'_>) -> Option<Message> {
         }
         7 => Message::End(End::Closed),
         8 => Message::Close(ErrorCode::NONE),
-        9 => Message::PublishOpen(PublishOpen {
-            name: name(),
-            create: true,
-            durability: None,
-            producer: ProducerId([1; 16]),
-            content: None,
-            partitions: None,
-            settings: Settings::default(),
-        }),
+        9 => Message::PublishOpen(publish_open()),
         10 => Message::PublishOpened(publish_opened(input)),
+        11 if choice > 200 => Message::Append(append(0, input)),
+        11 if choice > 160 => Message::AppendReply(Offset(input.byte().into())),
         11 => Message::PublishClose,
         12 => Message::Request(Request::Stat(name())),
         13 => Message::Ping(input.long()),
@@ -308,7 +330,8 @@ fn cursors(input: &mut Operations<'_>) -> Message {
 /// A method call that may or may not make sense.
 fn command(connection: &mut Connection, input: &mut Operations<'_>) {
     let id = StreamId(u32::from(input.byte() & 15));
-    match input.byte() % 32 {
+    let choice = input.byte();
+    match choice % 32 {
         0 => drop(connection.open(&open(input, |input| input.long()))),
         1 => connection.seek(id, &Seek { seek_id: 1, start: start(input) }),
         2 => match input.long() {
@@ -345,6 +368,9 @@ fn command(connection: &mut Connection, input: &mut Operations<'_>) {
             let room = connection.room(id).min(usize::from(input.word()));
             connection.publish(id, Bytes::from(vec![0; room]));
         }
+        16 if choice >= 192 => connection.append(id, &append(0, input)),
+        16 if choice >= 128 => connection.append_reply(id, Offset(input.byte().into())),
+        16 if choice >= 64 => drop(connection.publish_open(&publish_open())),
         16 => connection.publish_note(id, &PublishNote { next_sequence: 0, note: Note::default() }),
         17 => drop(connection.request(Request::Status)),
         18 if id.0 & 1 == 1 => drop(connection.watch(&watch())),

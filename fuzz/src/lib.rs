@@ -17,6 +17,7 @@ mod members;
 mod pattern;
 mod pipes;
 mod position;
+mod publishing;
 mod recovery;
 mod relay;
 mod subscription;
@@ -40,6 +41,7 @@ pub use json::json_fields;
 pub use members::members;
 pub use pattern::pattern;
 pub use position::position_file;
+pub use publishing::publishing;
 pub use recovery::recovery;
 pub use relay::relay;
 pub use subscription::subscription;
@@ -60,6 +62,7 @@ pub const TARGETS: &[Target] = &[
     ("connection", connection),
     ("handshake", handshake),
     ("subscription", subscription),
+    ("publishing", publishing),
     ("recovery", recovery),
     ("filter", filter),
     ("pattern", pattern),
