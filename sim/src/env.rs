@@ -416,8 +416,8 @@ impl Env {
                 FrameType::PUBLISH => {
                     if let (Some(base), Actor::Remote(Party::Publisher(number))) =
                         (heard.base_offset(), actor)
+                        && let Some(sent) = self.sent.get_mut(number)
                     {
-                        let sent = &mut self.sent[number];
                         self.counters.resends += u64::from(base < *sent);
                         *sent = base.max(*sent) + 1;
                     }

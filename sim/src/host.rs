@@ -103,6 +103,11 @@ impl Host {
         self.process.is_some()
     }
 
+    /// The node, while the process is running.
+    pub fn node(&self) -> Option<&NodeCore> {
+        Some(&self.process.as_ref()?.node)
+    }
+
     /// The log, while the process is running and the channel exists.
     pub fn log(&self) -> Option<&Log> {
         self.process.as_ref()?.log.as_ref()
@@ -131,7 +136,7 @@ impl Host {
         self.start(env, oracle)
     }
 
-    fn log_options(env: &Env) -> LogOptions {
+    pub(crate) fn log_options(env: &Env) -> LogOptions {
         LogOptions {
             durability: env.plan.durability,
             interval: env.plan.interval,
@@ -454,9 +459,7 @@ impl Host {
         let deaths = env.plan.parts.as_ref().map_or(0, |plan| plan.deaths);
         let is_making = process.partitions.as_ref().is_some_and(NodePartitions::is_incomplete);
         if is_making && deaths > 0 && env.now() < Instant(0).plus(env.plan.chaos) && env.rng.percent(deaths) {
-            if let Some(disk) = &self.process_disk {
-                disk.die_after(env.rng.among(0..=60));
-            }
+            self.die_after(env.rng.among(0..=60));
             job.run();
             env.counters.deaths_in_making += 1;
             let (is_power_cut, back) =
@@ -468,9 +471,7 @@ impl Host {
             && env.schedule.now() < Instant(0).plus(env.plan.chaos)
             && env.rng.among(0..=DEATHS_IN_JOBS) == 0
         {
-            if let Some(disk) = &self.process_disk {
-                disk.die_after(env.rng.among(0..=12));
-            }
+            self.die_after(env.rng.among(0..=12));
             job.run();
             env.counters.deaths_in_jobs += 1;
             let (is_power_cut, back) = (env.rng.percent(50), env.rng.time(COMMIT_TICK / 100, plan.lease * 2));
@@ -508,7 +509,7 @@ impl Host {
         Ok(())
     }
 
-    fn commit_soon(&mut self, env: &mut Env, wait: Duration) {
+    pub(crate) fn commit_soon(&mut self, env: &mut Env, wait: Duration) {
         let at = env.now().plus(wait);
         if let Some(process) = &mut self.process
             && at < process.commits_at
@@ -548,6 +549,16 @@ impl Host {
     /// Lets the disk fail at the next commit that writes something, until the log has noticed.
     pub fn fail_disk(&mut self, failure: DiskFailure) {
         self.failing = Some(failure);
+    }
+
+    /// Ends the failure of the disk, because a log has noticed it.
+    pub fn mend_disk(&mut self) {
+        self.failing = None;
+    }
+
+    /// Lets only so many more operations of the process reach the disk.
+    pub fn die_after(&self, operations: u64) {
+        self.process_disk.iter().for_each(|disk| disk.die_after(operations));
     }
 
     /// Runs the committer with a disk that may fail. Returns whether there was any work.

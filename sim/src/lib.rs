@@ -23,9 +23,11 @@
 //! | `trace` | the history of a run: a hash, counters, log lines |
 //! | `members` | another simulation: the members of a cluster |
 //! | `bucket` | another simulation: stores that share a bucket |
+//! | `appends` | another simulation on the same host and network: atomic appends |
 #![forbid(unsafe_code)]
 
 pub mod appender;
+pub mod appends;
 pub mod audit;
 pub mod bucket;
 pub mod caller;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use netchan_sim::{Counters, Outcome, bucket, members, run, run_workers};
+use netchan_sim::{Counters, Outcome, appends, bucket, members, run, run_workers};
 
 const USAGE: &str = "\
 netchan-sim --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
@@ -12,10 +12,11 @@ netchan-sim --workers --seeds N | --seed N ...    the same for workers that shar
 netchan-sim --members --seeds N | --seed N ...    the same for members of a cluster
 netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
 netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
+netchan-sim --appends --seeds N | --seed N ...    the same for atomic appends
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
 
-/// Runs a seed of a simulation with several nodes, with or without a trace.
+/// Runs a seed of one of the other simulations, with or without a trace.
 type Cluster = fn(u64, bool) -> members::Report;
 
 /// The command line options.
@@ -54,6 +55,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--members" => options.cluster = Some(members::run),
             "--collector" => options.cluster = Some(members::run_collector),
             "--bucket" => options.cluster = Some(bucket::run),
+            "--appends" => options.cluster = Some(appends::run),
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),
@@ -169,6 +171,6 @@ fn run_clusters(run: Cluster, options: &Options) -> ExitCode {
             }
         }
     }
-    println!("{count} clusters in {:.1} s; {failed} violations; {all}", began.elapsed().as_secs_f64());
+    println!("{count} seeds in {:.1} s; {failed} violations; {all}", began.elapsed().as_secs_f64());
     if failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -38,6 +38,12 @@ use crate::workload::Wanted;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(pub String);
 
+impl From<netchan_node::Error> for Violation {
+    fn from(error: netchan_node::Error) -> Violation {
+        Violation(format!("unexpected error: {error}"))
+    }
+}
+
 /// Returns a violation.
 macro_rules! violated {
     ($($text:tt)*) => { return Err(crate::oracle::Violation(format!($($text)*))) };
