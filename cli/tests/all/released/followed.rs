@@ -1,9 +1,6 @@
-//! Places of files, and the side files in `followed/`. The files have new inodes, as after a restored backup.
+//! Places of files, and the side files and journals in `followed/`. The files have new inodes, as after a restored backup.
 
-use std::fs;
-use std::process::Command;
-
-use super::{PRELUDE, run, unpack};
+use super::{assert_prints_in_place, run, unpack};
 
 /// `follow COUNT ARGUMENT...` follows files until `COUNT` records are durable.
 const FOLLOW: &str = r#"follow() {
@@ -12,24 +9,26 @@ const FOLLOW: &str = r#"follow() {
     kill $!; wait $! || true; rm acks
 }"#;
 
-/// Runs a script with the sample at the path where it was made: the channel knows files by their paths.
+/// The first has saved side files, the second journals.
+const RELEASES: [&str; 2] = ["790cca54", "cd9c3356"];
+
 #[track_caller]
 fn assert_prints(script: &str, expected: &str) {
-    if !Command::new("unshare").args(["-rm", "true"]).output().is_ok_and(|done| done.status.success()) {
-        return eprintln!("skipped: this test needs user namespaces");
+    for release in RELEASES {
+        assert_prints_in_place(
+            &unpack(&format!("{release}/followed")),
+            &[FOLLOW, script].join("\n"),
+            expected,
+        );
     }
-    let dir = unpack("followed");
-    // The program itself may be below /mnt.
-    let enter = r#"mkdir bin; touch bin/netchan; mount --bind "$(command -v netchan)" bin/netchan
-        mount --rbind . /mnt; cd /mnt; PATH=/mnt/bin:$PATH NETCHAN_DATA_DIR=data"#;
-    fs::write(dir.path("script"), [PRELUDE, FOLLOW, enter, script].join("\n")).unwrap();
-    assert_eq!(run(&dir, "unshare -rm bash script"), expected);
 }
 
 #[test]
 fn a_file_with_a_source_continues_under_any_path() {
     let script = "echo 4 >>source.log; netchan send source source.log --resume --source web1; records source";
-    assert_eq!(run(&unpack("followed"), script), "1 2 3 4");
+    for release in RELEASES {
+        assert_eq!(run(&unpack(&format!("{release}/followed")), script), "1 2 3 4", "{release}");
+    }
 }
 
 #[test]
@@ -101,5 +100,7 @@ fn the_earlier_target_of_a_link_is_finished() {
 fn the_next_record_reports_a_loss() {
     let script = "echo 2 >>lost.log; netchan send lost lost.log --resume --source web1 --skip-invalid
         records lost; records lost --filter 'header.after-loss exists'";
-    assert_eq!(run(&unpack("loss"), script), "1 2 2");
+    for release in RELEASES {
+        assert_eq!(run(&unpack(&format!("{release}/loss")), script), "1 2 2", "{release}");
+    }
 }

@@ -1,10 +1,12 @@
-//! The program continues from each kind of state that the release 790cca54 has saved. `make-samples` shows what the samples hold.
+//! The program continues from each kind of state that a release has saved. `make-samples` shows what the samples hold.
 //!
 //! If a test fails, read the old state again: a sample never changes.
 
+mod cd9c3356;
 mod followed;
 
 use std::fs;
+use std::process::Command;
 
 use crate::program::TestDir;
 
@@ -14,7 +16,7 @@ const PRELUDE: &str =
 
 fn unpack(sample: &str) -> TestDir {
     let dir = TestDir::new();
-    let archive = format!("{}/tests/all/released/790cca54/{sample}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{}/tests/all/released/{sample}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     run(&dir, &format!("tar -xzf '{archive}' --no-same-owner"));
     dir
 }
@@ -25,9 +27,24 @@ fn run(dir: &TestDir, script: &str) -> String {
     dir.spawn_command(dir.shell(&format!("{PRELUDE}; {script}"))).wait().success().lines().join(" ")
 }
 
+/// Runs a script at the path where the sample was made, since that names files and buckets. Its network and processes are its own.
+#[track_caller]
+fn assert_prints_in_place(dir: &TestDir, script: &str, expected: &str) {
+    let unshare = "unshare --map-root-user --mount --net --pid --mount-proc --kill-child";
+    let probe = Command::new("sh").args(["-c", &format!("{unshare} ip link set lo up")]).output();
+    if !probe.is_ok_and(|done| done.status.success()) {
+        return eprintln!("skipped: this test needs user namespaces and `ip`");
+    }
+    // The program itself may be below /mnt.
+    let enter = r#"mkdir bin; touch bin/netchan; mount --bind "$(command -v netchan)" bin/netchan
+        ip link set lo up; mount --rbind . /mnt; cd /mnt; PATH=/mnt/bin:$PATH NETCHAN_DATA_DIR=data"#;
+    fs::write(dir.path("script"), [PRELUDE, enter, script].join("\n")).unwrap();
+    assert_eq!(run(dir, &format!("exec {unshare} bash script")), expected);
+}
+
 #[test]
 fn channels_keep_their_records_and_settings() {
-    let dir = unpack("channels");
+    let dir = unpack("790cca54/channels");
     run(&dir, "netchan verify");
     assert_eq!(run(&dir, "echo 6 | netchan send plain; records plain"), "1 2 3 4 5 6");
     assert_eq!(run(&dir, r#"records plain --filter "key == 'k' and header.h == 'v'""#), "1 2 3 4 5");
@@ -44,7 +61,7 @@ fn channels_keep_their_records_and_settings() {
 
 #[test]
 fn cursors_continue() {
-    let dir = unpack("channels");
+    let dir = unpack("790cca54/channels");
     assert_eq!(run(&dir, "records plain --cursor reader"), "3 4 5");
     run(&dir, "echo 5 | netchan send shops --partitions 2 --key a");
     assert_eq!(run(&dir, "records shops --cursor reader"), "5");
@@ -52,7 +69,7 @@ fn cursors_continue() {
 
 #[test]
 fn a_search_by_time_knows_that_the_clock_was_ahead() {
-    let dir = unpack("clock");
+    let dir = unpack("790cca54/clock");
     let since = |time: &str| run(&dir, &format!("netchan recv x --no-follow --since {time}"));
     assert_eq!(since("2025-01-04T00:00:00Z"), "2025-01-05");
     run(&dir, "echo new | netchan send x");
@@ -61,7 +78,7 @@ fn a_search_by_time_knows_that_the_clock_was_ahead() {
 
 #[test]
 fn a_group_does_only_its_open_jobs() {
-    let dir = unpack("groups");
+    let dir = unpack("790cca54/groups");
     run(&dir, "echo 7 | netchan send jobs; netchan work jobs --no-follow -- sh -c 'read n; echo $n >>done'");
     assert_eq!(run(&dir, "sort done"), "4 7");
     assert_eq!(run(&dir, "records jobs.dead"), "2");
@@ -71,7 +88,7 @@ fn a_group_does_only_its_open_jobs() {
 
 #[test]
 fn position_files_continue() {
-    let dir = unpack("positions");
+    let dir = unpack("790cca54/positions");
     run(&dir, "echo 4 | netchan send logs/a; echo 14 | netchan send logs/b");
     // What a killed run has written after its position is removed, and files that were taken do not come again.
     run(&dir, "printf torn >>killed; rm files/*");
@@ -90,14 +107,14 @@ fn position_files_continue() {
 #[test]
 fn a_copy_continues() {
     assert_eq!(
-        run(&unpack("copy"), "echo 4 | netchan send from; netchan copy from to; records to"),
+        run(&unpack("790cca54/copy"), "echo 4 | netchan send from; netchan copy from to; records to"),
         "1 2 3 4"
     );
 }
 
 #[test]
 fn tables_continue_with_their_positions_versions_and_rejects() {
-    let dir = unpack("load");
+    let dir = unpack("790cca54/load");
     let database = rusqlite::Connection::open(dir.path("shop.db")).unwrap();
     // A load from the start would bring these back.
     database.execute_batch("DELETE FROM orders WHERE id = '2'; DELETE FROM typed WHERE id = 2").unwrap();
@@ -115,7 +132,7 @@ fn tables_continue_with_their_positions_versions_and_rejects() {
 
 #[test]
 fn a_node_keeps_its_key_and_the_nodes_that_it_has_met() {
-    let dir = unpack("tls");
+    let dir = unpack("790cca54/tls");
     let identity = run(&dir, "cksum data/tls.pem data/node");
     let mut node = dir.spawn("serve --listen 127.0.0.1:0");
     let serving = node.wait_for_line("serving");
