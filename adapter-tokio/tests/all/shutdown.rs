@@ -3,6 +3,7 @@
 
 use std::future::poll_fn;
 use std::path::Path;
+use std::sync::mpsc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use netchan_tokio::{
     Side,
 };
 use tokio::net::TcpListener;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// Longer than any step takes on a slow and busy machine.
 const LONG: Duration = Duration::from_secs(30);
@@ -188,4 +190,26 @@ async fn the_earliest_deadline_counts_and_each_call_reports_the_records_that_are
     let (first, second) = tokio::time::timeout(LONG, both).await.unwrap();
     let reports = [first, second, node.shutdown(LONG).await];
     assert_eq!(reports.map(|report| report.unwrap().records), [RECORDS; 3]);
+}
+
+struct Warnings(mpsc::Sender<String>);
+
+impl<S: tracing::Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() == tracing::Level::WARN {
+            let _ = self.0.send(format!("{event:?}"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn refused_records_are_reported_and_logged() {
+    let (warnings, logged) = mpsc::channel();
+    tracing::subscriber::set_global_default(tracing_subscriber::registry().with(Warnings(warnings))).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let (_holder, node) =
+        (shared(dir.path()).start().await.unwrap(), shared(dir.path()).start().await.unwrap());
+    send(node.sender("absent").create(false)).await;
+    assert_eq!(node.shutdown(LONG).await.unwrap().records, RECORDS);
+    assert!(logged.try_iter().any(|line| line.contains("absent") && line.contains("records: 100")));
 }

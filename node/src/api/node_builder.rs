@@ -59,7 +59,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// Keeps the node's channels in memory, for unit tests. The node has no files and no port, and its channels end with it.
     ///
     /// All its times follow the runtime's timer. Under tokio's paused time, delays, leases and retention by age therefore need no real
-    /// waiting. Let time pass with `sleep`: a large `advance` skips heartbeats, and connections then count as lost.
+    /// waiting. Let time pass with `sleep`: a large `advance` skips heartbeats, and connections can then count as lost.
     ///
     /// Each record takes twice its size until the node ends, also after it was deleted. The clock and the threads in the
     /// [store's options](Self::store) are not used. [`start`](Self::start) refuses a data directory, sharing, a bucket, listening
