@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use netchan::{Error, NewRecord, Node, Record, Sender, Target};
+use netchan::{Error, Event, NewRecord, Node, Record, Sender, Target};
 use netchan_formats::Split;
 use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::args;
 use crate::commands::copy::connection_lost;
-use crate::connect::members;
+use crate::connect::members::{self, Found};
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::input::files::{self, Reading};
@@ -31,6 +31,25 @@ use crate::terminal::status::Status;
 const SHUTDOWN: Duration = Duration::from_secs(2);
 /// Time without a worker after which a message says so.
 const NO_WORKER: Duration = Duration::from_secs(2);
+/// The pause before a holder that has not answered is asked again.
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+
+/// Finds the channel of the group's workers. Waits for a holder that does not answer, as long as `--wait` or `--timeout` says.
+async fn locate(node: &Node, target: &Target, args: &args::Call, status: Status) -> Result<Found> {
+    let mut unreachable = ConnectTimeout::new(&args.target, args.wait.or(args.timeout), false, true);
+    loop {
+        match members::locate(node, &target.name, Some(&args.group), status).await {
+            Err(why) if why.is_retryable() => {
+                unreachable.see(&Event::Lost { why, retry_in: LOOK_PAUSE }, Instant::now())
+            }
+            found => return Ok(found?),
+        }
+        tokio::select! {
+            error = unreachable.expired(status) => return Err(error),
+            () = sleep(LOOK_PAUSE) => {}
+        }
+    }
+}
 
 pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     if was_closed(io::stdout()) {
@@ -47,13 +66,14 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     let mut is_in_cluster = false;
     if target.remote.is_none() {
         let found = tokio::select! {
-            found = members::with_cursor(&node, &args.cluster, &target.name, Some(&args.group), status) => found,
+            found = locate(&node, &target, &args, status) => found?,
             exit = stop.wait() => return Ok(exit),
         };
-        is_in_cluster = found.is_ok();
+        is_in_cluster = !matches!(found, Found::NoCluster(_));
         target.remote = match found {
-            Err(error) if args.cluster.is_given() => return Err(error),
-            found => found.unwrap_or_default(),
+            Found::At(remote) => Some(remote),
+            Found::NoCluster(error) if args.cluster.is_given() => return Err(error),
+            Found::Here | Found::NoCluster(_) => None,
         };
     }
     let sender = node.sender(target.to_string());

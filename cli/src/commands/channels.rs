@@ -153,7 +153,7 @@ pub(crate) async fn info(args: args::Info, status: Status) -> Result<Exit> {
     };
     let mut is_elsewhere = false;
     if target.remote.is_none()
-        && let Ok(Some(remote)) = members::elsewhere(&node, &args.cluster, &target.name, status).await
+        && let members::Found::At(remote) = members::locate(&node, &target.name, None, status).await?
     {
         (target.remote, is_elsewhere) = (Some(remote), true);
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use netchan::{Error, ErrorKind, NodeBuilder, Remote, host_without_port, missing_port, parse_names};
+use netchan::{NodeBuilder, Remote, host_without_port, missing_port, parse_names};
 
 use crate::args::{Cluster, Home};
 
@@ -39,12 +39,6 @@ pub(crate) fn require(home: &Home, text: &str) -> Result<()> {
          HOST:PORT/{text} or @PLACE/{text}",
         dir.display()
     );
-}
-
-/// Whether a node that was asked for a channel by its name alone says that it does not have it.
-pub(crate) fn is_elsewhere(error: &Error) -> bool {
-    // Config: it has no data directory.
-    matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Config)
 }
 
 /// A node that finds the channels of this machine, if it has any, and of the cluster.

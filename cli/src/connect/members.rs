@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
+use netchan::{Error, ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
 use netchan_formats::time;
 use netchan_proto::{ChannelName, CursorName};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Cluster;
-use crate::connect::existing;
 use crate::terminal::events::warn_of_holders;
 use crate::terminal::status::Status;
 
 /// How long members get to say that they have a channel, and how often to look.
 pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(1);
 const ANSWER_PAUSE: Duration = Duration::from_millis(50);
+/// How long the cluster gets to show that it was not the cause of a failed search.
+const LIST_TIME: Duration = Duration::from_secs(2);
 /// How long nodes of the local network may take to be found.
 const LAN_TIME: Duration = Duration::from_secs(3);
 
@@ -35,68 +36,49 @@ pub(crate) async fn holders(node: &Node, cluster: &Cluster, name: &str) -> Resul
     }
 }
 
-/// The address of a member that has the channel, if this machine does not have it. Warns if there are several.
-///
-/// # Errors
-/// Those of [`list`].
-pub(crate) async fn elsewhere(
-    node: &Node,
-    cluster: &Cluster,
-    name: &ChannelName,
-    status: Status,
-) -> Result<Option<Remote>> {
-    with_cursor(node, cluster, name, None, status).await
+/// Where a command finds a channel that is given by its name alone.
+pub(crate) enum Found {
+    /// This machine has it, or no node does.
+    Here,
+    /// Another member has it.
+    At(Remote),
+    /// There is no cluster, or none of its nodes can be asked.
+    NoCluster(anyhow::Error),
 }
 
-/// Like [`elsewhere`], but of several members the one that has had the cursor or group for longest, as receivers and workers choose.
+/// Finds the channel that a receiver or worker with this cursor or group would use. Warns if there are several.
 ///
 /// # Errors
-/// Those of [`list`].
-pub(crate) async fn with_cursor(
+/// A holder cannot be asked.
+pub(crate) async fn locate(
     node: &Node,
-    cluster: &Cluster,
     name: &ChannelName,
     cursor: Option<&CursorName>,
     status: Status,
-) -> Result<Option<Remote>> {
-    match node.info(format!("./{name}")).await {
-        Err(error) if existing::is_elsewhere(&error) => {}
-        // This machine's node may be the follower of the holder.
-        Err(error) if error.is_retryable() && list(node, cluster, None).await.is_ok() => {}
-        _ => return Ok(None),
-    }
-    let found = holders(node, cluster, name.as_str()).await?;
-    if found.len() > 1 {
-        warn_of_namesakes(node, name, &found, status).await;
-    }
-    let mut created = Vec::new();
-    for at in found.iter().filter(|_| found.len() > 1 && cursor.is_some()).filter_map(address) {
-        let cursors = node.cursors(format!("{at}/{name}")).await.unwrap_or_default();
-        created.extend(cursors.iter().find(|it| Some(&it.key.cursor) == cursor).map(|it| (it.created, at)));
-    }
-    let oldest = created.into_iter().min().map(|(_, at)| at);
-    Ok(oldest.or_else(|| found.iter().find_map(address)).map(|address| address.parse()).transpose()?)
-}
-
-/// Warns if the `holders` of a name have different channels.
-async fn warn_of_namesakes(node: &Node, name: &ChannelName, holders: &[MemberInfo], status: Status) {
-    let find = async {
-        let mut logs = Vec::new();
-        for at in holders.iter().filter(|member| member.state.is_running()).filter_map(address) {
-            let channel = format!("{at}/{name}");
-            // Two members may serve the same data directory.
-            if let Ok(info) = node.info(&channel).await
-                && logs.iter().all(|(id, _)| *id != info.id)
-            {
-                logs.push((info.id, channel));
-            }
-        }
-        logs.into_iter().map(|(_, channel)| channel).collect::<Vec<_>>()
+) -> Result<Found, Error> {
+    let located = match cursor {
+        Some(cursor) => node.locate_cursor(format!("./{name}"), cursor.as_str()).await,
+        None => node.locate(format!("./{name}")).await,
     };
-    if let Ok(channels) = timeout(ANSWER_TIME, find).await
-        && channels.len() > 1
-    {
-        warn_of_holders(name.as_str(), &channels.join(" or "), status);
+    // The local network has had its time.
+    let members = async { list(node, &Cluster::default(), None).await };
+    match located {
+        Ok(located) => {
+            if !located.others.is_empty() {
+                let all: Vec<_> =
+                    [&located.target].into_iter().chain(&located.others).map(ToString::to_string).collect();
+                warn_of_holders(name.as_str(), &all.join(" or "), status);
+            }
+            Ok(located.target.remote.map_or(Found::Here, Found::At))
+        }
+        Err(error) if error.kind() == ErrorKind::NoChannel => {
+            Ok(members.await.map_or_else(Found::NoCluster, |_| Found::Here))
+        }
+        Err(error) => match timeout(LIST_TIME, members).await {
+            Ok(Ok(_)) => Err(error),
+            Ok(Err(why)) => Ok(Found::NoCluster(why)),
+            Err(_) => Ok(Found::NoCluster(error.into())),
+        },
     }
 }
 

@@ -368,6 +368,34 @@ fn all_partitions_are_received_by_the_name_of_their_channel() {
 }
 
 #[test]
+fn partitions_are_found_by_pattern_number_and_position() {
+    let [first, second] = [TestDir::new(), TestDir::new()];
+    let (_second, seed) = serve(&second, "");
+    let (holder, _) = serve(&first, &format!("--join {seed}"));
+    let send = || first.run_with_stdin("send parts --partitions 2", b"1\n2\n3\n4\n").success();
+    send();
+    wait_until("the holder", || second.run("find parts --token secret").lines().pop());
+    let recv = |args: &str| second.run(&format!("recv {args} --no-follow --token secret"));
+    for (args, count) in [
+        ("parts@* --from earliest", 4),
+        ("parts@* --last 3", 3),
+        ("parts@1 --from earliest", 2),
+        ("parts --partition 1 --from earliest", 2),
+        ("parts --position at --from earliest", 4),
+        ("parts --position at", 0),
+    ] {
+        assert_eq!(recv(args).success().lines().len(), count, "{args}");
+    }
+    send();
+    holder.signal("TERM");
+    holder.wait();
+    recv("parts --position at").code(1);
+    let _holder = serve(&first, &format!("--join {seed}"));
+    wait_until("the holder", || second.run("find parts --token secret").lines().pop());
+    assert_eq!(recv("parts --position at").success().lines().len(), 4);
+}
+
+#[test]
 fn a_receiver_stays_with_its_node_though_another_has_the_same_name() {
     let hosts = [TestDir::new(), TestDir::new(), TestDir::new()];
     let (seed_node, seed) = serve(&hosts[0], "");

@@ -5,18 +5,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use netchan_proto::Partitions;
-use netchan_proto::wire::Request;
 
 use crate::api::handles::Handles;
 use crate::api::sender::PartitionSenders;
 use crate::api::time_limit::RunInTime;
 use crate::api::{PartitionedSender, SenderBuilder};
 use crate::client::receiver::Wanted;
-use crate::client::request::PendingRequest;
 use crate::driver::Runtime;
-use crate::driver::client_driver::drive;
 use crate::error::{Error, ErrorKind};
-use crate::target::Target;
 
 /// Settings of a sender into a channel with partitions. Made by [`SenderBuilder::partitions`] and
 /// [`SenderBuilder::partitioned`].
@@ -59,33 +55,17 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
 
     pub(crate) async fn opened(self) -> Result<PartitionedSender<Rt>, Error> {
         let PartitionedBuilder { builder, count } = self;
-        let Target { remote, name } = builder.target.clone()?;
-        let count = match count? {
-            Some(count) => count,
-            None => {
-                let request = Request::Stat(name.clone());
-                let runtime = Arc::clone(&builder.runtime);
-                let reply = match &builder.way {
-                    Some(way) => {
-                        let request = PendingRequest::new(&runtime.node(), request, "the channel's node");
-                        drive(runtime, request, way.connector(), PendingRequest::take_replies).await
-                    }
-                    None => runtime.request(request, remote).await,
-                };
-                match reply {
-                    Err(error) => error.partitions().ok_or(error)?,
-                    Ok(_) => {
-                        return Err(
-                            Error::new(ErrorKind::Config, "the channel has no partitions").about(name)
-                        );
-                    }
-                }
-            }
-        };
+        let (name, count) = (builder.target.clone()?.name, count?);
+        let route = builder.route().await?;
+        let count = if count.is_some() { count } else { route.partitions(&name).await? };
+        let count = count
+            .ok_or_else(|| Error::new(ErrorKind::Config, "the channel has no partitions").about(&name))?;
         let first = builder.runtime.node().seed();
         let mut senders = Vec::with_capacity(count.get().into());
         for number in count.all() {
-            senders.push(builder.again().of_partition(&name, number, count)?.opened().await?);
+            let partition = name.with_partition(number).map_err(|error| Error::from(error).about(&name))?;
+            let route = route.to_partition(partition.clone()).await?;
+            senders.push(builder.of_partition(partition, count).opened_on(route).await?);
         }
         let first = usize::try_from(first >> 33).unwrap_or(0);
         let of = Arc::new(PartitionSenders::new(name, count, senders, first)?);

@@ -16,6 +16,7 @@ use crate::client::pattern::{ChannelPositions, PatternCore, PatternOptions};
 use crate::client::receiver::Wanted;
 use crate::driver::client_driver::ClientDriver;
 use crate::driver::pattern_driver::{HoldersDriver, PatternDriver};
+use crate::driver::route::{ByName, IfMissing, Wish};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::Error;
 use crate::target::parse_pattern;
@@ -24,6 +25,9 @@ use crate::{error::ErrorKind, event::Event};
 
 /// Settings of a receiver of all channels whose names match a pattern. Made by
 /// [`Node::receiver_of`](crate::Node::receiver_of).
+///
+/// Without an address, a pattern selects channels of this machine. Only `NAME@*`, the partitions of one channel, is
+/// [looked for in the cluster](crate::Node::locate) as that channel is.
 #[must_use = "nothing happens before open()"]
 pub struct PatternBuilder<Rt: Runtime> {
     source: Source<Rt, PatternOptions>,
@@ -180,16 +184,14 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
+        let (runtime, options, destination) = self.source.resolve()?;
         let driver = if self.is_of_all {
-            let (runtime, options, roster) = self.source.resolve_all().await?;
+            let roster = destination.roster().await?;
             let core = HoldersCore::new(&runtime.node(), options);
             PatternDriver::All(Box::new(HoldersDriver::new(core, runtime, roster)))
         } else {
-            let channel = |options: &PatternOptions| {
-                ChannelName::new(options.pattern.as_str().strip_suffix("@*")?).ok()
-            };
-            let source = self.source.following(channel).await?;
-            let (runtime, options, connector) = source.resolve(|runtime, _| runtime.connector(None)).await?;
+            let wish = partitioned_channel(&options).map_or(Wish::Node, Wish::Receive);
+            let connector = destination.route(wish).await?.connector()?;
             let core = PatternCore::new(&runtime.node(), options);
             PatternDriver::One(ClientDriver::new(core, runtime, connector))
         };
@@ -206,6 +208,23 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
         let source = self.source.set(set);
         PatternBuilder { source, ..self }
     }
+}
+
+/// The channel to look for, if the pattern selects the partitions of one.
+fn partitioned_channel(options: &PatternOptions) -> Option<ByName> {
+    let channel = ChannelName::new(options.pattern.as_str().strip_suffix("@*")?).ok()?;
+    let mut positions = options.resume.iter().flat_map(ChannelPositions::iter);
+    let position = positions.find(|(name, _)| name.base() == channel && name.partition().is_some());
+    // Positions and cursors belong to single partitions.
+    let (name, log) = match (position, options.partitions.iter().flatten().min()) {
+        (Some((partition, position)), _) if options.cursor.is_none() => {
+            (partition.clone(), Some(position.log))
+        }
+        (_, Some(&number)) => (channel.with_partition(number).ok()?, None),
+        _ => (channel, None),
+    };
+    let if_missing = if options.follow { IfMissing::Searches } else { IfMissing::Fails };
+    Some(ByName { if_missing, is_pattern: true, log, cursor: options.cursor.clone(), ..ByName::new(name) })
 }
 
 impl<Rt: Runtime> fmt::Debug for PatternBuilder<Rt> {

@@ -39,7 +39,7 @@ pub use crate::core::config::Limits;
 pub use crate::core::tokens::Tokens;
 #[allow(deprecated)]
 pub use crate::driver::Left;
-pub use crate::driver::{ShutdownReport, TlsMode};
+pub use crate::driver::{Located, ShutdownReport, TlsMode};
 pub use crate::error::{Error, ErrorKind};
 pub use crate::event::Event;
 #[doc(hidden)]

@@ -11,9 +11,8 @@ use crate::api::handles::Handles;
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
-use crate::client::chosen_log::ChosenLog;
 use crate::client::receiver::{ReceiverCore, ReceiverOptions, Wanted};
-use crate::driver::by_name::{ByName, Finder};
+use crate::driver::route::{ByName, IfMissing, Wish};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::event::{self, Events};
@@ -142,27 +141,27 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
 
 impl<Rt: Runtime> ReceiverBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
-        let (chosen, mut events) = (ChosenLog::default(), None);
-        let new_events = |options: &ReceiverOptions| Events::new(&options.name, event::Source::Receiver);
-        let by_name = |runtime: &Arc<NodeRuntime<Rt>>, options: &ReceiverOptions| {
-            let log = match options.start {
-                Start::Resume(position) if options.cursor.is_none() => Some(position.log),
-                _ => None,
-            };
-            events = Some(new_events(options));
-            let wanted = ByName {
-                name: options.name.clone(),
-                waits: options.wait && options.follow,
-                looks_first: options.cursor.is_some() || log.is_some(),
-                log,
-                cursor: options.cursor.clone(),
-                events: events.clone(),
-            };
-            Finder::new(runtime, wanted, &chosen).connector()
+        let (runtime, options, destination) = self.0.resolve()?;
+        let events = Events::new(&options.name, event::Source::Receiver);
+        let log = match options.start {
+            Start::Resume(position) if options.cursor.is_none() => Some(position.log),
+            _ => None,
         };
-        let (runtime, options, connector) = self.0.resolve(by_name).await?;
-        let events = events.unwrap_or_else(|| new_events(&options));
-        let core = ReceiverCore::keeping_to(chosen, events, &runtime.node(), options);
+        let wanted = ByName {
+            if_missing: match (options.wait, options.follow) {
+                (false, _) => IfMissing::Fails,
+                (true, false) => IfMissing::Stays,
+                (true, true) => IfMissing::Searches,
+            },
+            looks_first: options.cursor.is_some() || log.is_some(),
+            log,
+            cursor: options.cursor.clone(),
+            events: Some(events.clone()),
+            ..ByName::new(options.name.clone())
+        };
+        let route = destination.route(Wish::Receive(wanted)).await?;
+        let connector = route.connector()?;
+        let core = ReceiverCore::keeping_to(route.chosen, events, &runtime.node(), options);
         let receiver = Receiver::settled(runtime, core, connector).await;
         match receiver.unreported_failure() {
             Some(error) if error.kind() == ErrorKind::Content => Err(error),

@@ -6,23 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_proto::settings::Setting;
-use netchan_proto::{
-    ChannelName, Compression, CursorName, Durability, Partitions, ProducerId, Settings, Side,
-};
+use netchan_proto::{ChannelName, Compression, Durability, Partitions, ProducerId, Settings};
 use netchan_store::{LogOptions, Retention};
 
 use crate::api::handles::Handles;
 use crate::api::sender::{Callers, Sender};
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
-use crate::client::chosen_log::ChosenLog;
 use crate::client::publisher::{PublisherCore, PublisherOptions};
 use crate::client::receiver::Wanted;
-use crate::core::groups::DEFAULT_GROUP;
 use crate::core::node::agree;
-use crate::driver::by_name::{ByName, Finder};
-use crate::driver::route::SharedConnector;
-use crate::driver::{ConnectWith, Connected, Connector, NodeRuntime, Runtime};
+use crate::driver::route::{Destination, Route, SharedConnector, Wish};
+use crate::driver::{ConnectWith, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::job::Job;
 use crate::target::Target;
@@ -38,7 +33,8 @@ pub struct SenderBuilder<Rt: Runtime> {
     /// The target as the program wrote it.
     text: Arc<str>,
     pub(crate) target: Result<Target, Error>,
-    pub(crate) way: Option<SharedConnector<Rt>>,
+    /// Set if the program makes the connections.
+    streams: Option<SharedConnector<Rt>>,
     /// Those of the channel, if the sender creates it.
     settings: Settings,
     partitions: Option<Partitions>,
@@ -55,7 +51,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             text: target.into(),
             target: Target::parse(target),
             runtime,
-            way: None,
+            streams: None,
             settings: Settings::default(),
             partitions: None,
             producer: None,
@@ -125,7 +121,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     /// Looks for a channel that this machine does not have on the other members of its cluster, as a worker does. The sender
     /// then sends to that member and [calls](crate::Sender::call) its workers, whichever address it has later. A channel
     /// that is nowhere is [created](Self::create) on this machine. By default a name without an address always means this
-    /// machine's channel.
+    /// machine's channel. For [partitions](Self::partitions), the channel is looked for once, and all of them are on that node.
     ///
     /// The sender goes on at the member that takes its channel over from a bucket. So does one whose target has a member's IP address.
     ///
@@ -150,7 +146,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     where
         Rt: ConnectWith<C>,
     {
-        SenderBuilder { way: Some(SharedConnector::new(through::<Rt, C>(connect))), ..self }
+        SenderBuilder { streams: Some(SharedConnector::through(connect)), ..self }
     }
 }
 
@@ -172,34 +168,21 @@ impl<Rt: Handles> SenderBuilder<Rt> {
 }
 
 impl<Rt: Runtime> SenderBuilder<Rt> {
-    /// Another builder with the same settings.
-    pub(crate) fn again(&self) -> SenderBuilder<Rt> {
+    /// The same settings, for the partition `name` of a channel with `count` partitions.
+    pub(crate) fn of_partition(&self, name: ChannelName, count: Partitions) -> SenderBuilder<Rt> {
         SenderBuilder {
             runtime: Arc::clone(&self.runtime),
             text: Arc::clone(&self.text),
-            target: self.target.clone(),
-            way: self.way.clone(),
+            target: self.target.clone().map(|target| Target { name, ..target }),
+            streams: self.streams.clone(),
             settings: self.settings.clone(),
-            partitions: self.partitions,
+            partitions: Some(count),
             producer: self.producer,
             create: self.create,
             in_cluster: self.in_cluster,
             content: self.content.clone(),
             give_up: self.give_up,
         }
-    }
-
-    /// To send into one of so many partitions of the channel.
-    pub(crate) fn of_partition(
-        mut self,
-        name: &ChannelName,
-        number: u16,
-        count: Partitions,
-    ) -> Result<SenderBuilder<Rt>, Error> {
-        let name = name.with_partition(number).map_err(|error| Error::from(error).about(name))?;
-        self.target = self.target.map(|target| Target { name, ..target });
-        self.partitions = Some(count);
-        Ok(self)
     }
 
     pub(crate) fn sending(self, content: Wanted) -> SenderBuilder<Rt> {
@@ -212,40 +195,33 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         LogOptions { partitions, ..self.settings.apply_to(&self.runtime.settings.node.created) }
     }
 
+    /// Decides which node the records go to.
+    pub(crate) async fn route(&self) -> Result<Route<Rt>, Error> {
+        let Target { remote, name } = self.target.clone()?;
+        let (runtime, text) = (Arc::clone(&self.runtime), Arc::clone(&self.text));
+        let destination = Destination { runtime, text, remote, streams: self.streams.clone() };
+        destination.route(if self.in_cluster { Wish::Send(name) } else { Wish::Node }).await
+    }
+
     pub(crate) async fn opened(self) -> Result<Sender, Error> {
-        let options = self.options();
-        let Target { remote, name } = self.target?;
-        if self.way.is_none() {
-            self.runtime.require_port(&self.text).await?;
-        }
-        let (is_named_alone, chosen) = (self.way.is_none() && remote.is_none(), ChosenLog::default());
-        let member = match self.in_cluster && is_named_alone {
-            true => find_member(&self.runtime, &name, &chosen).await?,
-            false => None,
-        };
-        let (runtime, is_elsewhere) = (Arc::clone(&self.runtime), member.is_some());
-        let member = match member {
-            None if self.in_cluster && self.way.is_none() => {
-                Finder::starting_at(&runtime, remote.as_ref(), name.clone(), &chosen)
-            }
-            member => member,
-        };
-        let follows = member.is_some();
-        let connector = move || match (&self.way, &member) {
-            (Some(way), _) => Ok(way.connector()),
-            (None, Some(member)) => member.connector(),
-            (None, None) => runtime.target_connector(remote.clone()),
-        };
+        let route = self.route().await?;
+        self.opened_on(route).await
+    }
+
+    pub(crate) async fn opened_on(self, route: Route<Rt>) -> Result<Sender, Error> {
+        let (options, name, route) = (self.options(), self.target?.name, Arc::new(route));
         let callers = {
-            let (runtime, connector, name) = (Arc::clone(&self.runtime), connector.clone(), name.clone());
-            let (chosen, content) = (follows.then(|| chosen.clone()), self.content.clone());
-            move |publisher| Callers::new(&runtime, connector, chosen, &name, content, publisher)
+            let (runtime, route, name) = (Arc::clone(&self.runtime), Arc::clone(&route), name.clone());
+            let (chosen, content) = (route.follows().then(|| route.chosen.clone()), self.content.clone());
+            move |publisher| {
+                Callers::new(&runtime, move || route.connector(), chosen, &name, content, publisher)
+            }
         };
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));
         }
-        if is_named_alone && !is_elsewhere && self.runtime.holds().await? {
+        if route.is_here() && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
             let (content, settings) = (self.content.clone(), self.settings.clone());
             let log = Rt::spawn_blocking(move || {
@@ -272,7 +248,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 return Ok(sender.calling(callers(None)));
             }
         }
-        let way = connector()?;
+        let connector = route.connector()?;
         let node = self.runtime.node();
         let producer = self.producer.unwrap_or_else(|| ProducerId(node.nonce()));
         let has_durability = self.settings.get(Setting::DURABILITY).is_some();
@@ -287,39 +263,9 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             ..PublisherOptions::new(name, producer)
         };
         let (core, publisher) = PublisherCore::new(&node, publishing);
-        self.runtime.publish(core.keeping_to(chosen), way);
+        self.runtime.publish(core.keeping_to(route.chosen.clone()), connector);
         Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
     }
-}
-
-/// Chooses another member that has the channel, if this machine does not have it.
-async fn find_member<Rt: Runtime>(
-    runtime: &Arc<NodeRuntime<Rt>>,
-    name: &ChannelName,
-    chosen: &ChosenLog,
-) -> Result<Option<Arc<Finder<Rt>>>, Error> {
-    // Of several holders, the one that workers choose.
-    let cursor = Some(CursorName::new(DEFAULT_GROUP)?);
-    let wanted =
-        ByName { name: name.clone(), waits: false, looks_first: true, log: None, cursor, events: None };
-    let finder = Finder::new(runtime, wanted, chosen);
-    match finder.choose_member().await? {
-        false if runtime.settings.data_dir.is_none() => {
-            Err(Error::new(ErrorKind::NoChannel, "no member of the cluster has this channel").about(name))
-        }
-        is_found => Ok(is_found.then_some(finder)),
-    }
-}
-
-/// The way that a program's closure is.
-pub(crate) fn through<Rt: ConnectWith<C>, C>(
-    connect: impl FnMut() -> C + Send + 'static,
-) -> Connector<Rt::Stream> {
-    let mut connects = Rt::connector(connect);
-    Box::new(move || {
-        let stream = connects();
-        Box::pin(async move { Ok(Connected::new(stream.await?, Side::Dialler)) })
-    })
 }
 
 impl<Rt: Runtime> fmt::Debug for SenderBuilder<Rt> {

@@ -3,14 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use netchan_proto::{ChannelName, Side};
+use netchan_proto::Side;
 
-use crate::api::sender_builder::through;
-use crate::client::chosen_log::ChosenLog;
-use crate::driver::by_name::Finder;
-use crate::driver::roster::Roster;
+use crate::driver::route::{Destination, SharedConnector};
 use crate::driver::{ConnectWith, Connected, Connector, FromStream, NodeRuntime, Runtime};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::machine::DisconnectReason;
 use crate::target::Remote;
 
@@ -21,7 +18,7 @@ pub(crate) struct Source<Rt: Runtime, O> {
     text: Arc<str>,
     what: Result<(Option<Remote>, O), Error>,
     /// How to connect, if not to the address in the target.
-    connector: Option<Connector<Rt::Stream>>,
+    streams: Option<SharedConnector<Rt>>,
 }
 
 impl<Rt: Runtime, O> Source<Rt, O> {
@@ -31,7 +28,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
         text: &str,
         what: Result<(Option<Remote>, O), Error>,
     ) -> Source<Rt, O> {
-        Source { runtime, text: text.into(), what, connector: None }
+        Source { runtime, text: text.into(), what, streams: None }
     }
 
     pub(crate) fn set(self, set: impl FnOnce(&mut O)) -> Source<Rt, O> {
@@ -48,20 +45,6 @@ impl<Rt: Runtime, O> Source<Rt, O> {
             Ok((remote, options))
         });
         Source { what, ..self }
-    }
-
-    /// If the options select the partitions of one `channel`, follows them to the member of the cluster that takes them over.
-    pub(crate) async fn following(
-        self,
-        channel: impl FnOnce(&O) -> Option<ChannelName>,
-    ) -> Result<Source<Rt, O>, Error> {
-        let (Ok((remote, options)), None) = (&self.what, &self.connector) else { return Ok(self) };
-        let finder = channel(options).and_then(|name| {
-            Finder::starting_at(&self.runtime, remote.as_ref(), name, &ChosenLog::default())
-        });
-        let Some(finder) = finder else { return Ok(self) };
-        self.runtime.require_port(&self.text).await?;
-        Ok(self.reached_by(finder.connector()?))
     }
 
     /// Uses this one connection.
@@ -87,7 +70,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
     where
         Rt: ConnectWith<C>,
     {
-        self.reached_by(through::<Rt, C>(connect))
+        Source { streams: Some(SharedConnector::through(connect)), ..self }
     }
 
     /// Uses connections that a node makes to this listener.
@@ -97,44 +80,17 @@ impl<Rt: Runtime, O> Source<Rt, O> {
     }
 
     fn reached_by(self, connector: Connector<Rt::Stream>) -> Source<Rt, O> {
-        Source { connector: Some(connector), ..self }
+        Source { streams: Some(SharedConnector::new(connector)), ..self }
     }
 
-    /// The options, and the nodes of the cluster: of the node in the target, if that has an address.
+    /// The node, the options, and where to connect.
     ///
     /// # Errors
-    /// As [`resolve`](Self::resolve); or the program makes the connections itself.
-    pub(crate) async fn resolve_all(self) -> Result<(Arc<NodeRuntime<Rt>>, O, Roster<Rt>), Error> {
-        let (remote, options) = self.what?;
-        if self.connector.is_some() {
-            let text = "all holders cannot be reached over one connection";
-            return Err(Error::new(ErrorKind::Config, text).about(&self.text));
-        }
-        self.runtime.require_port(&self.text).await?;
-        let roster = Roster::new(&self.runtime, remote)?;
-        Ok((self.runtime, options, roster))
-    }
-
-    /// The options, and how to connect: with `by_name` if the target has no address.
-    ///
-    /// # Errors
-    /// The target or an option is not valid, or the address has no port.
-    pub(crate) async fn resolve(
-        self,
-        by_name: impl FnOnce(&Arc<NodeRuntime<Rt>>, &O) -> Result<Connector<Rt::Stream>, Error>,
-    ) -> Result<(Arc<NodeRuntime<Rt>>, O, Connector<Rt::Stream>), Error> {
-        let (remote, options) = self.what?;
-        let connector = match self.connector {
-            Some(connector) => connector,
-            None => {
-                self.runtime.require_port(&self.text).await?;
-                match remote {
-                    Some(remote) => self.runtime.target_connector(Some(remote))?,
-                    None => by_name(&self.runtime, &options)?,
-                }
-            }
-        };
-        Ok((self.runtime, options, connector))
+    /// The target or an option is not valid.
+    pub(crate) fn resolve(self) -> Result<(Arc<NodeRuntime<Rt>>, O, Destination<Rt>), Error> {
+        let Source { runtime, text, what, streams } = self;
+        let (remote, options) = what?;
+        Ok((Arc::clone(&runtime), options, Destination { runtime, text, remote, streams }))
     }
 }
 

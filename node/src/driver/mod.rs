@@ -4,7 +4,6 @@
 //! Owns the [`Runtime`] trait, which is all that a runtime has to implement, and the loop that polls a machine. Knows
 //! nothing of records, and nothing of the handles that programs hold.
 
-pub(crate) mod by_name;
 mod carry;
 pub(crate) mod client_driver;
 mod clients;
@@ -23,7 +22,6 @@ pub(crate) mod pattern_driver;
 pub(crate) mod pool_driver;
 pub(crate) mod read_size;
 mod relay;
-pub(crate) mod roster;
 pub(crate) mod route;
 pub(crate) mod runtime;
 mod spare_buffers;
@@ -39,6 +37,7 @@ mod write_vectored;
 pub use self::node_runtime::Left;
 pub use self::node_runtime::{NodeRuntime, ShutdownReport};
 pub use self::read_size::ReadSize;
+pub use self::route::Located;
 pub use self::runtime::{
     Accepted, BoxFuture, ConnectWith, Connected, Connector, Datagrams, FAR_FUTURE, FromStream, Keepalive,
     Runtime, TaskHandle, Timer,

@@ -10,7 +10,7 @@ use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, Received};
 use crate::client::receiver::Next;
 use crate::driver::client_driver::{ClientDriver, ClientLink};
-use crate::driver::roster::Roster;
+use crate::driver::route::Roster;
 use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::Error;
 use crate::event::Event;

@@ -18,13 +18,11 @@ use crate::client::jobs::pool::selection::Selection;
 use crate::client::jobs::worker::{WorkQueue, WorkerRole};
 use crate::client::reconnect::{GiveUp, Reconnect};
 use crate::driver::client_driver::{ClientLink, drive};
-use crate::driver::roster::Roster;
+use crate::driver::route::{Roster, SharedConnector};
 use crate::driver::{Connector, NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
 use crate::machine::Machine;
-use crate::sync::Mutex;
-use crate::wake::lock;
 
 /// The pause before a member is tried again that has refused the worker.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
@@ -32,17 +30,14 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// The nodes whose logs a worker takes.
 pub(crate) enum Reach<Rt: Runtime> {
     /// One node. With a chosen log, that of one channel.
-    One(Arc<Mutex<Connector<Rt::Stream>>>, Option<ChosenLog>),
+    One(SharedConnector<Rt>, Option<ChosenLog>),
     All(Roster<Rt>),
 }
 
 impl<Rt: Runtime> Reach<Rt> {
     fn connector(&self, node: NodeId) -> Connector<Rt::Stream> {
         match self {
-            Reach::One(connector, _) => {
-                let connector = Arc::clone(connector);
-                Box::new(move || lock(&connector)())
-            }
+            Reach::One(shared, _) => shared.connector(),
             Reach::All(roster) => roster.connector(node),
         }
     }

@@ -10,6 +10,7 @@ mod in_memory;
 mod killed_receiver;
 mod killed_workers;
 mod large_records;
+mod locate;
 mod many_logs;
 mod member_messages;
 mod members;

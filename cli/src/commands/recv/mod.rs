@@ -39,6 +39,7 @@ use self::handover::Handover;
 use self::last::Bound;
 use self::receiving::{Ended, Receiving};
 use crate::args::{self, From};
+use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, no_answer};
 use crate::connect::{existing, members};
 use crate::exit::Exit;
@@ -174,10 +175,10 @@ async fn located(mut args: args::Recv, status: Status) -> Result<args::Recv> {
     let target: Target = args.target.parse()?;
     if target.remote.is_none() && args.via.is_none() {
         let node = existing::finder(&args.home, &args.cluster)?.start().await?;
-        if let Some(remote) =
-            members::with_cursor(&node, &args.cluster, &target.name, args.cursor.as_ref(), status).await?
-        {
-            args.target = format!("{remote}/{}", target.name);
+        match members::locate(&node, &target.name, args.cursor.as_ref(), status).await? {
+            Found::At(remote) => args.target = format!("{remote}/{}", target.name),
+            Found::NoCluster(error) if args.cluster.is_given() => return Err(error),
+            Found::Here | Found::NoCluster(_) => {}
         }
         node.shutdown(SHUTDOWN).await?;
     }
@@ -200,27 +201,24 @@ async fn at_holder_of(saved: &ChannelPositions, mut args: args::Recv) -> Result<
         return Ok(args);
     };
     let node = existing::finder(&args.home, &args.cluster)?.start().await?;
-    let has_log = async |at: &str| {
-        node.info(format!("{at}/{partition}")).await.is_ok_and(|info| info.id == position.log)
+    let name = partition.base();
+    let is_lost = match node.locate_position(format!("./{partition}"), *position).await {
+        Ok(located) if located.log == Some(position.log) => {
+            args.target = located.target.remote.map_or(args.target, |remote| format!("{remote}/{name}"));
+            false
+        }
+        Ok(located) => located.target.remote.is_some(),
+        Err(error) => {
+            error.kind() == ErrorKind::OtherLog
+                || args.cluster.is_given()
+                || (args.no_follow && members::explain_missing(&node, &args.cluster).await.is_some())
+        }
     };
-    if !has_log(".").await {
-        let name = partition.base();
-        let holders = members::holders(&node, &args.cluster, name.as_str()).await.unwrap_or_default();
-        for at in holders.iter().filter_map(members::address) {
-            if has_log(&at).await {
-                args.target = format!("{at}/{name}");
-            }
-        }
-        // Receiving here would save that the channel is deleted.
-        let is_in_cluster = !holders.is_empty() || args.cluster.is_given();
-        if is_in_cluster
-            && is_named_alone(&args)?
-            && node.channels(format!("./{name}@")).await.unwrap_or_default().is_empty()
-        {
-            bail!(
-                "no running member has the channel {name} of the saved position: start its node, or write HOST:PORT/{name}"
-            );
-        }
+    // Receiving would save that the channel is deleted.
+    if is_lost && node.channels(format!("./{name}@")).await.unwrap_or_default().is_empty() {
+        bail!(
+            "no running member has the channel {name} of the saved position: start its node, or write HOST:PORT/{name}"
+        );
     }
     node.shutdown(SHUTDOWN).await?;
     Ok(args)
@@ -440,7 +438,7 @@ async fn mention_other_nodes(node: Node, args: args::Recv, end: oneshot::Receive
     if !Pattern::is_meant(&args.target) {
         let Ok(Target { name, .. }) = args.target.parse() else { return };
         // The receiver finds the channel by itself: only the warning is wanted.
-        let _ = timeout(members::ANSWER_TIME, members::elsewhere(&node, &args.cluster, &name, status)).await;
+        let _ = timeout(members::ANSWER_TIME, members::locate(&node, &name, None, status)).await;
     } else if (status.is_verbose() || args.cluster.is_given()) && !args.target.ends_with("@*") {
         // The message that no channel matches has the advice already.
         if args.cluster.is_given()

@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 use self::command::{Attempt, JobCommand};
 use self::serial::STDERR;
 use crate::args;
+use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, RECONNECT};
 use crate::connect::{members, partitions};
 use crate::exit::Exit;
@@ -118,10 +119,10 @@ async fn find_channel(node: &Node, target: &Target, args: &args::Work, status: S
 
 /// The channel with the address of its node, if that is another member of the cluster.
 async fn located(node: &Node, mut target: Target, args: &args::Work, status: Status) -> Target {
-    if target.remote.is_none() {
-        target.remote = members::with_cursor(node, &args.cluster, &target.name, Some(&args.group), status)
-            .await
-            .unwrap_or_default();
+    if target.remote.is_none()
+        && let Ok(Found::At(remote)) = members::locate(node, &target.name, Some(&args.group), status).await
+    {
+        target.remote = Some(remote);
     }
     target
 }

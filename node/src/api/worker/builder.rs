@@ -13,18 +13,16 @@ use super::{Intake, Worker};
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
-use crate::client::chosen_log::ChosenLog;
 use crate::client::jobs::pool::Pool;
 use crate::client::jobs::pool::logs::{LogOptions, Logs};
 use crate::client::jobs::pool::selection::Selection;
 use crate::client::receiver::Wanted;
 use crate::core::groups::DEFAULT_GROUP;
-use crate::driver::by_name::{ByName, Finder};
 use crate::driver::pool_driver::{Reach, Search};
+use crate::driver::route::{ByName, IfMissing, SharedConnector, Wish};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::event::{self, Events};
-use crate::sync::Mutex;
 use crate::target::{Remote, Target, parse_pattern};
 
 /// The time within which a job is answered, if the program sets no other.
@@ -204,34 +202,28 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<Worker<Rt>, Error> {
-        let (default_group, mut chosen) = (CursorName::new(DEFAULT_GROUP)?, None);
-        let by_name = |runtime: &Arc<NodeRuntime<Rt>>, choices: &WorkerChoices| {
-            let Selection::Name(name) = &choices.selection else { return runtime.connector(None) };
-            let wanted = ByName {
-                name: name.clone(),
-                waits: choices.wait,
-                looks_first: false,
-                log: None,
-                cursor: Some(choices.group.as_ref().unwrap_or(&default_group).clone()),
-                events: Some(choices.events.clone()),
-            };
-            Finder::new(runtime, wanted, chosen.insert(ChosenLog::default())).connector()
-        };
-        let (runtime, choices, reach) = match self.1 {
-            Nodes::All => {
-                let (runtime, choices, roster) = self.0.resolve_all().await?;
-                (runtime, choices, Reach::All(roster))
-            }
-            Nodes::One => {
-                let (runtime, choices, connector) = self.0.resolve(by_name).await?;
-                let chosen =
-                    matches!(choices.selection, Selection::Name(_)).then(|| chosen.unwrap_or_default());
-                (runtime, choices, Reach::One(Arc::new(Mutex::new(connector)), chosen))
-            }
-        };
+        let (runtime, choices, destination) = self.0.resolve()?;
         let WorkerChoices { name, group, worker, assign, wait, lease, retries, give_up, content, .. } =
             choices;
         let WorkerChoices { selection, follow, events, .. } = choices;
+        let group = group.map_or_else(|| CursorName::new(DEFAULT_GROUP), Ok)?;
+        let reach = match (self.1, &selection) {
+            (Nodes::All, _) => Reach::All(destination.roster().await?),
+            (Nodes::One, Selection::Pattern(_)) => {
+                Reach::One(SharedConnector::new(destination.route(Wish::Node).await?.connector()?), None)
+            }
+            (Nodes::One, Selection::Name(name)) => {
+                let wanted = ByName {
+                    if_missing: if wait { IfMissing::Searches } else { IfMissing::Fails },
+                    looks_first: false,
+                    cursor: Some(group.clone()),
+                    events: Some(events.clone()),
+                    ..ByName::new(name.clone())
+                };
+                let route = destination.route(Wish::Receive(wanted)).await?;
+                Reach::One(SharedConnector::new(route.connector()?), Some(route.chosen))
+            }
+        };
         let node = runtime.node();
         let worker = worker.unwrap_or_else(|| format!("{:016x}", node.seed()));
         if worker.is_empty() || worker.len() > netchan_proto::limits::MAX_WORKER_NAME {
@@ -240,7 +232,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         }
         let work = Work {
             name: name.clone(),
-            group: group.unwrap_or(default_group),
+            group,
             worker,
             assign,
             wait,

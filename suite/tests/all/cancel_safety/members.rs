@@ -1,7 +1,8 @@
 //! Schedules in which two nodes form a cluster and send each other messages.
 
-use netchan_node::api::prelude::MemberEvent;
+use netchan_node::api::prelude::{ErrorKind, MemberEvent};
 use netchan_node::{Node, NodeBuilder};
+use netchan_proto::{Epoch, LogId, Offset, Position};
 use tempfile::tempdir;
 
 use super::async_runtime::AsyncRuntime;
@@ -67,4 +68,15 @@ async fn check_list<A: AsyncRuntime>(
         let listed = fixture.counts.cut("Node::list_members", DropAfter::random(rng), listing).await.ready();
         assert!(listed.is_none_or(|listed| listed.unwrap().len() == 2));
     }
+    let (counts, target) = (fixture.counts, format!("{}/missing", far.local_addr().unwrap()));
+    let position = Position { log: LogId([1; 16]), epoch: Epoch(1), offset: Offset::ZERO };
+    let plain = A::future(near.locate(&target));
+    let by_cursor = A::future(near.locate_cursor(&target, "cursor"));
+    let by_position = A::future(near.locate_position(&target, position));
+    let results = [
+        counts.cut("Node::locate", DropAfter::random(rng), plain).await.ready(),
+        counts.cut("Node::locate_cursor", DropAfter::random(rng), by_cursor).await.ready(),
+        counts.cut("Node::locate_position", DropAfter::random(rng), by_position).await.ready(),
+    ];
+    assert!(results.into_iter().flatten().all(|found| found.unwrap_err().kind() == ErrorKind::NoChannel));
 }

@@ -8,8 +8,7 @@ use netchan_proto::wire::MemberInfo;
 use netchan_proto::{LogId, NodeId};
 use netchan_store::ClusterFile;
 
-use super::choice::Holding;
-use super::{Finder, Place, reachable};
+use super::{Finder, Holding, Place, reachable};
 use crate::client::chosen_log::{ServedLog, address_taken};
 use crate::driver::Runtime;
 use crate::driver::client_driver::Replaced;
@@ -118,7 +117,7 @@ impl<Rt: Runtime> Finder<Rt> {
         let has_log = |holding: &Holding| holding.log == Some(log) || Some(holding.node) == last.node();
         let look = async {
             if last != Place::Here
-                && self.has_directory()
+                && self.has_channels()
                 && self.runtime.has_here(&self.wanted.name).await
                 && self.ask(Vec::new()).await.is_ok_and(|here| here.log == Some(log))
             {
@@ -129,8 +128,14 @@ impl<Rt: Runtime> Finder<Rt> {
                 true => holder.addresses != last.addresses(),
                 false => !lock(&self.state).others.contains(&holder.node),
             });
-            let (answers, _) = self.ask_all(&holders, has_log).await;
-            Ok::<_, io::Error>(answers.into_iter().find(has_log).map(|found| found.place()))
+            let answers = self.ask_all(&holders, has_log).await;
+            Ok::<_, io::Error>(
+                answers
+                    .into_iter()
+                    .flat_map(|answer| answer.holding)
+                    .find(has_log)
+                    .map(|found| found.place()),
+            )
         };
         within(&mut self.runtime.runtime().timer(), LOOK_TIME, look)
             .await

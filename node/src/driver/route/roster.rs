@@ -46,7 +46,7 @@ impl<Rt: Runtime> Roster<Rt> {
     ///
     /// # Errors
     /// The node has neither a data directory nor a cluster.
-    pub(crate) fn new(runtime: &Arc<NodeRuntime<Rt>>, remote: Option<Remote>) -> Result<Roster<Rt>, Error> {
+    pub(super) fn new(runtime: &Arc<NodeRuntime<Rt>>, remote: Option<Remote>) -> Result<Roster<Rt>, Error> {
         let joining = &runtime.settings.joining;
         let has_cluster = remote.is_some() || joining.is_member || joining.lan || !joining.seeds.is_empty();
         if !has_cluster && runtime.settings.data_dir.is_none() {

@@ -1,10 +1,11 @@
 //! Connects to a channel that was given by its name alone, wherever it is: on this machine, or else on a member of the cluster.
 //!
-//! Once a client has opened a log, all its connections lead to that log. [`choice`] decides among several holders of the name, and
-//! [`moves`] finds the log again.
+//! Once a client has opened a log, all its connections lead to that log. [`questions`] asks the holders of the name, [`moves`] finds the
+//! log again, [`vacancy`] chooses for a sender, and [`locate`] tells a program the choice.
 
-mod choice;
+mod locate;
 mod moves;
+mod questions;
 mod vacancy;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,8 @@ use netchan_proto::wire::{MemberInfo, Reply, Request};
 use netchan_proto::{ChannelName, CursorName, Holder, Instant, LogId, NodeId};
 use netchan_store::ClusterFile;
 
+pub use self::locate::Located;
+use super::choice::{Holding, Place};
 use crate::client::chosen_log::{ChosenLog, Expected};
 use crate::client::request::PendingRequest;
 use crate::driver::client_driver::drive;
@@ -53,8 +56,9 @@ static LOOKING_FOR_OTHERS: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 #[derive(Debug)]
 pub(crate) struct ByName {
     pub(crate) name: ChannelName,
-    /// The client waits for a channel that does not exist.
-    pub(crate) waits: bool,
+    pub(crate) if_missing: IfMissing,
+    /// The client receives the channel's partitions by a pattern, and so reports no log.
+    pub(crate) is_pattern: bool,
     /// It looks on other members before it waits here: a node also stores the cursors of channels that it does not have yet.
     pub(crate) looks_first: bool,
     /// The log of its position.
@@ -65,25 +69,38 @@ pub(crate) struct ByName {
     pub(crate) events: Option<Events>,
 }
 
-/// Where a connection leads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
-    Here,
-    Member { addresses: Vec<SocketAddr>, node: NodeId },
+impl ByName {
+    /// For a client that looks once, and has neither a position nor a cursor.
+    pub(crate) fn new(name: ChannelName) -> ByName {
+        ByName {
+            name,
+            if_missing: IfMissing::Stays,
+            is_pattern: false,
+            looks_first: true,
+            log: None,
+            cursor: None,
+            events: None,
+        }
+    }
+
+    fn searches(&self) -> bool {
+        self.if_missing == IfMissing::Searches
+    }
 }
 
-impl Place {
-    fn node(&self) -> Option<NodeId> {
-        if let Place::Member { node, .. } = self { Some(*node) } else { None }
-    }
-
-    fn addresses(&self) -> Vec<SocketAddr> {
-        if let Place::Member { addresses, .. } = self { addresses.clone() } else { Vec::new() }
-    }
+/// What a client does if no node has its channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    /// It ends with an error.
+    Fails,
+    /// It stays with this machine's node. Without one, it looks again.
+    Stays,
+    /// It looks for the channel until a node has it.
+    Searches,
 }
 
 /// Finds the channel of one client, for each of its connections.
-pub(crate) struct Finder<Rt: Runtime> {
+pub(super) struct Finder<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     wanted: ByName,
     chosen: ChosenLog,
@@ -105,14 +122,14 @@ struct State {
 }
 
 impl<Rt: Runtime> Finder<Rt> {
-    pub(crate) fn new(runtime: &Arc<NodeRuntime<Rt>>, wanted: ByName, chosen: &ChosenLog) -> Arc<Finder<Rt>> {
+    pub(super) fn new(runtime: &Arc<NodeRuntime<Rt>>, wanted: ByName, chosen: &ChosenLog) -> Arc<Finder<Rt>> {
         let (runtime, chosen) = (Arc::clone(runtime), chosen.clone());
         Arc::new(Finder { runtime, wanted, chosen, start: None, state: Mutex::default() })
     }
 
     /// For a client that begins at a member's IP address, or without one on this machine, and then follows the log that it finds
     /// there. `None` if the node knows no cluster, or has that log itself.
-    pub(crate) fn starting_at(
+    pub(super) fn starting_at(
         runtime: &Arc<NodeRuntime<Rt>>,
         remote: Option<&Remote>,
         name: ChannelName,
@@ -125,7 +142,7 @@ impl<Rt: Runtime> Finder<Rt> {
             },
             None => Place::Here,
         });
-        let wanted = ByName { name, waits: false, looks_first: false, log: None, cursor: None, events: None };
+        let wanted = ByName::new(name);
         let (runtime, chosen) = (Arc::clone(runtime), chosen.clone());
         let finder = Finder { runtime, wanted, chosen, start, state: Mutex::default() };
         let may_move = if remote.is_some() { finder.is_in_cluster() } else { finder.is_guest_in_cluster() };
@@ -136,29 +153,38 @@ impl<Rt: Runtime> Finder<Rt> {
     ///
     /// # Errors
     /// The node has neither a data directory nor a cluster.
-    pub(crate) fn connector(self: &Arc<Self>) -> Result<Connector<Rt::Stream>, Error> {
+    pub(super) fn connector(self: &Arc<Self>) -> Result<Connector<Rt::Stream>, Error> {
         let joining = &self.runtime.settings.joining;
         let may_ask = self.runtime.node().cluster().is_some() || joining.lan || !joining.seeds.is_empty();
-        if !self.has_directory() && !may_ask {
+        if !self.has_channels() && !may_ask {
             return self.runtime.connector(None);
         }
         let (finder, mut patience) = (Arc::clone(self), self.patience());
         Ok(Box::new(move || {
             let until = finder.runtime.now().plus(patience);
-            if !finder.has_directory() {
+            if !finder.has_channels() {
                 patience = if patience < PATIENCE { PATIENCE } else { LONG_PATIENCE };
             }
             Box::pin(Arc::clone(&finder).connect(until))
         }))
     }
 
-    fn has_directory(&self) -> bool {
+    pub(super) fn no_holder(&self) -> Error {
+        let text = match self.is_in_cluster() {
+            true => "no member of the cluster has this channel",
+            false => "there is no such channel, and this node knows no cluster",
+        };
+        Error::new(ErrorKind::NoChannel, text).about(&self.wanted.name)
+    }
+
+    /// Returns true if this machine can have channels.
+    pub(super) fn has_channels(&self) -> bool {
         self.runtime.settings.data_dir.is_some()
     }
 
     /// Whether the client begins to wait here at once, and looks further meanwhile.
     fn begins_here(&self) -> bool {
-        self.wanted.waits && !self.wanted.looks_first
+        self.wanted.searches() && !self.wanted.looks_first
     }
 
     fn patience(&self) -> Duration {
@@ -178,11 +204,19 @@ impl<Rt: Runtime> Finder<Rt> {
                 false => start.clone(),
             },
             (None, None) => self.first_place(until).await?.ok_or_else(|| {
+                if self.wanted.if_missing == IfMissing::Fails {
+                    return DisconnectReason::Failed(self.no_holder());
+                }
                 let what = format!("no member of the cluster has the channel {} yet", self.wanted.name);
-                io::Error::new(io::ErrorKind::NotFound, what)
+                io::Error::new(io::ErrorKind::NotFound, what).into()
             })?,
         };
         lock(&self.state).place = Some(place.clone());
+        let may_move = place != Place::Here || self.is_guest_in_cluster();
+        let learns = self.start.is_some() || (self.wanted.is_pattern && may_move);
+        if learns && self.start.is_none() {
+            self.learn_log(&place).await;
+        }
         let connected = match &place {
             Place::Here => {
                 self.chosen.expect(Expected::ThisMachine);
@@ -198,18 +232,18 @@ impl<Rt: Runtime> Finder<Rt> {
                 self.runtime.dial_member(addresses.clone()).await?
             }
         };
-        let replaced =
-            (place != Place::Here || self.is_guest_in_cluster()).then(|| self.replaced(place.clone()));
+        let replaced = may_move.then(|| self.replaced(place.clone()));
         let moved = async move {
+            if self.start.is_none() && self.is_elsewhere(&place).await {
+                return;
+            }
             let mut pause = FIRST_PAUSE;
-            while self.start.is_some() && !self.learn_log(&place).await {
+            while learns && !self.learn_log(&place).await {
                 self.runtime.pause(pause).await;
                 pause = (pause * 2).min(IDLE_PAUSE);
             }
-            if !self.is_elsewhere(&place).await {
-                self.report_others().await;
-                pending::<()>().await;
-            }
+            self.report_others().await;
+            pending::<()>().await;
         };
         Ok(Connected { moved: Some(Box::pin(moved)), ..connected.until_replaced(replaced) })
     }
@@ -217,34 +251,44 @@ impl<Rt: Runtime> Finder<Rt> {
     /// Where a client connects to that has opened no log yet. Without a holder that is this machine's node, which says that there is
     /// no such channel, or waits for it.
     async fn first_place(self: &Arc<Self>, until: Instant) -> Result<Option<Place>, DisconnectReason> {
-        let ByName { name, waits, .. } = &self.wanted;
+        let (name, waits) = (&self.wanted.name, self.wanted.searches());
         let mut holders = std::mem::take(&mut lock(&self.state).found);
         if holders.is_empty() {
-            // A node that cannot be asked says why when it is connected to.
-            if self.has_directory()
-                && !self.is_refused_here().await
-                && (self.begins_here() || self.runtime.has_channel(name).await.unwrap_or(true))
-            {
-                return self.here_or_with_position().await.map(Some);
+            if self.is_here().await {
+                return self.here_or_with_position().await.map(Some).map_err(DisconnectReason::Failed);
             }
             holders = match self.runtime.find_elsewhere(name, Some(until)).await {
                 Ok(holders) => holders,
                 Err(error) if !waits => return Err(DisconnectReason::Failed(error.for_good())),
-                Err(error) if !self.has_directory() => return Err(DisconnectReason::Io(error.to_string())),
+                Err(error) if !self.has_channels() => return Err(DisconnectReason::Io(error.to_string())),
                 Err(_) => Vec::new(),
             };
         }
         match self.choose(&holders).await {
-            Ok(place) => Ok(place.or(self.has_directory().then_some(Place::Here))),
-            Err(error) if error.is_retryable() || (*waits && error.kind() == ErrorKind::OtherLog) => {
+            Ok(Some(holding)) => Ok(Some(holding.place())),
+            // A pattern forgets its positions at a node that lacks their channels.
+            Ok(None)
+                if waits && self.wanted.is_pattern && self.wanted.log.is_some() && self.is_in_cluster() =>
+            {
+                Ok(None)
+            }
+            Ok(None) => Ok(self.has_channels().then_some(Place::Here)),
+            Err(error) if error.is_retryable() || (waits && error.kind() == ErrorKind::OtherLog) => {
                 Err(DisconnectReason::Io(error.to_string()))
             }
             Err(error) => Err(DisconnectReason::Failed(error.about(name))),
         }
     }
 
+    /// Returns true if the client begins with this machine's node. A node that cannot be asked says why when it is connected to.
+    async fn is_here(&self) -> bool {
+        self.has_channels()
+            && !self.is_refused_here().await
+            && (self.begins_here() || self.runtime.has_channel(&self.wanted.name).await.unwrap_or(true))
+    }
+
     /// This machine's channel comes first, unless the client's position is in the log of another member.
-    async fn here_or_with_position(self: &Arc<Self>) -> Result<Place, DisconnectReason> {
+    async fn here_or_with_position(self: &Arc<Self>) -> Result<Place, Error> {
         let Some(log) = self.wanted.log else { return Ok(Place::Here) };
         if self.runtime.node().store().is_some() && !self.knows_cluster() {
             return Ok(Place::Here);
@@ -253,10 +297,12 @@ impl<Rt: Runtime> Finder<Rt> {
         if !matches!(here.as_deref(), Ok([Reply::Stat(info)]) if info.id != log) {
             return Ok(Place::Here);
         }
-        let found = self.with_log(log, &[]).await;
-        found
-            .map(|found| found.unwrap_or(Place::Here))
-            .map_err(|error| DisconnectReason::Failed(error.about(&self.wanted.name)))
+        match self.choose_by_log(log, &[]).await {
+            Ok(found) => Ok(found.as_ref().map_or(Place::Here, Holding::place)),
+            // A pattern goes on with a channel that was created again.
+            Err(_) if self.wanted.is_pattern => Ok(Place::Here),
+            Err(error) => Err(error.about(&self.wanted.name)),
+        }
     }
 
     /// True if this machine's node serves no channels now, while another member may: it follows that one.
@@ -266,7 +312,7 @@ impl<Rt: Runtime> Finder<Rt> {
 
     /// True if another program has this machine's channels, from which a member may take them over.
     fn is_guest_in_cluster(&self) -> bool {
-        self.has_directory() && self.runtime.node().store().is_none() && self.is_in_cluster()
+        self.has_channels() && self.runtime.node().store().is_none() && self.is_in_cluster()
     }
 
     fn is_in_cluster(&self) -> bool {
@@ -286,11 +332,13 @@ impl<Rt: Runtime> Finder<Rt> {
         let name = &self.wanted.name;
         while self.chosen.get().is_none() {
             match place {
-                Place::Here if !self.wanted.waits || self.runtime.has_here(name).await => return false,
+                Place::Here if !self.wanted.searches() || self.runtime.has_here(name).await => return false,
                 Place::Here => {}
                 Place::Member { .. } => self.runtime.pause(REMOTE_PAUSE).await,
             }
-            if self.chosen.get().is_some() {
+            if self.chosen.get().is_some()
+                || (self.wanted.is_pattern && *place != Place::Here && self.learn_log(place).await)
+            {
                 break;
             }
             let found = self.runtime.find_elsewhere(name, None).await.unwrap_or_default();
@@ -330,7 +378,9 @@ impl<Rt: Runtime> Finder<Rt> {
             holders.retain(|holder| {
                 holder.node != opened.node && !lock(&self.state).others.contains(&holder.node)
             });
-            for holding in self.ask_all(&holders, |_| false).await.0 {
+            for holding in
+                self.ask_all(&holders, |_| false).await.into_iter().flat_map(|answer| answer.holding)
+            {
                 let listed = holders.iter().find(|holder| holder.node == holding.node);
                 if let Some(listed) = listed
                     && let Some(&address) = listed.addresses.first()

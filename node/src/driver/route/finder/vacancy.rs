@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netchan_proto::LogId;
 use netchan_proto::bucket::BucketRole;
 use netchan_proto::wire::{MemberInfo, Reply, Request};
+use netchan_proto::{ChannelName, LogId};
 
-use super::choice::{Holding, ask_each};
-use super::{Finder, LONGEST_PAUSE, Place};
-use crate::client::chosen_log::ServedLog;
+use super::questions::{Peer, ask_each};
+use super::{ByName, Finder, Holding, LONGEST_PAUSE, Place};
+use crate::client::chosen_log::{ChosenLog, ServedLog, address_taken};
 use crate::driver::Runtime;
 use crate::driver::waiting::within;
 use crate::error::{Error, ErrorKind};
@@ -73,9 +73,33 @@ impl<Rt: Runtime> Finder<Rt> {
         if holding.place() == Place::Here {
             return Ok(false);
         }
-        self.chosen.set(ServedLog { node: holding.node, log: holding.log.unwrap_or(LogId::NONE) }, name)?;
+        self.keep_to(&holding).map(|()| true)
+    }
+
+    /// A finder of another log on the member that [`choose_member`](Self::choose_member) has chosen.
+    ///
+    /// # Errors
+    /// That member cannot be asked.
+    pub(crate) async fn on_same_member(
+        &self,
+        name: ChannelName,
+        chosen: &ChosenLog,
+    ) -> Result<Arc<Finder<Rt>>, Error> {
+        let place = lock(&self.state).place.clone().unwrap_or(Place::Here);
+        let finder = Finder::new(&self.runtime, ByName::new(name), chosen);
+        let holding = finder.ask(place.addresses()).await.map_err(|error| error.about(&self.wanted.name))?;
+        if holding.place() != place {
+            return Err(address_taken().about(&self.wanted.name));
+        }
+        finder.keep_to(&holding)?;
+        Ok(finder)
+    }
+
+    fn keep_to(&self, holding: &Holding) -> Result<(), Error> {
+        let served = ServedLog { node: holding.node, log: holding.log.unwrap_or(LogId::NONE) };
+        self.chosen.set(served, &self.wanted.name)?;
         lock(&self.state).place = Some(holding.place());
-        Ok(true)
+        Ok(())
     }
 
     async fn roles(self: &Arc<Self>) -> Vec<Role> {
@@ -88,17 +112,18 @@ impl<Rt: Runtime> Finder<Rt> {
                 within(&mut finder.runtime.runtime().timer(), ROLE_TIME, role).await.ok().flatten()
             }
         };
-        ask_each(&members, ask, |_| false).await.into_iter().filter_map(|(_, role)| role).collect()
+        ask_each(&members, ask, |_| false).await.into_iter().flatten().collect()
     }
 
     async fn role(&self, member: MemberInfo) -> Option<Role> {
-        let bucket = match self.request(&member.addresses, Request::Bucket).await.ok()?.1.as_deref() {
-            Ok([Reply::Bucket(status)]) if status.role == BucketRole::Follower => {
-                return Some(Role { bucket: Some(status.url.clone()), holding: None });
-            }
-            Ok([Reply::Bucket(status)]) => Some(status.url.clone()),
-            _ => None,
-        };
+        let bucket =
+            match self.request(Peer::Member(&member.addresses), Request::Bucket).await.ok()?.1.as_deref() {
+                Ok([Reply::Bucket(status)]) if status.role == BucketRole::Follower => {
+                    return Some(Role { bucket: Some(status.url.clone()), holding: None });
+                }
+                Ok([Reply::Bucket(status)]) => Some(status.url.clone()),
+                _ => None,
+            };
         Some(Role { bucket, holding: self.ask(member.addresses).await.ok() })
     }
 }
