@@ -409,3 +409,20 @@ fn locate_tells_a_missing_cluster_from_one_that_cannot_be_reached() {
         ErrorKind::Unreachable
     );
 }
+
+#[tokio::test]
+async fn a_node_in_memory_finds_its_own_channels() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    assert_eq!(node.locate("orders").await.unwrap_err().kind(), ErrorKind::NoChannel);
+    let early = node.receiver_of("orders@*").open().await.unwrap();
+    node.sender("orders").in_cluster().partitions(2).open().await.unwrap();
+    let orders = node.sender("orders").in_cluster().partitioned().open().await.unwrap();
+    orders.send("one").await.unwrap().durable().await.unwrap();
+    assert_eq!(node.locate("orders").await.unwrap().partitions, Some(orders.count()));
+    let all = node.receiver_of("orders").all().from(Start::Earliest).open().await.unwrap();
+    for mut receiver in [early, all] {
+        assert_eq!(timeout(LIMIT, receiver.recv()).await.unwrap().unwrap().unwrap().record.payload, "one");
+    }
+    let worker = node.worker("orders").all().open().await.unwrap();
+    assert_eq!(timeout(LIMIT, worker.next()).await.unwrap().unwrap().unwrap().payload, "one");
+}

@@ -156,13 +156,13 @@ impl<Rt: Runtime> Finder<Rt> {
     pub(super) fn connector(self: &Arc<Self>) -> Result<Connector<Rt::Stream>, Error> {
         let joining = &self.runtime.settings.joining;
         let may_ask = self.runtime.node().cluster().is_some() || joining.lan || !joining.seeds.is_empty();
-        if !self.has_channels() && !may_ask {
+        if !self.runtime.has_storage() && !may_ask {
             return self.runtime.connector(None);
         }
         let (finder, mut patience) = (Arc::clone(self), self.patience());
         Ok(Box::new(move || {
             let until = finder.runtime.now().plus(patience);
-            if !finder.has_channels() {
+            if !finder.runtime.has_storage() {
                 patience = if patience < PATIENCE { PATIENCE } else { LONG_PATIENCE };
             }
             Box::pin(Arc::clone(&finder).connect(until))
@@ -175,11 +175,6 @@ impl<Rt: Runtime> Finder<Rt> {
             false => "there is no such channel, and this node knows no cluster",
         };
         Error::new(ErrorKind::NoChannel, text).about(&self.wanted.name)
-    }
-
-    /// Returns true if this machine can have channels.
-    pub(super) fn has_channels(&self) -> bool {
-        self.runtime.settings.data_dir.is_some()
     }
 
     /// Whether the client begins to wait here at once, and looks further meanwhile.
@@ -260,7 +255,9 @@ impl<Rt: Runtime> Finder<Rt> {
             holders = match self.runtime.find_elsewhere(name, Some(until)).await {
                 Ok(holders) => holders,
                 Err(error) if !waits => return Err(DisconnectReason::Failed(error.for_good())),
-                Err(error) if !self.has_channels() => return Err(DisconnectReason::Io(error.to_string())),
+                Err(error) if !self.runtime.has_storage() => {
+                    return Err(DisconnectReason::Io(error.to_string()));
+                }
                 Err(_) => Vec::new(),
             };
         }
@@ -272,7 +269,7 @@ impl<Rt: Runtime> Finder<Rt> {
             {
                 Ok(None)
             }
-            Ok(None) => Ok(self.has_channels().then_some(Place::Here)),
+            Ok(None) => Ok(self.runtime.has_storage().then_some(Place::Here)),
             Err(error) if error.is_retryable() || (waits && error.kind() == ErrorKind::OtherLog) => {
                 Err(DisconnectReason::Io(error.to_string()))
             }
@@ -282,7 +279,7 @@ impl<Rt: Runtime> Finder<Rt> {
 
     /// Returns true if the client begins with this machine's node. A node that cannot be asked says why when it is connected to.
     async fn is_here(&self) -> bool {
-        self.has_channels()
+        self.runtime.has_storage()
             && !self.is_refused_here().await
             && (self.begins_here() || self.runtime.has_channel(&self.wanted.name).await.unwrap_or(true))
     }
@@ -312,7 +309,7 @@ impl<Rt: Runtime> Finder<Rt> {
 
     /// True if another program has this machine's channels, from which a member may take them over.
     fn is_guest_in_cluster(&self) -> bool {
-        self.has_channels() && self.runtime.node().store().is_none() && self.is_in_cluster()
+        self.runtime.has_storage() && self.runtime.node().store().is_none() && self.is_in_cluster()
     }
 
     fn is_in_cluster(&self) -> bool {

@@ -71,7 +71,7 @@ impl<Rt: Runtime> Destination<Rt> {
                 let finder = Finder::new(&runtime, ByName { cursor, ..ByName::new(name.clone()) }, &chosen);
                 match finder.choose_member().await? {
                     true => Way::Found(finder),
-                    false if finder.has_channels() => following(name),
+                    false if runtime.has_storage() => following(name),
                     false => return Err(finder.no_holder()),
                 }
             }

@@ -49,7 +49,7 @@ impl<Rt: Runtime> Roster<Rt> {
     pub(super) fn new(runtime: &Arc<NodeRuntime<Rt>>, remote: Option<Remote>) -> Result<Roster<Rt>, Error> {
         let joining = &runtime.settings.joining;
         let has_cluster = remote.is_some() || joining.is_member || joining.lan || !joining.seeds.is_empty();
-        if !has_cluster && runtime.settings.data_dir.is_none() {
+        if !has_cluster && !runtime.has_storage() {
             let text = "this node has no data directory, and knows no cluster: see NodeBuilder::find_through";
             return Err(Error::new(ErrorKind::Config, text));
         }
@@ -150,7 +150,7 @@ impl<Rt: Runtime> Search<Rt> {
 
     /// The members that this machine's node knew when it last ran.
     async fn remembered(&self) -> Result<Vec<MemberInfo>, Error> {
-        let dir = self.runtime.data_dir()?.to_owned();
+        let Some(dir) = self.runtime.settings.data_dir.clone() else { return Ok(Vec::new()) };
         let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&dir)).await?;
         let member = |line: &str| {
             let (node, address) = line.split_once(' ')?;
@@ -223,7 +223,7 @@ impl<Rt: Runtime> Search<Rt> {
 
     async fn find_here(&mut self) -> Result<(), Error> {
         let settings = &self.runtime.settings;
-        if self.here.is_some() || self.remote.is_some() || settings.data_dir.is_none() {
+        if self.here.is_some() || self.remote.is_some() || !self.runtime.has_storage() {
             return Ok(());
         }
         let replies = match Arc::clone(&self.runtime).request(Request::Status, None).await {

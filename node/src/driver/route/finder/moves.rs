@@ -117,7 +117,7 @@ impl<Rt: Runtime> Finder<Rt> {
         let has_log = |holding: &Holding| holding.log == Some(log) || Some(holding.node) == last.node();
         let look = async {
             if last != Place::Here
-                && self.has_channels()
+                && self.runtime.has_storage()
                 && self.runtime.has_here(&self.wanted.name).await
                 && self.ask(Vec::new()).await.is_ok_and(|here| here.log == Some(log))
             {
