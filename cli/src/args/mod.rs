@@ -19,6 +19,7 @@ pub(crate) mod ineffective;
 mod load;
 mod members;
 mod options;
+mod peer_limits;
 mod program;
 mod range;
 mod recv;
@@ -320,6 +321,7 @@ mod tests {
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
             ) => "1s",
             Some("peer-timeout") => "9s",
+            Some("max-peer-memory") => "1M",
             _ => "1",
         };
         value.to_owned()

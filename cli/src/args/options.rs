@@ -8,6 +8,7 @@ use clap::{Arg, Args, ValueEnum};
 use netchan::{DEFAULT_PORT, Remote, Settings};
 
 use super::grant::{Grant, grant};
+use super::peer_limits::PeerLimits;
 use super::tls::Tls;
 use super::units::{Limit, age_limit, count_limit, peer_timeout, size_limit};
 
@@ -80,6 +81,8 @@ pub(crate) struct Listen {
     /// to matching channels. See docs/operating.md.
     #[arg(long, value_name = "RIGHTS[=PATTERN]=FILE", env = "NETCHAN_GRANT", value_parser = grant, value_delimiter = ';')]
     pub(crate) grant: Vec<Grant>,
+    #[command(flatten)]
+    pub(crate) peers: PeerLimits,
     /// The address is from a variable or the configuration file, and so may be meant for `netchan serve`.
     #[arg(skip)]
     pub(crate) is_shared: bool,

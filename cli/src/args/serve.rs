@@ -27,6 +27,8 @@ Examples:
   netchan serve --bucket file://$PWD/backup --bucket-interval 10s --local-size 20G
   netchan serve --bucket file://$PWD/shared --bucket-mode safe --takeover-after 10s
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
+  netchan serve --max-connections 20000 --max-per-address 100 --max-handshakes 1000
+  netchan serve --max-peer-memory 256M --max-disk-jobs 32   # for many busy receivers
   netchan serve -v --log info,netchan_store=debug --color never
   netchan recv app --last 10 --via 'ssh build7 netchan serve --stdio'";
 

@@ -213,7 +213,7 @@ async fn serve_stdio(args: &args::Serve) -> Result<Exit> {
     let home = args::Home { token: None, token_file: None, ..args.home.clone() };
     let socket = home.data_dir()?.join("socket");
     for _ in 0..MAX_TRIES {
-        match home.here(false)?.created(created(args)).start().await {
+        match home.here(false)?.created(created(args)).limits(args.listen.peers.limits()).start().await {
             Ok(node) => {
                 node.serve_stream(join(stdin(), stdout()), Side::Listener).await?;
                 node.shutdown(SHUTDOWN).await?;

@@ -48,6 +48,7 @@ mod output_directory;
 mod output_file;
 mod partitions;
 mod patterns;
+mod peer_limits;
 mod program;
 mod ranges;
 mod receiver_first;
