@@ -406,9 +406,12 @@ impl Appender {
                 return Ok(self.log.poll_capacity(context).is_ready());
             }
             // The error ends the stream. Without the acknowledgements, the publisher could not tell which records the log has.
-            Err(AppendError::AtCeiling { .. } | AppendError::NoSpace { .. } | AppendError::Sealed { .. })
-                if !self.acks.are_durable() && refuse_at.is_none_or(|at| now < at) =>
-            {
+            Err(
+                AppendError::AtCeiling { .. }
+                | AppendError::NoSpace { .. }
+                | AppendError::Sealed { .. }
+                | AppendError::Superseded,
+            ) if !self.acks.are_durable() && refuse_at.is_none_or(|at| now < at) => {
                 (self.postponed, self.acks.next_sync) = (Some(batch), now);
                 self.refuse_at = refuse_at.or(Some(now.plus(REFUSAL_DELAY)));
                 return Ok(false);

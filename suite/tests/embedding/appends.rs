@@ -106,6 +106,20 @@ fn a_note_is_stored_exactly_if_its_records_are() {
 }
 
 #[test]
+fn of_two_senders_with_one_id_the_one_that_is_behind_fails() {
+    row(async |cell| {
+        let behind = Handle::open(cell.sender().producer(PRODUCER), cell.kind).await?;
+        behind.append(0..1).await?;
+        let ahead = Handle::open(cell.sender().producer(PRODUCER), cell.kind).await?;
+        ahead.append(1..2).await?;
+        assert_eq!(refusal(behind.append(9..10).if_next(Offset(1)).await), ErrorKind::Superseded);
+        ahead.append(2..3).await?;
+        assert_eq!(cell.stored().await?, [0, 1, 2]);
+        Ok(())
+    });
+}
+
+#[test]
 fn an_append_that_cannot_work_is_refused() {
     row(async |cell| {
         let handle = cell.open().await?;

@@ -129,6 +129,33 @@ fn a_sequence_within_an_append_is_that_of_another_program() {
 
 /// NC-APP-034
 #[test]
+fn the_records_of_another_run_do_not_pass_for_an_append() {
+    for (was_sent, next_sequence) in [(true, 0), (true, 1), (false, 0), (false, 1)] {
+        let mut script = Script::publisher();
+        let open = netchan_proto::wire::PublishOpen {
+            name: "demo".parse().unwrap(),
+            create: true,
+            durability: None,
+            producer: PRODUCER,
+            content: None,
+            partitions: None,
+            settings: netchan_proto::Settings::default(),
+        };
+        script.client = Publisher::with(open, true, Publisher::MAX_UNACKNOWLEDGED);
+        script.reopen(0, "").unwrap();
+        script.client.append(&mut records(1), None, None).unwrap();
+        if was_sent {
+            assert_eq!(script.next(), Ok(None));
+            script.node.stream_error(STREAM, netchan_proto::wire::ErrorFrame::new(ErrorCode::SUPERSEDED, ""));
+            assert!(matches!(script.next(), Ok(Some(PublisherEvent::Interrupted(_)))));
+        }
+        let foreign = (next_sequence > 0).then_some(ClientError::ForeignRecords { next_sequence });
+        assert_eq!(script.reopen(next_sequence, "").err(), foreign);
+    }
+}
+
+/// NC-APP-035
+#[test]
 fn a_reply_that_answers_no_append_is_refused() {
     for appends in [&[][..], &[(None, None)], &[(None, Some("a"))], &[(None, None), (Some(0), None)]] {
         let mut script = Script::appending();

@@ -68,7 +68,11 @@ impl Publication {
             Outgoing::Append(append) => append.first_sequence < reported && reported < append.sequences().end,
             _ => false,
         });
-        if splits_append || next.is_some_and(|next| reported > next) {
+        let own_end = match self.can_resume && self.channel.is_some() {
+            true => Some(self.superseded_at.take().unwrap_or(self.unsent)),
+            false => next,
+        };
+        if splits_append || own_end.is_some_and(|end| reported > end) {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
         let is_forgotten = self.is_forgotten(&opened);
@@ -189,6 +193,11 @@ impl Publication {
     fn on_stream_error(&mut self, error: ErrorFrame) -> ClientError {
         tracing::debug!(channel = %self.open.name, code = %error.code, text = error.text, "the stream failed");
         self.stream = None;
+        if error.code == ErrorCode::SUPERSEDED
+            && self.outgoing.iter().any(|item| matches!(item, Outgoing::Append(_)))
+        {
+            self.superseded_at = Some(self.written);
+        }
         // The error answers a batch or a note. A batch before that one may have come before the seal.
         let mut before_last = self.outgoing.iter().take(self.sent.saturating_sub(1));
         if error.code == ErrorCode::SEALED

@@ -79,6 +79,8 @@ pub struct Publication {
     durable: u64,
     written: u64,
     unsent: u64,
+    /// The first unacknowledged sequence of a stream with appends that another one has superseded. That may have used the later ones.
+    superseded_at: Option<u64>,
     /// Bytes of acknowledged batches that the outbox still counts.
     freed: usize,
     /// The node must store a note before the first record. By it, a later run can tell whether the node has forgotten this
@@ -102,6 +104,7 @@ impl Publication {
             durable: 0,
             written: 0,
             unsent: 0,
+            superseded_at: None,
             freed: 0,
             needs_note: resume,
             notes: StoredNotes::default(),
