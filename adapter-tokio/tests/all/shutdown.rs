@@ -213,3 +213,23 @@ async fn refused_records_are_reported_and_logged() {
     assert_eq!(node.shutdown(LONG).await.unwrap().records, RECORDS);
     assert!(logged.try_iter().any(|line| line.contains("absent") && line.contains("records: 100")));
 }
+
+/// A second program whose last record is written. The holder has just synced, and waits a second until it does so again.
+async fn before_a_sync(dir: &Path) -> (Node, Node, netchan_tokio::Sender, Vec<Sent>) {
+    let (holder, node) = (shared(dir).start().await.unwrap(), shared(dir).start().await.unwrap());
+    let sender = node.sender("a").durability(Durability::Os).open().await.unwrap();
+    let mut sent = Vec::new();
+    for _ in 0..RECORDS {
+        sent.push(sender.send("x").await.unwrap());
+        sent.last().unwrap().written().await.unwrap();
+    }
+    (holder, node, sender, sent)
+}
+
+#[tokio::test]
+async fn records_become_durable_whose_holder_ended_after_writing_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (holder, node, _sender, sent) = before_a_sync(dir.path()).await;
+    holder.shutdown(LONG).await.unwrap();
+    assert_shutdown_stores(&node, sent, dir.path()).await;
+}

@@ -69,6 +69,24 @@ fn records_are_delivered_after_their_sender_is_dropped() {
 }
 
 #[test]
+fn shutdown_counts_the_refused_records_of_a_dropped_sender() {
+    row_of(&KINDS[..1], async |cell| {
+        cell.sender().open().await?.seal().await?;
+        let mut untold = 0;
+        for is_told in [true, false] {
+            let sender = cell.sender().open().await?;
+            untold += u64::from(sender.send("late").await.is_ok() && !is_told);
+            while sender.next_event().await.is_some() {}
+            if is_told {
+                assert_eq!(sender.flush().await.is_ok(), cell.place == Place::ThisProcess);
+            }
+        }
+        assert_eq!(cell.node.shutdown(PATIENCE).await?.records, untold);
+        Ok(())
+    });
+}
+
+#[test]
 fn a_seal_follows_the_last_record_and_ends_receivers() {
     row(async |cell| {
         let handle = cell.open().await?;

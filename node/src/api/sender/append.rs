@@ -14,19 +14,6 @@ use super::{AckFuture, Destination, Sender, no_producer};
 use crate::driver::BoxFuture;
 use crate::error::{Error, ErrorKind};
 
-/// Where the records of an [`Append`] are.
-///
-/// With [`if_next`](Append::if_next) the offsets are always known. Otherwise they are `None` if the acknowledgement was lost
-/// with a connection, and may be for an append without records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Appended {
-    /// The offset of the first record.
-    pub first: Option<Offset>,
-    /// The offset after the last record.
-    pub next: Option<Offset>,
-}
-
 /// Records that are stored all or not at all. Made by [`Sender::append`]. Set its options, then await it.
 ///
 /// # Cancel safety
@@ -76,6 +63,19 @@ impl fmt::Debug for Append {
     }
 }
 
+/// Where the records of an [`Append`] are.
+///
+/// With [`if_next`](Append::if_next) the offsets are always known. Otherwise they are `None` if the acknowledgement was lost
+/// with a connection, and may be for an append without records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Appended {
+    /// The offset of the first record.
+    pub first: Option<Offset>,
+    /// The offset after the last record.
+    pub next: Option<Offset>,
+}
+
 /// Adds a record to an append.
 type Push<'a> = &'a mut dyn FnMut(RecordRef<'_>) -> Result<(), Error>;
 
@@ -89,7 +89,7 @@ impl Sender {
     /// # Errors
     /// After these nothing was stored: [`ErrorKind::Conflict`]; [`ErrorKind::TooLarge`] for more than 65,536 records or about 16 MiB;
     /// [`ErrorKind::Unsupported`] if the channel's node is older than appends; [`ErrorKind::Config`] for a note without a producer ID, or a
-    /// condition without records; [`ErrorKind::Sealed`]. After an error of the disk or the connection, all or nothing was stored.
+    /// condition without records. Otherwise like [`send`](Self::send) and [`flush`](Self::flush): all or nothing was stored.
     ///
     /// ```
     /// # async fn example(account: netchan_node::Sender) -> Result<(), netchan_node::Error> {

@@ -130,9 +130,13 @@ impl PublisherCore {
         if !self.queue.is_closing() || !self.requests.is_empty() || !self.queue.is_empty() {
             return;
         }
+        // The next connection tells whether written records have become durable.
+        let is_settled = self.queue.is_ready_to_close() || self.queue.undurable() == 0;
         match self.publication.stream_id() {
             // It never connected, all records were acknowledged before the connection was lost, or the channel is sealed.
-            None if self.publication.is_empty() || self.is_sealed => self.finish(closed(&self.queue.name)),
+            None if (self.publication.is_empty() && is_settled) || self.is_sealed => {
+                self.finish(closed(&self.queue.name))
+            }
             Some(_) if self.queue.is_ready_to_close() => self.publication.close(&mut self.reconnect),
             _ => {}
         }
@@ -231,10 +235,6 @@ impl ConnectingMachine for PublisherCore {
 
 impl Drop for PublisherCore {
     fn drop(&mut self) {
-        let records = self.queue.unacknowledged();
-        if !self.is_over && records > 0 {
-            tracing::warn!(channel = %self.queue.name, records, "a sender was stopped before its records were acknowledged");
-        }
         let text = format!("{}: the publisher was stopped", self.queue.name);
         self.finish(Error::new(ErrorKind::Closed, text));
     }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Poll, Waker};
 
 use netchan_proto::client::parts::{Outbox, Queued};
@@ -108,6 +109,8 @@ struct State {
     closes_durably: bool,
     /// Why the publisher has ended. Records that are not acknowledged by then never will be.
     ended: Option<Error>,
+    /// Gets the unacknowledged records when the queue is dropped. Removed once the program was given the error.
+    untold: Option<Arc<AtomicU64>>,
     waiting_written: Waiters,
     waiting_durable: Waiters,
     /// Senders that wait until there is room.
@@ -163,7 +166,9 @@ impl SendQueue {
         record.check().map_err(|error| Refused::Never(error.into()))?;
         let mut state = lock(&self.state);
         if let Some(error) = &state.refusal {
-            return Err(Refused::Never(error.clone()));
+            let error = error.clone();
+            state.tell_end();
+            return Err(Refused::Never(error));
         }
         let Some(sequence) = state.outbox.push(record) else {
             if let Some((ticket, waker)) = waiting {
@@ -237,7 +242,7 @@ impl SendQueue {
         if sequence < reached || Some(reached) == state.outbox.next_sequence() {
             return Poll::Ready(Ok(()));
         }
-        if let Some(error) = &state.ended {
+        if let Some(error) = state.tell_end() {
             let fate = match sequence {
                 _ if sequence < state.written => {
                     format!("record {sequence} was written, but is not known to be durable")
@@ -246,7 +251,7 @@ impl SendQueue {
                 _ if sequence == state.unsent => format!("record {sequence} was not sent"),
                 _ => format!("records {} to {sequence} were not sent", state.unsent),
             };
-            return Poll::Ready(Err(error.clone().about(fate)));
+            return Poll::Ready(Err(error.about(fate)));
         }
         state.waiting_for(level).wait(sequence, ticket, waker);
         Poll::Pending
@@ -269,6 +274,11 @@ impl SendQueue {
     pub(crate) fn unacknowledged(&self) -> u64 {
         let state = lock(&self.state);
         state.outbox.next_sequence().map_or(0, |next| next.saturating_sub(state.written))
+    }
+
+    /// Adds the records that fail to `counter` in the end, and warns of them, unless the program has got their error.
+    pub(crate) fn count_untold_in(&self, counter: Option<Arc<AtomicU64>>) {
+        lock(&self.state).untold = counter;
     }
 
     /// The number of records that are not known to be durable.
@@ -308,7 +318,7 @@ impl SendQueue {
     /// Ready when the publisher has ended. `Ok` if everything was acknowledged.
     pub(super) fn poll_ended(&self, ticket: &mut Option<Ticket>, waker: &Waker) -> Poll<Result<(), Error>> {
         let mut state = lock(&self.state);
-        match &state.ended {
+        match &state.tell_end() {
             Some(error) if error.kind() != ErrorKind::Closed => Poll::Ready(Err(error.clone())),
             Some(error) => Poll::Ready(if state.outbox.bytes() == 0 { Ok(()) } else { Err(error.clone()) }),
             None => {
@@ -415,8 +425,8 @@ impl SendQueue {
             let next = producer.next_sequence;
             state.outbox.begin(next);
             (state.written, state.durable) = (next, next);
+            state.waiting_room.take_all(&mut woken);
         }
-        state.waiting_room.take_all(&mut woken);
         state.producer.get_or_insert(producer);
         state.waiting_state.take_all(&mut woken);
         drop(state);
@@ -514,6 +524,9 @@ impl SendQueue {
         state.ended = Some(why.clone());
         state.outbox.clear();
         let (requests, undecided) = (std::mem::take(&mut state.requests), state.undecided.take());
+        if undecided.is_some() || !requests.is_empty() {
+            state.tell_end();
+        }
         let mut woken = Vec::new();
         state.waiting_written.take_all(&mut woken);
         state.waiting_durable.take_all(&mut woken);
@@ -529,7 +542,22 @@ impl SendQueue {
     }
 }
 
+impl Drop for SendQueue {
+    fn drop(&mut self) {
+        let (records, state) = (self.unacknowledged(), lock(&self.state));
+        if let (Some(counter), Some(error), 1..) = (&state.untold, &state.ended, records) {
+            tracing::warn!(records, %error, "a sender has ended with records that may be lost");
+            counter.fetch_add(records, Ordering::Relaxed);
+        }
+    }
+}
+
 impl State {
+    /// Why the publisher has ended, for the program.
+    fn tell_end(&mut self) -> Option<Error> {
+        self.ended.clone().inspect(|_| self.untold = None)
+    }
+
     fn waiting_for(&mut self, level: AckLevel) -> &mut Waiters {
         if level == AckLevel::Durable { &mut self.waiting_durable } else { &mut self.waiting_written }
     }

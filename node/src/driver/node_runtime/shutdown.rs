@@ -3,6 +3,7 @@
 //! Its publishers finish first, while it still serves: they may publish to this very node, need the cluster to find their channel, or
 //! have to take over the data directory. Then it tells its peers, ends its tasks, and closes the directory.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ struct State {
     /// The queues of publishers, until the shutdown moves them to `deliveries`.
     queues: Vec<Weak<SendQueue>>,
     deliveries: Vec<Delivery>,
+    /// The failed records of publishers that are gone, and whose error the program never got.
+    untold: Arc<AtomicU64>,
     /// Workers and callers.
     clients: Vec<Weak<dyn Closing>>,
 }
@@ -69,6 +72,7 @@ struct Delivery {
 impl Delivery {
     /// Counts the records that are left, and warns of them.
     fn report(&self) -> u64 {
+        self.queue.count_untold_in(None);
         let records = if self.was_closed { self.queue.unacknowledged() } else { self.queue.undurable() };
         if records > 0 {
             tracing::warn!(channel = %self.queue.name(), records, "the node has shut down with records that may be lost");
@@ -95,6 +99,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if state.stage != Stage::Running {
             return queue.begin_close();
         }
+        queue.count_untold_in(Some(Arc::clone(&state.untold)));
         state.queues.retain(|queue| queue.strong_count() > 0);
         state.queues.push(Arc::downgrade(&queue));
     }
@@ -161,7 +166,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let connections = self.tasks.end(until, self.runtime.timer()).await
             + publishers.end(until, self.runtime.timer()).await;
 
-        let records = deliveries.iter().map(Delivery::report).sum();
+        let untold = lock(&self.shutdown.state).untold.load(Ordering::Relaxed);
+        let records = untold + deliveries.iter().map(Delivery::report).sum::<u64>();
         let node = self.node();
         if node.has_directory() {
             Rt::spawn_blocking(move || node.close()).await??;

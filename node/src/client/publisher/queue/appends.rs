@@ -44,7 +44,9 @@ struct Entering<'a> {
     batch: AtomicBatch,
     if_next: Option<Offset>,
     note: Option<Note>,
-    ticket: Option<Ticket>,
+    /// Its entries among the tasks that wait for the first connection, and for room.
+    opening: Option<Ticket>,
+    room: Option<Ticket>,
 }
 
 /// An append in the queue.
@@ -60,18 +62,18 @@ impl Entering<'_> {
         if let Some(error) = &state.refusal {
             return Poll::Ready(Err(error.clone()));
         }
-        let sequences = match state.producer {
-            None => None,
-            Some(_) if !state.serves_appends => {
-                return Poll::Ready(Err(client_error(&ClientError::NoAppends, &self.queue.name)));
-            }
-            Some(_) if self.batch.is_empty() && self.note.is_none() => {
-                return Poll::Ready(Ok(Entered { sequences: 0..0, decision: None }));
-            }
-            Some(_) => state.outbox.append(&mut self.batch, self.if_next, self.note.as_ref()),
-        };
-        let Some(sequences) = sequences else {
-            state.waiting_room.wait(0, &mut self.ticket, waker);
+        if state.producer.is_none() {
+            state.waiting_state.wait(0, &mut self.opening, waker);
+            return Poll::Pending;
+        }
+        if !state.serves_appends {
+            return Poll::Ready(Err(client_error(&ClientError::NoAppends, &self.queue.name)));
+        }
+        if self.batch.is_empty() && self.note.is_none() {
+            return Poll::Ready(Ok(Entered { sequences: 0..0, decision: None }));
+        }
+        let Some(sequences) = state.outbox.append(&mut self.batch, self.if_next, self.note.as_ref()) else {
+            state.waiting_room.wait(0, &mut self.room, waker);
             return Poll::Pending;
         };
         let decision = state.outbox.undecided().map(|_| Decision::default());
@@ -86,7 +88,8 @@ impl Entering<'_> {
 
 impl Drop for Entering<'_> {
     fn drop(&mut self) {
-        self.ticket.inspect(|ticket| self.queue.leave_room(*ticket));
+        self.opening.inspect(|ticket| self.queue.leave_state(*ticket));
+        self.room.inspect(|ticket| self.queue.leave_room(*ticket));
     }
 }
 
@@ -103,7 +106,7 @@ impl SendQueue {
         if_next: Option<Offset>,
         note: Option<Note>,
     ) -> Result<Option<Offset>, Error> {
-        let mut entering = Entering { queue: self, batch, if_next, note, ticket: None };
+        let mut entering = Entering { queue: self, batch, if_next, note, opening: None, room: None };
         let Entered { sequences, decision } = poll_fn(|cx| entering.poll(cx.waker())).await?;
         drop(entering);
         let records = sequences.clone().next_back().map(|last| sequences.start..=last);
