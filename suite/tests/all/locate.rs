@@ -359,7 +359,10 @@ async fn a_receiver_of_partitions_keeps_its_positions_while_their_holder_is_down
     assert_eq!(timeout(LIMIT, running.recv()).await.unwrap().unwrap().unwrap().record.payload, "first");
     holder.shutdown(Duration::ZERO).await.unwrap();
     until_alone(&here).await;
-    let resumed = here.receiver_of("orders@*").resume(running.positions()).open().await.unwrap();
+    let mut once =
+        here.receiver_of("orders@*").resume(running.positions()).follow(false).open().await.unwrap();
+    assert_eq!(once.recv().await.unwrap_err().kind(), ErrorKind::NoChannel);
+    let resumed = here.receiver_of("orders@*").resume(once.positions()).open().await.unwrap();
     let _holder = start_and_send("second").await;
     for mut receiver in [running, resumed] {
         assert_eq!(timeout(LIMIT, receiver.recv()).await.unwrap().unwrap().unwrap().record.payload, "second");

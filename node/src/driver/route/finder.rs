@@ -264,9 +264,7 @@ impl<Rt: Runtime> Finder<Rt> {
         match self.choose(&holders).await {
             Ok(Some(holding)) => Ok(Some(holding.place())),
             // A pattern forgets its positions at a node that lacks their channels.
-            Ok(None)
-                if waits && self.wanted.is_pattern && self.wanted.log.is_some() && self.is_in_cluster() =>
-            {
+            Ok(None) if self.wanted.is_pattern && self.wanted.log.is_some() && self.is_in_cluster() => {
                 Ok(None)
             }
             Ok(None) => Ok(self.runtime.has_storage().then_some(Place::Here)),
