@@ -184,7 +184,8 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
-        let (runtime, options, destination) = self.source.resolve()?;
+        let (options, destination) = self.source.resolve()?;
+        let runtime = Arc::clone(&destination.runtime);
         let driver = if self.is_of_all {
             let roster = destination.roster().await?;
             let core = HoldersCore::new(&runtime.node(), options);

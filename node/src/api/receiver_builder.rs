@@ -141,7 +141,8 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
 
 impl<Rt: Runtime> ReceiverBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
-        let (runtime, options, destination) = self.0.resolve()?;
+        let (options, destination) = self.0.resolve()?;
+        let runtime = Arc::clone(&destination.runtime);
         let events = Events::new(&options.name, event::Source::Receiver);
         let log = match options.start {
             Start::Resume(position) if options.cursor.is_none() => Some(position.log),

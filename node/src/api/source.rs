@@ -83,14 +83,14 @@ impl<Rt: Runtime, O> Source<Rt, O> {
         Source { streams: Some(SharedConnector::new(connector)), ..self }
     }
 
-    /// The node, the options, and where to connect.
+    /// The options, and where to connect.
     ///
     /// # Errors
     /// The target or an option is not valid.
-    pub(crate) fn resolve(self) -> Result<(Arc<NodeRuntime<Rt>>, O, Destination<Rt>), Error> {
+    pub(crate) fn resolve(self) -> Result<(O, Destination<Rt>), Error> {
         let Source { runtime, text, what, streams } = self;
         let (remote, options) = what?;
-        Ok((Arc::clone(&runtime), options, Destination { runtime, text, remote, streams }))
+        Ok((options, Destination { runtime, text, remote, streams }))
     }
 }
 

@@ -202,7 +202,8 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<Worker<Rt>, Error> {
-        let (runtime, choices, destination) = self.0.resolve()?;
+        let (choices, destination) = self.0.resolve()?;
+        let runtime = Arc::clone(&destination.runtime);
         let WorkerChoices { name, group, worker, assign, wait, lease, retries, give_up, content, .. } =
             choices;
         let WorkerChoices { selection, follow, events, .. } = choices;
