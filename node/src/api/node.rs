@@ -113,7 +113,7 @@ impl<Rt: Runtime> Node<Rt> {
 
     /// Prepares a receiver of all channels whose names match a pattern: `PATTERN` on this machine, or
     /// `HOST:PORT/PATTERN`. `logs/*` matches the channels one level below `logs`; `logs/**` matches `logs`
-    /// and all channels below it.
+    /// and all channels below it. `NAME@*`, the partitions of one channel, is also found in the cluster.
     pub fn receiver_of(&self, target: impl AsRef<str>) -> PatternBuilder<Rt> {
         PatternBuilder::new(Arc::clone(&self.0), target.as_ref())
     }

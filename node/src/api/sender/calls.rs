@@ -187,7 +187,7 @@ fn start(
     name: &ChannelName,
 ) -> Result<Arc<CallQueue>, Error> {
     let Some(callers) = callers else {
-        let text = "a sender over connections that the program makes cannot call workers";
+        let text = "only a sender that a node has opened can call workers";
         return Err(Error::new(ErrorKind::Config, text).about(name));
     };
     callers.of_group(group)
