@@ -15,13 +15,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use netchan_proto::batch::{Batch, BatchStream, HEADER_LEN};
-use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_PRODUCERS, SMALL_WINDOW};
+use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset};
 use netchan_store::{AppendError, Claim, Log, LogError, Watermark};
 
 use self::acks::{Acks, PendingAck};
-use self::disk::{claim, store_note};
+use self::disk::{claim, forgotten, store_note};
 use super::error_frame::error_frame;
 use super::job_result::{Claimed, JobResult};
 use super::shared::{Shared, Step};
@@ -458,11 +458,7 @@ impl Appender {
     /// knows what it has sent.
     fn check_repeats(&mut self, first_sequence: u64) -> Result<(), ErrorFrame> {
         if self.is_forgotten && first_sequence == 0 {
-            let text = format!(
-                "the node no longer knows which records of this producer the channel has, because up to {MAX_PRODUCERS} others \
-                 have published since; nothing was appended"
-            );
-            return Err(ErrorFrame::new(ErrorCode::FORGOTTEN, text));
+            return Err(forgotten("nothing was appended"));
         }
         self.is_forgotten = false;
         Ok(())

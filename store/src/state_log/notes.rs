@@ -75,6 +75,12 @@ impl StateLog {
         Ok(notes.current.map(|(_, note)| note))
     }
 
+    /// Whether the note of the producer's last append is undecided. After [`claim_note`](Self::claim_note) that means that the log may
+    /// have forgotten the producer, and that the returned note may be outdated.
+    pub fn has_pending_note(&self, log: &Log, claim: &Claim) -> bool {
+        self.get(&[&key(log, claim), PENDING].concat()).is_some()
+    }
+
     /// Durably stores a note that counts once the log has these `sequences`, or at once if there are none. The producer's earlier records
     /// must be durable. Without a note, it withdraws the one that waits for these sequences. Blocks on the disk.
     ///

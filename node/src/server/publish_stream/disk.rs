@@ -3,6 +3,7 @@
 use std::num::NonZeroU16;
 use std::ops::Range;
 
+use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, Rights};
 use netchan_store::{AppendError, Claim, Log, LogError};
@@ -61,6 +62,9 @@ pub(super) fn claim(
     let note = store.state().claim_note(&log, &claim).map_err(error_frame)?;
     // Without records before `known_from`, the producer has none.
     let is_forgotten = note.is_some() && !claim.is_known && claim.known_from > Offset::ZERO;
+    if is_forgotten && store.state().has_pending_note(&log, &claim) {
+        return Err(forgotten("its last note is not known either"));
+    }
     let opened = PublishOpened {
         log: log.id(),
         epoch: log.epoch(),
@@ -92,4 +96,12 @@ pub(super) fn store_note(
     }
     log.keep_producer(claim);
     Ok(())
+}
+
+pub(super) fn forgotten(outcome: &str) -> ErrorFrame {
+    let text = format!(
+        "the node no longer knows which records of this producer the channel has, because up to {MAX_PRODUCERS} others \
+         have published since; {outcome}"
+    );
+    ErrorFrame::new(ErrorCode::FORGOTTEN, text)
 }

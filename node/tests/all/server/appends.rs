@@ -198,15 +198,30 @@ fn append_within_a_batch_or_after_a_hole_ends_the_stream() {
     }
 }
 
+fn forget_producers(log: &netchan_store::Log) {
+    for other in 1..=MAX_PRODUCERS as u128 {
+        append(log, "x");
+        log.keep_producer(&log.claim(ProducerId(other.to_le_bytes())));
+    }
+}
+
+/// NC-APP-018
+#[test]
+fn a_forgotten_producer_gets_no_outdated_note() {
+    let mut scene = Scene::new();
+    scene.append(0..2, None, Some("a"));
+    forget_producers(&scene.log);
+    scene.id = scene.link.publish_open("a", 1);
+    assert_eq!(scene.error(), Some(ErrorCode::FORGOTTEN));
+}
+
 /// NC-APP-005
 #[test]
 fn a_forgotten_producer_cannot_begin_again() {
     let mut scene = Scene::new();
     scene.append(0..2, None, Some("a"));
-    for other in 1..=MAX_PRODUCERS as u128 {
-        append(&scene.log, "x");
-        scene.log.keep_producer(&scene.log.claim(ProducerId(other.to_le_bytes())));
-    }
+    scene.reopen();
+    forget_producers(&scene.log);
     for end in [0, 2] {
         scene.reopen();
         scene.append(0..end, None, Some("again"));
