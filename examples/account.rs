@@ -1,6 +1,6 @@
 //! An account that many tellers use at once without a lock, and that is never overdrawn: `cargo run --example account`.
 
-use netchan::{Error, ErrorKind, Node, Offset, Start};
+use netchan::{Error, ErrorKind, Node, Offset, Sender, Start, Typed};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -29,8 +29,7 @@ async fn replay(node: &Node) -> Result<(u64, Offset), Error> {
 }
 
 /// Books a withdrawal together with its fee. Returns false if the balance is too low.
-async fn withdraw(node: Node, cents: u64) -> Result<bool, Error> {
-    let account = node.sender("account").json::<Entry>().open().await?;
+async fn withdraw(node: Node, account: Typed<Sender, Entry>, cents: u64) -> Result<bool, Error> {
     loop {
         let (balance, next) = replay(&node).await?;
         if balance < cents + FEE {
@@ -51,7 +50,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let account = node.sender("account").json::<Entry>().open().await?;
     account.append([Entry::Deposit { cents: 1000 }]).await?;
 
-    let tellers: Vec<_> = (0..8).map(|_| tokio::spawn(withdraw(node.clone(), 300))).collect();
+    let tellers: Vec<_> =
+        (0..8).map(|_| tokio::spawn(withdraw(node.clone(), account.clone(), 300))).collect();
     let mut paid = 0;
     for teller in tellers {
         paid += u32::from(teller.await??);

@@ -138,6 +138,7 @@ fn json_values_stay_readable_when_their_type_grows() -> Result<(), Error> {
         .filter("json.cents == 321")
         .json::<After>()
         .open()?;
+    assert_eq!(values.position().unwrap().offset.0, 0);
     assert!(values.map(|it| it.unwrap().value).eq(rates.iter().map(|&rate| After::Paid {
         cents: 321,
         rate,

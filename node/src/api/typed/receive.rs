@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use netchan_proto::{ChannelName, Record};
+use netchan_proto::{ChannelName, Position, Record};
 
 use super::Typed;
 use crate::api::{Receiver, blocking, blocking::BlockingRuntime};
@@ -93,6 +93,12 @@ impl<Rt: Runtime, T: 'static> Stream for Typed<Receiver<Rt>, T> {
 }
 
 impl<Rt: BlockingRuntime, T: 'static> Typed<blocking::Receiver<Rt>, T> {
+    /// Like [`blocking::Receiver::position`], which [`Iterator::position`] would otherwise hide.
+    #[must_use]
+    pub fn position(&self) -> Option<Position> {
+        self.handle.position()
+    }
+
     /// Waits for the next value. Returns `None` if the channel is sealed and all of it was received, or the
     /// requested end is reached.
     ///
