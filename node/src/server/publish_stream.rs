@@ -33,6 +33,9 @@ const FULL_WINDOWS: usize = 8;
 /// How long the refusal of a batch may wait for the acknowledgements of those before it.
 const REFUSAL_DELAY: Duration = Duration::from_secs(5);
 
+/// How often a publisher hears from the node while a batch arrives slowly.
+const SIGN_OF_LIFE: Duration = Duration::from_secs(5);
+
 /// What a publisher has sent, in order.
 #[derive(derive_more::Debug)]
 enum Item {
@@ -70,6 +73,8 @@ struct Appender {
     received: u64,
     appended: u64,
     acks: Acks,
+    /// While a batch has partly arrived: the time and `received` at its beginning, or at the last sign of life.
+    arriving: Option<(Instant, u64)>,
     /// The append whose batch is next.
     atomic: Option<Append>,
     /// The bytes that must have been received before another APPEND. Credit thus limits how many are queued.
@@ -226,6 +231,7 @@ impl PublishStream {
         }
         // Also after the last batch: it releases the permission for a large one.
         appender.grant(self.id, shared);
+        appender.show_life(self.id, shared);
         if appender.is_closing && appender.is_drained() {
             shared.connection.end(self.id, End::Closed);
             return Step::Over;
@@ -273,6 +279,7 @@ impl Appender {
             granted: window,
             received: 0,
             appended: 0,
+            arriving: None,
             atomic: None,
             next_append_at: 0,
             reply: None,
@@ -521,6 +528,18 @@ impl Appender {
     /// Whether the queue waits for the disk, because of a note or a reply.
     fn is_paused(&self) -> bool {
         self.is_noting || self.reply.is_some()
+    }
+
+    /// On a slow link the publisher's PING waits behind its batch. Without a frame from here it would give the connection up, and
+    /// begin the batch again for ever.
+    fn show_life(&mut self, id: StreamId, shared: &mut Shared) {
+        let (since, received) = *self.arriving.get_or_insert((shared.now, self.received));
+        if self.batches.is_between_batches() {
+            self.arriving = None;
+        } else if self.received > received && shared.now >= since.plus(SIGN_OF_LIFE) {
+            self.arriving = Some((shared.now, self.received));
+            shared.connection.repeat_credit(id);
+        }
     }
 
     /// Grants credit: a window beyond what was appended, or the rest of a larger batch that has begun to arrive. One stream at a

@@ -62,6 +62,13 @@ impl Connection {
         }
     }
 
+    /// Node: sends the publisher's credit again, which only shows that the node is alive.
+    pub fn repeat_credit(&mut self, id: StreamId) {
+        if let Some(Stream::Accepting { flow, opened: true, .. }) = self.streams.get(id) {
+            self.send(id, &Message::Credit(flow.granted));
+        }
+    }
+
     /// Node: answers an append that has stored no records.
     pub fn append_reply(&mut self, id: StreamId, next: Offset) {
         self.send_on(id, &Message::AppendReply(next));

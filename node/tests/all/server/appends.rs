@@ -205,6 +205,23 @@ fn forget_producers(log: &netchan_store::Log) {
     }
 }
 
+/// NC-APP-019
+#[test]
+fn a_publisher_hears_from_the_node_while_its_batch_arrives_slowly() {
+    let (mut scene, mut rest) = (Scene::new(), batch(1, 0, &[&[0; 1000]]));
+    scene.begin(0..1, None, None);
+    for (seconds, credits) in [(0, 0), (4, 0), (1, 1), (4, 1), (1, 2)] {
+        scene.link.wait(std::time::Duration::from_secs(seconds));
+        scene.link.publish(scene.id, rest.split_to(100));
+        assert_eq!(
+            scene.link.events.iter().filter(|event| matches!(event, Event::Credit(_))).count(),
+            credits
+        );
+    }
+    scene.link.publish(scene.id, rest);
+    assert_eq!((scene.error(), scene.log.queued()), (None, Offset(1)));
+}
+
 /// NC-APP-018
 #[test]
 fn a_forgotten_producer_gets_no_outdated_note() {
