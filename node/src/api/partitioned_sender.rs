@@ -44,7 +44,7 @@ impl<Rt: Handles, S> PartitionedSender<Rt, S> {
         self.of.count()
     }
 
-    /// Whether one of the partitions accepts no more records. See [`Sender::is_closed`].
+    /// Returns true if one of the partitions accepts no more records. See [`Sender::is_closed`].
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.of.all().iter().any(Sender::is_closed)

@@ -520,12 +520,12 @@ impl Appender {
         self.is_idle() && self.acks.are_sent()
     }
 
-    /// Whether it has handled all whole batches, notes and appends that came.
+    /// Returns true if it has handled all whole batches, notes and appends that came.
     fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.postponed.is_none() && !self.is_paused()
     }
 
-    /// Whether the queue waits for the disk, because of a note or a reply.
+    /// Returns true if the queue waits for the disk, because of a note or a reply.
     fn is_paused(&self) -> bool {
         self.is_noting || self.reply.is_some()
     }

@@ -61,7 +61,7 @@ impl AtomicBatch {
         self.builder.as_ref().map_or(0, BatchBuilder::len)
     }
 
-    /// Whether there are no records.
+    /// Returns true if there are no records.
     pub fn is_empty(&self) -> bool {
         self.builder.is_none()
     }

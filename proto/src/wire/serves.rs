@@ -18,7 +18,7 @@ pub struct Serves {
     pub channels: u32,
     /// The node's id, which WELCOME omits if a token is required. The connection sets it.
     pub node: NodeId,
-    /// Whether publishers may send APPEND.
+    /// True if publishers may send APPEND.
     pub appends: bool,
 }
 

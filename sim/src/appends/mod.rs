@@ -83,7 +83,7 @@ pub fn run(seed: u64, prints: bool) -> Report {
     Report { violation, counts, ..Report::default() }
 }
 
-/// Whether faults still occur, and writers begin appends.
+/// Returns true if faults still occur, and writers begin appends.
 fn is_chaos(env: &Env) -> bool {
     env.now() < Instant(0).plus(env.plan.chaos)
 }

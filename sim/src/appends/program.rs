@@ -88,7 +88,7 @@ impl Program {
         })
     }
 
-    /// Whether all its appends are answered. The stage must also have read so many inputs.
+    /// Returns true if all its appends are answered. The stage must also have read so many inputs.
     pub(super) fn is_settled(&self, inputs: Offset) -> bool {
         self.life.as_ref().is_some_and(|life| {
             let position = life.input.as_ref().and_then(|input| input.machine.position());

@@ -21,7 +21,7 @@ const PENDING: &[u8] = b"+";
 /// A note, and the sequence that it belongs to.
 type Entry = (u64, Note);
 
-/// What is stored of one producer.
+/// The stored notes of one producer.
 #[derive(Clone)]
 struct Notes {
     current: Option<Entry>,
@@ -75,7 +75,7 @@ impl StateLog {
         Ok(notes.current.map(|(_, note)| note))
     }
 
-    /// Whether the note of the producer's last append is undecided. After [`claim_note`](Self::claim_note) that means that the log may
+    /// Returns true if the note of the producer's last append is undecided. After [`claim_note`](Self::claim_note) that means that the log may
     /// have forgotten the producer, and that the returned note may be outdated.
     pub fn has_pending_note(&self, log: &Log, claim: &Claim) -> bool {
         self.get(&[&key(log, claim), PENDING].concat()).is_some()

@@ -34,7 +34,7 @@ use crate::typed::Form;
 pub struct Typed<H, T> {
     pub(super) handle: H,
     pub(super) form: Form<T>,
-    /// What the program sees in place of `handle` if the form encrypts: the same handle, but it refuses payloads.
+    /// If the form encrypts, the program sees this twin of `handle`, which refuses payloads.
     guarded: Option<Box<H>>,
 }
 

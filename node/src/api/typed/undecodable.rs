@@ -21,7 +21,7 @@ const MAX_IN_A_ROW: usize = 10;
 /// A worker that has never decoded a job stops before it fails one of this many.
 const MAX_FROM_THE_START: usize = 3;
 
-/// What all tasks of a worker have seen.
+/// The history of decoding, shared by all tasks of a worker.
 #[derive(Clone, Default)]
 pub(super) struct Undecodable(Arc<Mutex<History>>);
 

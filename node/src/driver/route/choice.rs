@@ -28,7 +28,7 @@ impl Place {
     }
 }
 
-/// What a node has under the name.
+/// A node's answer about the name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Holding {
     /// The node that answered, which may not be the one that is listed with these addresses.

@@ -88,7 +88,7 @@ impl ByName {
     }
 }
 
-/// What a client does if no node has its channel.
+/// A client's behaviour if no node has its channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfMissing {
     /// It ends with an error.

@@ -26,7 +26,7 @@ use crate::sync::Mutex;
 use crate::target::Remote;
 use crate::wake::lock;
 
-/// What the program has said about the node of a client.
+/// The node of a client, as the program has given it.
 pub(crate) struct Destination<Rt: Runtime> {
     pub(crate) runtime: Arc<NodeRuntime<Rt>>,
     /// The target as the program wrote it.
@@ -37,7 +37,7 @@ pub(crate) struct Destination<Rt: Runtime> {
     pub(crate) streams: Option<SharedConnector<Rt>>,
 }
 
-/// What a client looks for.
+/// The node or channel that a client looks for.
 pub(crate) enum Wish {
     /// The node at the address, or else this machine's. Nothing is searched.
     Node,

@@ -106,12 +106,12 @@ impl Acks {
         (!self.is_sync && !self.are_durable()).then_some(self.next_sync)
     }
 
-    /// Whether all records are acknowledged as durable.
+    /// Returns true if all records are acknowledged as durable.
     pub(super) fn are_durable(&self) -> bool {
         self.undurable.is_empty()
     }
 
-    /// Whether all records are acknowledged at the level of the channel's mode.
+    /// Returns true if all records are acknowledged at the level of the channel's mode.
     pub(super) fn are_sent(&self) -> bool {
         if self.is_sync { self.are_durable() } else { self.unwritten.is_empty() }
     }

@@ -94,7 +94,7 @@ impl Drop for Entering<'_> {
 }
 
 impl SendQueue {
-    /// Whether a note could be read by a later run.
+    /// Returns true if a note could be read by a later run.
     pub(crate) fn can_resume(&self) -> bool {
         self.can_resume
     }
