@@ -17,6 +17,9 @@ use self::server::NatsServer;
 #[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "the whole suite would take long to build")]
 #[path = "../suite/src/nats.rs"]
 mod server;
+#[allow(unreachable_pub, reason = "it is the tests' module")]
+#[path = "../suite/src/skip.rs"]
+mod skip;
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 

@@ -14,6 +14,7 @@
 //! | `scenarios` | the tests, and the table of those that run between two runtimes |
 //! | `network` | a network namespace for a test that listens beyond loopback |
 //! | `minio`, `nats` | an S3 server and a NATS server on loopback |
+//! | `skip` | reports tests that cannot run on this machine |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
@@ -31,12 +32,14 @@ mod proxy;
 mod runtime;
 mod runtimes;
 pub mod scenarios;
+mod skip;
 
 pub use minio::{Minio, s3_env};
 pub use nats::NatsServer;
 pub use network::is_in_own_network;
 pub use pair::{Pair, payload};
 pub use runtime::{Output, TestRuntime};
+pub use skip::{skip, tool};
 
 /// Longer than a scenario takes on a slow and busy machine.
 const LIMIT: Duration = Duration::from_secs(240);

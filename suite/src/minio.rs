@@ -28,17 +28,10 @@ impl Minio {
     /// Starts a server. Returns `None` if `minio` is not on the PATH.
     ///
     /// # Panics
-    /// Panics if it does not start, or if it is missing and `NETCHAN_TOOLS` is `required`.
+    /// Panics if it does not start, or if it is missing and `NETCHAN_TOOLS` is set.
     pub fn start() -> Option<Minio> {
+        crate::skip::tool("minio")?;
         let path = std::env::var_os("PATH").unwrap_or_default();
-        if !std::env::split_paths(&path).any(|dir| dir.join("minio").is_file()) {
-            assert!(
-                !std::env::var("NETCHAN_TOOLS").is_ok_and(|tools| tools == "required"),
-                "minio is not installed"
-            );
-            eprintln!("not run: it needs `minio`");
-            return None;
-        }
         // Another test may take the port first.
         let started = (0..5).map(|_| Minio::spawn(&path)).find(Minio::becomes_ready);
         Some(started.expect("minio did not start"))

@@ -32,13 +32,7 @@ impl NatsServer {
     /// # Panics
     /// Panics if it does not start, or if it is missing and `NETCHAN_TOOLS` is set.
     pub fn with_config(config: &str) -> Option<NatsServer> {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
-        let Some(program) = dirs.map(|dir| dir.join("nats-server")).find(|file| file.is_file()) else {
-            assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "nats-server is not installed");
-            eprintln!("not run: it needs `nats-server`");
-            return None;
-        };
+        let program = crate::skip::tool("nats-server")?;
         let mut server = NatsServer { program, shell: None, port: 0, dir: tempfile::tempdir().unwrap() };
         fs::write(server.dir.path().join("config"), config).unwrap();
         for _ in 0..20 {

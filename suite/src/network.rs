@@ -21,7 +21,7 @@ pub fn is_in_own_network() -> bool {
         unshare
     };
     if !inside().arg("true").output().is_ok_and(|done| done.status.success()) {
-        eprintln!("not run: it needs `unshare --net` and `ip`");
+        crate::skip("network namespaces and the program ip");
         return false;
     }
     let test = std::thread::current();

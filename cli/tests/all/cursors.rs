@@ -395,6 +395,9 @@ fn records_that_were_deleted_before_a_cursor_had_passed_them_are_counted() {
     dir.run("truncate x --before 40 --yes").success();
     let cursor = shown(&dir, "x week");
     assert_eq!((&cursor["behind"], &cursor["missed"]), (&60.into(), &30.into()));
+    if crate::program::is_missing("curl") {
+        return;
+    }
     let mut node = dir.spawn("serve --listen none --metrics 127.0.0.1:0");
     let line = node.wait_for_line("metrics are at");
     let url = line.split_whitespace().last().unwrap();

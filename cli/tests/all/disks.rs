@@ -27,16 +27,17 @@ fn run_shell(dir: &TestDir, mut command: Command, script: &str) -> Output {
     dir.spawn_command(command).wait()
 }
 
-/// Runs a shell script that may mount file systems. `None` if the system does not allow that.
+/// Runs a shell script that may mount file systems. `None` if the system does not allow that, which the script says by exit code 77.
 fn with_mounts(dir: &TestDir, script: &str) -> Option<Output> {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "sh"]);
     let allowed = Command::new("unshare").args(["--map-root-user", "--mount", "true"]).status();
-    if !allowed.is_ok_and(|status| status.success()) {
-        println!("not run: this system allows no mounts");
-        return None;
+    let output = allowed.is_ok_and(|status| status.success()).then(|| run_shell(dir, command, script));
+    let output = output.filter(|output| output.status.code() != Some(77));
+    if output.is_none() {
+        netchan_suite::skip("user namespaces that can mount");
     }
-    Some(run_shell(dir, command, script))
+    output
 }
 
 fn open_to_others(path: &Path, found: &mut Vec<String>) {
@@ -77,9 +78,6 @@ fn a_full_volume_can_be_read_and_emptied() {
         $NC rm x --yes --data-dir m/d || exit 3
         rm m/fill; echo more | $NC send x --data-dir m/d || exit 4";
     let Some(output) = with_mounts(&dir, script) else { return };
-    if output.status.code() == Some(77) {
-        return;
-    }
     let output = output.success();
     assert_eq!(output.lines(), ["300000", "2", "5", "1", "1001"], "{}", output.stderr);
     let refused = std::fs::read_to_string(dir.path("refused")).unwrap();
@@ -128,9 +126,6 @@ fn a_read_only_medium_can_be_read_by_several_programs_and_says_why_it_cannot_be_
         echo no | $NC send x --data-dir m; echo $?
         kill $!; wc -l <all";
     let Some(output) = with_mounts(&dir, script) else { return };
-    if output.status.code() == Some(77) {
-        return;
-    }
     let output = output.success();
     assert_eq!(output.lines(), ["10", "1", "1", "10"], "{}", output.stderr);
     assert!(output.stderr.contains("read-only"), "{}", output.stderr);

@@ -63,7 +63,7 @@ fn numbers(count: usize) -> Vec<u8> {
 struct Volume(PathBuf);
 
 impl Volume {
-    /// Mounts it at the data directory. `None` if this user may not mount: the test then needs another way, or fails.
+    /// Mounts it at the data directory. `None` if this user may not mount, and the test is skipped.
     fn mount(dir: &TestDir) -> Option<Volume> {
         let data = dir.path("data");
         fs::create_dir(&data).unwrap();
@@ -72,7 +72,8 @@ impl Volume {
         match mounted {
             Ok(done) if done.status.success() => Some(Volume(data)),
             other => {
-                eprintln!("no volume can be mounted here: {other:?}");
+                assert!(!is_root(), "root cannot mount a tmpfs here: {other:?}");
+                netchan_suite::skip("root, to mount a tmpfs");
                 None
             }
         }
@@ -163,11 +164,7 @@ fn a_limit_of_the_file_size_only_makes_segments_smaller() {
 #[test]
 fn a_disk_filled_by_other_programs_keeps_all_durable_records() {
     let dir = TestDir::new();
-    let Some(volume) = Volume::mount(&dir) else {
-        // The test of a full disk above makes writes fail in another way.
-        assert!(!is_root(), "root cannot mount a tmpfs here, so that this fault cannot be made");
-        return;
-    };
+    let Some(volume) = Volume::mount(&dir) else { return };
     fs::write(dir.path("input"), numbers(10_000)).unwrap();
     let sent = dir.run("send x input --acks --listen none").success();
     assert_eq!(acknowledged(&sent), 10_000);
@@ -216,10 +213,7 @@ fn an_unwritable_data_directory_is_reported_with_a_hint() {
 #[test]
 fn a_read_only_volume_can_be_read_and_refuses_records() {
     let dir = TestDir::new();
-    let Some(volume) = Volume::mount(&dir) else {
-        assert!(!is_root(), "root cannot mount a tmpfs here, so that this fault cannot be made");
-        return;
-    };
+    let Some(volume) = Volume::mount(&dir) else { return };
     dir.run_with_stdin("send x --listen none", &numbers(100)).success();
     volume.again("remount,ro");
     let done = dir.run_with_stdin("send x --listen none", b"more\n").code(1);

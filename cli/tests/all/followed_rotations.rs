@@ -250,8 +250,7 @@ fn follow_in(dir: &TestDir, place: &str, words: &str) -> Process {
 fn two_machines_that_pass_for_one_are_told_before_a_line_is_lost() {
     let can_mount = Command::new("unshare").args(["-rm", "true"]).stderr(Stdio::null()).status();
     if !can_mount.is_ok_and(|status| status.success()) {
-        println!("skipped: this user cannot mount");
-        return;
+        return netchan_suite::skip("user namespaces that can mount");
     }
     let dir = TestDir::new();
     let address = format!("127.0.0.1:{}", free_port());

@@ -208,7 +208,7 @@ fn a_network_without_multicast_is_reported() {
         unshare
     };
     if !isolated("ip link set lo up").stderr(Stdio::null()).status().is_ok_and(|status| status.success()) {
-        return; // this system does not allow it
+        return netchan_suite::skip("network namespaces and the program ip");
     }
     let dir = TestDir::new();
     let mut command =

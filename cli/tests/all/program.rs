@@ -217,12 +217,7 @@ pub(crate) fn has_line_with(text: &str, parts: &[&str]) -> bool {
 
 /// Whether a tool is not installed, so that a test must be skipped. If `NETCHAN_TOOLS` is set, as in CI, the test fails instead.
 pub(crate) fn is_missing(tool: &str) -> bool {
-    let is_there = Command::new(tool).arg("--version").output().is_ok();
-    if !is_there {
-        eprintln!("skipped: this test needs {tool} (apt-get install {tool})");
-        assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "{tool} is missing");
-    }
-    !is_there
+    netchan_suite::tool(tool).is_none()
 }
 
 /// Returns whether an example of the manual uses a tool that [`is_missing`].

@@ -144,7 +144,7 @@ fn a_kill_between_the_rename_of_an_output_and_sighup_repeats_nothing() {
     for (output, file, old) in [("out", "out", "out.1"), ("copy/", "copy/x.log", "copy/old")] {
         let dir = TestDir::new();
         if dir.path("").metadata().unwrap().created().is_err() {
-            return eprintln!("not run: this file system has no creation times");
+            return netchan_suite::skip("a file system with creation times");
         }
         send(&dir, "x", "one\n");
         let words = format!("recv x --from earliest --position at --output {output}");

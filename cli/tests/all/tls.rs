@@ -112,7 +112,7 @@ fn on_two_machines(dir: &TestDir, script: &str) -> Option<Output> {
     let unshare = ["--map-user=1", "--keep-caps", "--net"];
     let allowed = Command::new("unshare").args(unshare).args(["ip", "link", "set", "lo", "up"]).output();
     if !allowed.is_ok_and(|done| done.status.success()) {
-        println!("not run: this system allows no network namespaces");
+        netchan_suite::skip("network namespaces and the program ip");
         return None;
     }
     let (netchan, mut command) = (dir.netchan(""), Command::new("unshare"));

@@ -392,6 +392,9 @@ fn groups_are_shown_by_info_top_and_metrics() {
         "{lines:?}"
     );
 
+    if crate::program::is_missing("curl") {
+        return;
+    }
     let mut curl = std::process::Command::new("curl");
     curl.args(["-sf", &url]);
     let page = dir.spawn_command(curl).wait().success().lines();

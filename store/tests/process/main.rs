@@ -9,6 +9,9 @@ mod lock;
 #[allow(dead_code, unused_imports)] // of the helpers of `tests/all`, some are for tests there only
 #[path = "../all/rig/mod.rs"]
 mod rig;
+#[allow(dead_code, unreachable_pub)] // as a dependency, the suite would bring all other crates
+#[path = "../../../suite/src/skip.rs"]
+mod skip;
 #[cfg(target_os = "linux")]
 mod tmpfs;
 

@@ -37,7 +37,7 @@ fn again_with_a_tmpfs(dir: &Path) -> bool {
         other => {
             let required = std::env::var("NETCHAN_TOOLS").is_ok_and(|tools| tools == "required");
             assert!(!required, "no tmpfs of its own: {other:?}");
-            println!("not run: no tmpfs of its own ({other:?})");
+            crate::skip::skip("user namespaces that can mount a tmpfs");
             false
         }
     }

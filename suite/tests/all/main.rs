@@ -19,4 +19,5 @@ mod object_bucket;
 mod pairs;
 mod scenarios;
 mod sinks;
+mod skips;
 mod workers;

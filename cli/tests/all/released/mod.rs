@@ -33,7 +33,7 @@ fn assert_prints_in_place(dir: &TestDir, script: &str, expected: &str) {
     let unshare = "unshare --map-root-user --mount --net --pid --mount-proc --kill-child";
     let probe = Command::new("sh").args(["-c", &format!("{unshare} ip link set lo up")]).output();
     if !probe.is_ok_and(|done| done.status.success()) {
-        return eprintln!("skipped: this test needs user namespaces and `ip`");
+        return netchan_suite::skip("user namespaces and the program ip");
     }
     // The program itself may be below /mnt.
     let enter = r#"mkdir bin; touch bin/netchan; mount --bind "$(command -v netchan)" bin/netchan

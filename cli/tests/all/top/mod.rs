@@ -5,7 +5,7 @@ mod tmux;
 use std::time::Duration;
 
 use self::tmux::Terminal;
-use crate::program::{Process, TestDir};
+use crate::program::{Process, TestDir, is_missing};
 use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
@@ -77,7 +77,7 @@ fn names(screen: &[String]) -> Vec<&str> {
 
 #[test]
 fn any_number_of_channels_fits_a_small_and_a_large_screen() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     for count in [0, 1, 200] {
@@ -135,7 +135,7 @@ fn any_number_of_channels_fits_a_small_and_a_large_screen() {
 
 #[test]
 fn the_busiest_channel_and_the_slowest_reader_come_first() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -184,7 +184,7 @@ fn the_busiest_channel_and_the_slowest_reader_come_first() {
 
 #[test]
 fn keys_sort_filter_open_and_help() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -221,7 +221,7 @@ fn keys_sort_filter_open_and_help() {
 
 #[test]
 fn top_reconnects_to_a_node_that_was_restarted() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -249,7 +249,7 @@ fn top_reconnects_to_a_node_that_was_restarted() {
 
 #[test]
 fn top_waits_for_this_machines_node_and_does_not_block_it() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -269,7 +269,7 @@ fn top_waits_for_this_machines_node_and_does_not_block_it() {
 
 #[test]
 fn wide_and_hostile_names_keep_the_columns_aligned() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -306,7 +306,7 @@ fn wide_and_hostile_names_keep_the_columns_aligned() {
 
 #[test]
 fn the_screen_adapts_to_a_new_size() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -329,7 +329,7 @@ fn the_screen_adapts_to_a_new_size() {
 
 #[test]
 fn the_terminal_is_restored_after_a_key_and_after_signals() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -366,7 +366,7 @@ fn the_terminal_is_restored_after_a_key_and_after_signals() {
 
 #[test]
 fn ctrl_z_suspends_and_fg_continues() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -389,7 +389,7 @@ fn ctrl_z_suspends_and_fg_continues() {
 
 #[test]
 fn no_color_and_the_option_switch_colours_off() {
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let dir = TestDir::new();
@@ -420,7 +420,7 @@ fn without_a_terminal_the_error_suggests_once() {
     let done = dir.run(&format!("top {address}")).code(1);
     assert!(done.stderr.contains("not a terminal") && done.stderr.contains("--once"), "{}", done.stderr);
     assert!(done.stdout.is_empty());
-    if tmux::is_missing() {
+    if is_missing("tmux") {
         return;
     }
     let command = format!("env TERM=dumb {} top {address}; cat", env!("CARGO_BIN_EXE_netchan"));

@@ -17,16 +17,6 @@ pub(crate) struct Terminal {
     size: (usize, usize),
 }
 
-/// Whether tmux is not installed, so that a test must be skipped. If `NETCHAN_TOOLS` is set, as in CI, the test fails instead.
-pub(crate) fn is_missing() -> bool {
-    let is_there = Command::new("tmux").arg("-V").output().is_ok_and(|done| done.status.success());
-    if !is_there {
-        eprintln!("skipped: this test needs tmux (apt-get install tmux)");
-        assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "tmux is missing");
-    }
-    !is_there
-}
-
 impl Terminal {
     /// Runs a shell command in a terminal of this size. The socket of tmux is in `dir`.
     pub(crate) fn run(
