@@ -72,7 +72,7 @@ fn serve(node: &Node) -> Result<(), Box<dyn Error>> {
 /// Starts this program as another stage, and returns its address.
 fn start(stage: &str, from: &str) -> Result<(Child, String), Box<dyn Error>> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["--exact", "pipeline::pipeline", "--nocapture"]); // needed if this runs as a test
+    command.args(["--exact", "pipeline", "--nocapture"]); // needed if this runs as a test
     command.env("STAGE", stage).env("FROM", from).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.spawn()?;
     let mut output = BufReader::new(child.stdout.take().ok_or("no output")?);

@@ -14,9 +14,7 @@ const PING: &str = "server/NC-FRM-023";
 
 /// Returns the exit status and all output.
 fn kit(arguments: &[&str]) -> (i32, String) {
-    // Cargo's variable with this path has a hyphen in its name, so the shell of `.ci/optimise` drops it.
-    let program = std::env::current_exe().unwrap().with_file_name("../netchan-conform");
-    let output = Command::new(program).args(arguments).output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_netchan-conform")).args(arguments).output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::block_on;
 
 #[allow(dead_code, reason = "the test does not call `main`")]
-#[path = "../../../../examples/nats.rs"]
+#[path = "../../../../connectors/nats/examples/nats.rs"]
 mod example;
 
 async fn rest(mut subscription: impl Subscription) -> Vec<Message> {

@@ -3,7 +3,7 @@
 //! Bridges in one queue group take the place of flow's clique, and workers by key that of its ring. The channel between them
 //! keeps each message until it is handled.
 //!
-//! Start `nats-server`, then `cargo run --example nats -- [nats://localhost:4222]`. Needs the crate netchan-nats.
+//! Start `nats-server`, then `cargo run -p netchan-nats --example nats -- [nats://localhost:4222]`.
 
 use std::error::Error;
 use std::time::Duration;
