@@ -49,6 +49,7 @@
 //! | `blocking` | the module `blocking`, the same on plain threads: each call blocks until it is done |
 //! | `postcard` (default), `json`, `messagepack`, `cbor` | codecs of typed values, and serde for [`Position`] |
 //! | `encryption` (default), `zstd`, `sink` | encrypted values; Zstandard; senders as sinks |
+//! | `lan` (default) | finding the nodes of the local network |
 //! | `bucket`, `bucket-google`, `bucket-azure` | the module `bucket`: a copy of the data directory in S3 or a folder; at Google; at Azure |
 //!
 //! One program can use several runtimes.

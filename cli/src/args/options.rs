@@ -61,7 +61,7 @@ pub(crate) struct Listen {
     pub(crate) listen: Option<String>,
     /// Address at which members of the cluster reach this node, behind a port mapping
     ///
-    /// ADDR is HOST:PORT, and leads to the port of --listen for TCP and UDP. See docs/operating.md.
+    /// ADDR is HOST:PORT, and leads to the port of --listen for TCP and UDP. See docs/membership.md.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_ADVERTISE", hide_short_help = true)]
     pub(crate) advertise: Option<Remote>,
     /// Let other machines connect, and read --metrics, without a token
@@ -78,7 +78,7 @@ pub(crate) struct Listen {
     /// Accept the token in FILE too, with these rights only; can be repeated
     ///
     /// RIGHTS: all, or read,publish,create,change,seal,delete,truncate,cursors,status. A PATTERN limits them
-    /// to matching channels. See docs/operating.md.
+    /// to matching channels. See docs/access.md.
     #[arg(long, value_name = "RIGHTS[=PATTERN]=FILE", env = "NETCHAN_GRANT", value_parser = grant, value_delimiter = ';')]
     pub(crate) grant: Vec<Grant>,
     #[command(flatten)]
@@ -130,7 +130,7 @@ pub(crate) struct Limits {
     pub(crate) keep_age: Option<Limit<Duration>>,
     /// Delete the oldest records beyond this size (500M, 20G), or `none`
     ///
-    /// The channel can take twice as much, plus a few MiB. See docs/operating.md.
+    /// The channel can take twice as much, plus a few MiB. See docs/storage.md.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_KEEP_SIZE", value_parser = size_limit)]
     pub(crate) keep_size: Option<Limit<u64>>,
     /// Delete the oldest records beyond this number, or `none`
@@ -354,7 +354,7 @@ impl Cutting {
 /// Help of `--join`, for commands that only ask the cluster.
 pub(super) const FIND_THROUGH: &str =
     "Find channels by name alone in the cluster of the node at ADDR; can be repeated";
-const JOIN_ADDRESS: &str = "ADDR is HOST:PORT of any member. See docs/operating.md.";
+const JOIN_ADDRESS: &str = "ADDR is HOST:PORT of any member. See docs/membership.md.";
 
 /// The help of `--join` for a command that runs a node.
 pub(super) fn joins(join: Arg) -> Arg {

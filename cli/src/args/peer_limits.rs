@@ -24,7 +24,7 @@ pub(crate) struct PeerLimits {
     max_handshakes: Option<usize>,
     /// Hold at most this much memory for all connections together [default: 16M]
     ///
-    /// It must be at least 1M. See docs/operating.md.
+    /// It must be at least 1M. See docs/limits.md.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_MAX_PEER_MEMORY", value_parser = memory, hide_short_help = true)]
     max_peer_memory: Option<usize>,
     /// Run at most this many disk operations for peers at once [default: 8]

@@ -32,7 +32,7 @@ pub(crate) struct Repair {
     pub(crate) dry_run: bool,
     /// Give a copied data directory, and its channels, ids of their own
     ///
-    /// Records, cursors and groups stay. It needs free space for a copy of all channels. See docs/operating.md.
+    /// Records, cursors and groups stay. It needs free space for a copy of all channels. See docs/membership.md.
     #[arg(long, conflicts_with = "dry_run")]
     pub(crate) new_id: bool,
     /// Do not ask the directory's bucket, and declare damaged records lost

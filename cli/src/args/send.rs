@@ -51,7 +51,7 @@ Examples:
 /// again.
 ///
 /// Other machines can read the records while a node listens on this one: `netchan serve`, or `send --serve`.
-/// docs/sending.md describes the input, and docs/operating.md nodes and settings.
+/// docs/sending.md describes the input, and docs/storage.md a channel's settings.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = SEND_HELP, mut_arg("join", joins), mut_args = only_in_long_help)]
 #[command(group = ArgGroup::new("continued").args(["follow", "resume"]))]

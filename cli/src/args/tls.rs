@@ -16,7 +16,7 @@ pub(crate) struct Tls {
     /// Key of the certificate, as PEM
     #[arg(long, value_name = "FILE", env = "NETCHAN_TLS_KEY", requires = "tls_cert", hide_short_help = true)]
     pub(crate) tls_key: Option<PathBuf>,
-    /// Require a certificate from an authority in this PEM file. See docs/operating.md
+    /// Require a certificate from an authority in this PEM file. See docs/access.md
     #[arg(long, value_name = "FILE", env = "NETCHAN_TLS_CA", hide_short_help = true)]
     pub(crate) tls_ca: Option<PathBuf>,
 }

@@ -18,7 +18,7 @@ pub(crate) struct Token {
     /// Write the token into FILE, which is created so that only you can read it; an existing one gets another
     /// line
     ///
-    /// With two lines, a token can be replaced without a pause. See docs/operating.md.
+    /// With two lines, a token can be replaced without a pause. See docs/access.md.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
 }

@@ -2,6 +2,8 @@
 //!
 //! The task is woken all the same, and does everything else. Any thread can call a waker, with any lock but that of a log's state,
 //! so this path waits for no other lock.
+//!
+//! The sending task does not commit its record itself: that could block its runtime, and takes 5 to 20 % longer.
 
 use std::future::{Future, poll_fn};
 use std::sync::Arc;

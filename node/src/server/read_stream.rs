@@ -2,6 +2,9 @@
 //!
 //! Owns the state of the stream: finding the start, waiting for its channel to exist, sending. Owns also what the receiver is
 //! asked to confirm. [`super::log_sender`] sends the records.
+//!
+//! The records pass through memory, where their checksums are verified. `sendfile` after that check is a quarter slower, since each
+//! frame needs its own calls.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The links of the manual lead to files and headings that exist.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
@@ -15,13 +15,34 @@ fn anchors(page: &Path) -> Vec<String> {
     headings.map(|(_, heading)| heading.replace(' ', "-").replace(is_dropped, "")).collect()
 }
 
+/// The Markdown files below `dir`, without those in build directories and hidden ones.
+fn pages(dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in dir.read_dir().unwrap().map(Result::unwrap) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".md") {
+            found.push(entry.path());
+        } else if entry.file_type().unwrap().is_dir() && name != "target" && !name.starts_with('.') {
+            found.extend(pages(&entry.path()));
+        }
+    }
+    found
+}
+
+#[test]
+fn the_index_lists_every_page_of_the_manual() {
+    let index = super::read_page("docs/README.md");
+    for page in pages(&repository().join("docs")) {
+        let name = page.file_name().unwrap().to_str().unwrap();
+        assert!(name == "README.md" || index.contains(&format!("]({name})")), "{name}");
+    }
+}
+
 #[test]
 fn every_link_has_a_target() {
     let relative_link = Regex::new(r"\]\(([^:#)]*)#?([^:)]*)\)").unwrap();
-    let files = [repository(), repository().join("docs")].into_iter().flat_map(|dir| dir.read_dir().unwrap());
-    let pages = files.map(|file| file.unwrap().path()).filter(|path| path.extension() == Some("md".as_ref()));
     let mut count = 0;
-    for page in pages {
+    for page in pages(&repository()) {
         for found in relative_link.captures_iter(&fs::read_to_string(&page).unwrap()) {
             let (link, [file, anchor]) = found.extract();
             let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };

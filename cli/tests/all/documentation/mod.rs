@@ -81,8 +81,11 @@ fn the_examples_of_the_filter_page_print_what_it_shows() {
 }
 
 #[test]
-fn the_examples_of_the_operating_page_print_what_it_shows() {
-    run_examples("docs/operating.md", 20);
+fn the_examples_of_the_pages_for_operators_print_what_they_show() {
+    run_examples("docs/operating.md", 5);
+    run_examples("docs/storage.md", 3);
+    run_examples("docs/backup.md", 20);
+    run_examples("docs/monitoring.md", 3);
 }
 
 #[test]
@@ -99,7 +102,7 @@ fn the_examples_of_the_page_about_nats_print_what_it_shows() {
 /// systemd stops a service with SIGTERM, and takes only 0 and `SuccessExitStatus` for a success.
 #[test]
 fn the_commands_of_the_systemd_units_stop_with_success() {
-    let page = read_page("docs/operating.md");
+    let page = read_page("docs/operating.md") + &read_page("docs/exporting.md");
     let dir = TestDir::new();
     dir.run("token --file token").success();
     dir.run_with_stdin("send orders", b"a\n").success();

@@ -1,7 +1,7 @@
 //! One TLS connection: turns the bytes of a stream into those of the protocol, and back.
 //!
 //! rustls holds no more than the record that is being read. Whoever calls this owns all other buffers, so that an idle connection
-//! has none.
+//! has none. The unbuffered interface of rustls would save copies, but has no exporter for the channel binding.
 
 use std::fmt;
 use std::io::{self, BufRead, IoSlice, Write};
