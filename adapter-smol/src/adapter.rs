@@ -61,7 +61,8 @@ impl Runtime for Smol {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> BoxFuture<Result<T, Error>> {
         let (sender, result) = oneshot();
-        smol::unblock(move || sender.send(work())).detach();
+        // Boxed, so that smol's task is compiled once, and not for each closure.
+        smol::unblock::<(), Box<dyn FnOnce() + Send>>(Box::new(move || sender.send(work()))).detach();
         Box::pin(result)
     }
 

@@ -64,6 +64,7 @@ impl Future for Spawned {
 
 /// Runs `work` on a new thread. If none can be started, `work` is dropped, and with it the sender of its result.
 pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {
+    let work: Box<dyn FnOnce() + Send> = Box::new(work); // so that `spawn` is compiled once
     if let Err(error) = Builder::new().name("netchan-work".into()).spawn(work) {
         tracing::error!(%error, "cannot start a thread for a blocking call; dropping it");
     }

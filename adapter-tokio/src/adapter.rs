@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use netchan_node::reply::oneshot;
 use netchan_node::{Error, ErrorKind, Remote, Sender};
 use netchan_node::{
     api::{Handles, Receiver},
@@ -74,9 +75,10 @@ impl Runtime for Tokio {
     fn spawn_blocking<T: Send + 'static>(
         work: impl FnOnce() -> T + Send + 'static,
     ) -> BoxFuture<Result<T, Error>> {
-        let result = spawn_blocking(work);
-        let failed = |error| Error::new(ErrorKind::Closed, format!("the runtime is shutting down: {error}"));
-        Box::pin(async move { result.await.map_err(failed) })
+        let (sender, result) = oneshot();
+        // Boxed, so that tokio's task is compiled once, and not for each closure.
+        spawn_blocking::<Box<dyn FnOnce() + Send>, ()>(Box::new(move || sender.send(work())));
+        Box::pin(result)
     }
 
     fn resolve(remote: Remote) -> BoxFuture<io::Result<Vec<SocketAddr>>> {

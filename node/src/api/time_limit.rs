@@ -2,13 +2,12 @@
 
 use std::cell::RefCell;
 use std::future::poll_fn;
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::Instant;
 
-use crate::driver::{FAR_FUTURE, Runtime, Timer};
+use crate::driver::{BoxFuture, FAR_FUTURE, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 
 /// A deadline, and its clock.
@@ -72,17 +71,24 @@ pub(super) trait RunInTime: Runtime {
         late: fn(Error) -> T,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Self::Output<T> {
-        let Some(time) = time_left() else { return Self::run(work) };
+        match time_left() {
+            None => Self::run(work),
+            Some(time) => Self::run_within(time, late, Box::pin(work)),
+        }
+    }
+
+    /// `work` is boxed, so that this is not compiled again for each method of the handles.
+    fn run_within<T: Send + 'static>(
+        time: Duration,
+        late: fn(Error) -> T,
+        mut work: BoxFuture<T>,
+    ) -> Self::Output<T> {
         let mut timer = Self::new().timer();
         let deadline = timer.now().plus(time);
-        Self::run(async move {
-            let mut work = pin!(work);
-            poll_fn(|cx| match work.as_mut().poll(cx) {
-                Poll::Pending => timer.poll(Some(deadline), cx).map(|()| late(timed_out())),
-                ready => ready,
-            })
-            .await
-        })
+        Self::run(poll_fn(move |cx| match work.as_mut().poll(cx) {
+            Poll::Pending => timer.poll(Some(deadline), cx).map(|()| late(timed_out())),
+            ready => ready,
+        }))
     }
 
     fn try_run<T: Send + 'static>(
