@@ -12,6 +12,8 @@ use netchan::{Node, Start};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const ORDERS: usize = 10_000;
+/// The receiver fails if no order comes for this long.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Keeps the channel `orders` in `directory`, and serves it. Prints its address, and then how many orders are on disk.
 async fn send(directory: &str, address: &str) -> Result<()> {
@@ -37,7 +39,7 @@ async fn send(directory: &str, address: &str) -> Result<()> {
 async fn receive(address: &str, start: Start) -> Result<()> {
     let node = Node::builder().start().await?;
     let mut orders = node.receiver(format!("{address}/orders")).from(start).open().await?;
-    while let Some(order) = orders.recv().await? {
+    while let Some(order) = tokio::time::timeout(PATIENCE, orders.recv()).await?? {
         // A real program saves the position in the same transaction as its work.
         let position = orders.position().ok_or("no position")?;
         println!("{position} {}", str::from_utf8(&order.payload)?);

@@ -79,7 +79,10 @@ impl<T> ReplySender<T> {
 impl<T> Drop for ReplySender<T> {
     fn drop(&mut self) {
         if let Some(reply) = self.0.take() {
-            reply.send(Err(Error::new(ErrorKind::Closed, "nothing was done: the program is stopping")));
+            reply.send(Err(Error::new(
+                ErrorKind::Closed,
+                "the work was not finished: the program is stopping, or has panicked",
+            )));
         }
     }
 }

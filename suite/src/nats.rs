@@ -32,7 +32,9 @@ impl NatsServer {
     /// # Panics
     /// Panics if it does not start, or if it is missing and `NETCHAN_TOOLS` is set.
     pub fn with_config(config: &str) -> Option<NatsServer> {
-        let program = crate::skip::tool("nats-server")?;
+        let on_path = Command::new("nats-server").arg("--version").output().is_ok();
+        let debian = Some(PathBuf::from("/usr/sbin/nats-server")).filter(|file| !on_path && file.is_file());
+        let program = debian.or_else(|| crate::skip::tool("nats-server"))?;
         let mut server = NatsServer { program, shell: None, port: 0, dir: tempfile::tempdir().unwrap() };
         fs::write(server.dir.path().join("config"), config).unwrap();
         for _ in 0..20 {

@@ -10,14 +10,13 @@ pub fn skip(needs: &str) {
     let _ = std::io::stderr().write_all(line.as_bytes());
 }
 
-/// Finds a program on the `PATH` or in `/usr/sbin`. If it is missing, the calling test is reported as skipped.
+/// Finds a program on the `PATH`. If it is missing, the calling test is reported as skipped.
 ///
 /// # Panics
 /// Panics if the program is missing and `NETCHAN_TOOLS` is set, as it is in CI.
 pub fn tool(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
-    let found = dirs.map(|dir| dir.join(name)).find(|file| file.is_file());
+    let found = std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file());
     if found.is_none() {
         assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "{name} is not installed");
         skip(&format!("the program {name}"));

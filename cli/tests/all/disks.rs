@@ -35,6 +35,7 @@ fn with_mounts(dir: &TestDir, script: &str) -> Option<Output> {
     let output = allowed.is_ok_and(|status| status.success()).then(|| run_shell(dir, command, script));
     let output = output.filter(|output| output.status.code() != Some(77));
     if output.is_none() {
+        assert!(std::env::var_os("NETCHAN_TOOLS").is_none(), "mounts are not allowed");
         netchan_suite::skip("user namespaces that can mount");
     }
     output

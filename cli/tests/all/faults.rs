@@ -196,6 +196,9 @@ fn a_disk_filled_by_other_programs_keeps_all_durable_records() {
 
 #[test]
 fn an_unwritable_data_directory_is_reported_with_a_hint() {
+    if is_root() && crate::program::is_missing("setpriv") {
+        return;
+    }
     let dir = TestDir::new();
     dir.run_with_stdin("send x --listen none", &numbers(100)).success();
     // Everybody may read, only this user may write.

@@ -35,7 +35,7 @@ fn again_with_a_tmpfs(dir: &Path) -> bool {
         Ok(status) if status.success() => true,
         Ok(status) if status.code() == Some(101) => panic!("it failed there"),
         other => {
-            let required = std::env::var("NETCHAN_TOOLS").is_ok_and(|tools| tools == "required");
+            let required = std::env::var_os("NETCHAN_TOOLS").is_some();
             assert!(!required, "no tmpfs of its own: {other:?}");
             crate::skip::skip("user namespaces that can mount a tmpfs");
             false

@@ -22,7 +22,10 @@ fn pages(dir: &Path) -> Vec<PathBuf> {
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.ends_with(".md") {
             found.push(entry.path());
-        } else if entry.file_type().unwrap().is_dir() && name != "target" && !name.starts_with('.') {
+        } else if entry.file_type().unwrap().is_dir()
+            && !["target", "venv"].contains(&&*name)
+            && !name.starts_with('.')
+        {
             found.extend(pages(&entry.path()));
         }
     }
