@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use netchan_tokio::{Node, Offset, Start};
+use netchan_tokio::{NewRecord, Node, Offset, Start};
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
@@ -106,6 +106,22 @@ async fn main() -> Outcome<()> {
             receiving.measure(receive).await?;
         }
     }
+    // Each of these would need an allocation of its own from `recv`.
+    let (tagged, record) =
+        (node.sender("tagged").open().await?, NewRecord::new("x").key("k").header("h", "v"));
+    for _ in 0..RECORDS / 1000 {
+        tagged.append(std::iter::repeat_n(&record, 1000)).await?;
+    }
+    let mut receiver = other.receiver(format!("{address}/tagged")).from(Start::Earliest).open().await?;
+    let (mut borrowing, mut left) = (Costs::default(), RECORDS as usize);
+    let borrow = async {
+        while left > 0 {
+            left -= receiver.recv_borrowed(left).await?.ok_or("a record is missing")?.iter().count();
+        }
+        Ok(())
+    };
+    borrowing.measure(borrow).await?;
+    assert!(borrowing.report("recv_borrowed", 0) < MAX_ALLOCATIONS);
     for (size, _, sending, receiving) in channels {
         let most = sending.report("send", size).max(receiving.report("recv", size));
         // A slow build fills its batches less.

@@ -174,6 +174,7 @@ pub mod wire;
 pub use batch::compression::Compression;
 pub use batch::digest::Digest;
 pub use batch::record::{AsRecord, NewRecord, Record, RecordRef};
+pub use batch::{BorrowedRecord, RecordBatch};
 pub use conn::auth::{Side, Token};
 pub use cursor::{CursorName, Positions};
 #[doc(hidden)]

@@ -134,6 +134,10 @@ pub const SERVED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Credit of a new receiver's stream. The receiver grants more as records are consumed: 1 MiB.
 pub const CREDIT_WINDOW: u64 = 1 << 20;
+/// The size up to which a window grows over a long round trip: 8 MiB.
+pub const MAX_WINDOW: u64 = 8 << 20;
+/// The longest round trip that windows and workers adapt to.
+pub const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 /// Credit of a publisher whose connection already has eight publishers: 64 KiB.
 pub const SMALL_WINDOW: u64 = 64 << 10;
 /// Credit that the channels of a pattern receiver share, besides the windows of the first eight: 8 MiB.
@@ -202,7 +206,7 @@ pub const RETURN_TIME: Duration = Duration::from_secs(1);
 pub const KEY_CONTACT_TIME: Duration = Duration::from_secs(5);
 /// Jobs that one worker may hold.
 pub const MAX_ROOM: u32 = 4096;
-/// Time from handing a job out to its answer, up to which a worker gets more jobs ahead than it works on.
+/// Time from handing a job out to its answer, besides the round trip, up to which a worker gets more jobs ahead than it works on.
 pub const AHEAD_TIME: Duration = Duration::from_millis(50);
 /// Jobs of a group that are handed out or wait for their turn. Beyond it, nothing new is handed out.
 pub const MAX_GROUP_JOBS: usize = 64 << 10;

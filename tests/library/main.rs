@@ -2,6 +2,7 @@
 #![cfg(all(feature = "tokio", feature = "postcard", feature = "encryption"))]
 #![allow(clippy::unwrap_used)]
 
+mod borrowed;
 mod debug_output;
 mod failures;
 mod glob_imports;

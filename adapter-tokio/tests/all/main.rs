@@ -2,6 +2,7 @@
 
 mod channels;
 mod delivery;
+mod distance;
 mod handles;
 mod in_memory;
 mod limits;

@@ -1,6 +1,6 @@
 //! Turns a received record into bytes: its payload, a JSON object, or what a template makes of it.
 
-use netchan_proto::{ChannelName, Position, Record};
+use netchan_proto::{BorrowedRecord, ChannelName, Position, Record};
 
 use crate::escape::Escape;
 use crate::headers::UNTERMINATED;
@@ -87,12 +87,23 @@ impl Encoder {
         after: impl FnOnce() -> Position,
         record: &Record,
     ) {
+        self.push_borrowed(out, channel, after, &record.into());
+    }
+
+    /// Like [`push`](Self::push), for a borrowed record.
+    pub fn push_borrowed(
+        &mut self,
+        out: &mut Vec<u8>,
+        channel: &ChannelName,
+        after: impl FnOnce() -> Position,
+        record: &BorrowedRecord<'_>,
+    ) {
         let added = || Added {
             channel: self.has_channel.then_some(channel),
             position: self.has_position.then(after),
         };
         match (&self.style, self.escape) {
-            (Style::Payload, escape) => escape.push(out, &record.payload),
+            (Style::Payload, escape) => escape.push(out, record.payload),
             (Style::Json, Escape::Off) => {
                 json::write(out, &mut self.clock, added(), record);
             }
@@ -119,12 +130,24 @@ impl Encoder {
         record: &Record,
         unterminated: &mut bool,
     ) {
+        self.push_terminated_borrowed(out, channel, after, &record.into(), unterminated);
+    }
+
+    /// Like [`push_terminated`](Self::push_terminated), for a borrowed record.
+    pub fn push_terminated_borrowed(
+        &mut self,
+        out: &mut Vec<u8>,
+        channel: &ChannelName,
+        after: impl FnOnce() -> Position,
+        record: &BorrowedRecord<'_>,
+        unterminated: &mut bool,
+    ) {
         let is_payload = self.style == Style::Payload;
         let is_open = is_payload && !self.ends_all && record.headers().get(UNTERMINATED).is_some();
         if std::mem::take(unterminated) {
             out.extend_from_slice(self.ending());
         }
-        self.push(out, channel, after, record);
+        self.push_borrowed(out, channel, after, record);
         match is_open {
             true => *unterminated = true,
             false if self.style == Style::Json => {}

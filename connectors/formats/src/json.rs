@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use netchan_proto::batch::known_headers::{CONTENT_TYPE, EVENT_TIME};
-use netchan_proto::{AsRecord, ChannelName, NewRecord, Position, Record, Timestamp};
+use netchan_proto::{AsRecord, BorrowedRecord, ChannelName, NewRecord, Position, Record, Timestamp};
 use regex::bytes::{Captures, Regex};
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -31,7 +31,7 @@ pub(crate) struct Added<'a> {
 }
 
 /// Appends `record` to `out` as one line.
-pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, record: &Record) {
+pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, record: &BorrowedRecord<'_>) {
     out.push(b'{');
     if let Some(channel) = added.channel {
         field(out, "channel", channel.as_str().as_bytes());
@@ -50,11 +50,11 @@ pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, reco
     out.extend_from_slice(br#","time":""#);
     clock.push(out, record.timestamp);
     out.push(b'"');
-    if let Some(time) = record.event_time() {
+    if let Some(time) = record.headers().event_time() {
         out.push(b',');
         field(out, "event_time", time.to_rfc3339().as_bytes());
     }
-    if let Some(content_type) = record.content_type() {
+    if let Some(content_type) = record.headers().content_type() {
         out.push(b',');
         field(out, "content_type", content_type.as_bytes());
     }
@@ -64,15 +64,19 @@ pub(crate) fn write(out: &mut Vec<u8>, clock: &mut Clock, added: Added<'_>, reco
     }
     if record.headers().next().is_some() {
         out.extend_from_slice(b",\"headers\":");
-        write_headers(out, record);
+        header_list(out, record);
     }
     out.push(b',');
-    field(out, "payload", &record.payload);
+    field(out, "payload", record.payload);
     out.extend_from_slice(b"}\n");
 }
 
 /// Appends the headers as a list, which keeps their order, and names that occur twice.
 pub fn write_headers(out: &mut Vec<u8>, record: &Record) {
+    header_list(out, &record.into());
+}
+
+fn header_list(out: &mut Vec<u8>, record: &BorrowedRecord<'_>) {
     out.push(b'[');
     for (at, (name, value)) in record.headers().enumerate() {
         out.extend_from_slice(if at == 0 { b"{" } else { b",{" });
@@ -258,8 +262,8 @@ fn time_of(field: &str, text: &str) -> Result<Timestamp, String> {
 }
 
 /// The event time of the header, or else the time at which the log appended the record.
-pub(crate) fn event_time(record: &Record) -> Timestamp {
-    record.event_time().unwrap_or(record.timestamp)
+pub(crate) fn event_time(record: &BorrowedRecord<'_>) -> Timestamp {
+    record.headers().event_time().unwrap_or(record.timestamp)
 }
 
 /// The value at `path` in an object: the text of a string, or the JSON of any other value. `None` if it is missing or null. Of a field
@@ -389,7 +393,7 @@ mod tests {
         let channel = ChannelName::new("a\"b").unwrap();
         let position = Position { log: LogId([7; 16]), epoch: Epoch(3), offset: record.offset.plus(1) };
         let added = Added { channel: Some(&channel), position: Some(position) };
-        write(&mut out, &mut Clock::default(), added, record);
+        write(&mut out, &mut Clock::default(), added, &record.into());
         out
     }
 
@@ -522,7 +526,8 @@ mod tests {
             NewRecord::new("").header(EVENT_TIME, "2020-01-01T00:00:00Z"),
             NewRecord::new("").header(EVENT_TIME, "long ago"),
         ];
-        let times: Vec<_> = received(&sent).iter().map(|record| time::rfc3339(event_time(record))).collect();
+        let times: Vec<_> =
+            received(&sent).iter().map(|record| time::rfc3339(event_time(&record.into()))).collect();
         assert_eq!(times, ["2020-01-01T00:00:00.000000000Z", "2026-11-21T07:15:01.200000042Z"]);
         assert!(sent[0].as_record().check().is_ok());
     }

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use netchan::{
     ChannelName, ChannelPositions, Epoch, Error, Event, Holder, LogId, Node, Offset, PatternReceiver,
-    Position, Received, Receiver, Record, Start, Target, Tokio,
+    Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio,
 };
 
 use crate::selection::Selection;
@@ -73,6 +73,26 @@ impl Source {
                 (*channel, *holder) = (Some(name), record.holder().cloned());
                 Some(record)
             }),
+        }
+    }
+
+    /// Polls for up to `most` records, as [`Receiver::recv_borrowed`] returns them. Each counts as the last record for the methods that
+    /// take an offset.
+    pub fn poll_recv_borrowed(
+        &mut self,
+        cx: &mut Context<'_>,
+        most: usize,
+    ) -> Poll<Result<Option<RecordBatch>, Error>> {
+        match &mut self.0 {
+            Kind::Channel { receiver, .. } => receiver.poll_recv_borrowed(cx, most),
+            Kind::Pattern { receiver, channel, holder } => {
+                receiver.poll_recv_borrowed(cx, most).map_ok(|batch| {
+                    batch.inspect(|batch| {
+                        (*channel, *holder) =
+                            (Some(batch.channel().clone()), batch.first().holder().cloned());
+                    })
+                })
+            }
         }
     }
 

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netchan_proto::wire::Note;
-use netchan_proto::{AsRecord, ChannelName, LogInfo, Offset, Position, Positions, Record, Start};
+use netchan_proto::{
+    AsRecord, ChannelName, LogInfo, Offset, Position, Positions, Record, RecordBatch, Start,
+};
 
 use crate::api;
 use crate::api::handles::Handles;
@@ -470,6 +472,14 @@ impl<Rt: BlockingRuntime> Receiver<Rt> {
     /// Like [`recv_batch`](Self::recv_batch).
     pub fn recv_many(&mut self, records: &mut Vec<Record>, most: usize) -> Result<usize, Error> {
         wait::<Rt, _>(poll_fn(|cx| self.0.poll_recv_many(cx, records, most)))
+    }
+
+    /// Waits for records that the program borrows from their batch. See [`api::Receiver::recv_borrowed`].
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv). Records before the error are returned first.
+    pub fn recv_borrowed(&mut self, most: usize) -> Result<Option<RecordBatch>, Error> {
+        wait::<Rt, _>(poll_fn(|cx| self.0.poll_recv_borrowed(cx, most)))
     }
 
     /// Like [`recv`](Self::recv), for at most `time`.

@@ -14,6 +14,7 @@ use crate::client::GiveUp;
 use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, PatternOptions};
 use crate::client::receiver::Wanted;
+use crate::client::receiver::options::fixed_window;
 use crate::driver::client_driver::ClientDriver;
 use crate::driver::pattern_driver::{HoldersDriver, PatternDriver};
 use crate::driver::route::{ByName, IfMissing, Wish};
@@ -68,10 +69,12 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
         self.set(|options| options.resume = Some(positions))
     }
 
-    /// How many bytes may be sent ahead for each of the first eight channels. Default: 1 MiB. Each further
-    /// channel has 64 KiB.
+    /// Fixes how many bytes may be sent ahead for each of the first eight channels. Each further channel has 64 KiB.
+    ///
+    /// By default the first eight begin at 1 MiB. Unless the channels are merged by time, all windows then grow over a long round
+    /// trip, within about 16 MiB together.
     pub fn window(self, bytes: u64) -> PatternBuilder<Rt> {
-        self.set(|options| options.window = bytes)
+        self.set(|options| options.window = fixed_window(bytes))
     }
 
     /// Whether to wait for new records and new channels (the default). Otherwise the receiver ends after the

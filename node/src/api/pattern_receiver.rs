@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use netchan_proto::{ChannelName, Holder, Position, Start};
+use netchan_proto::{ChannelName, Holder, Position, RecordBatch, Start};
 
 #[cfg(doc)]
 use crate::api::PatternBuilder;
@@ -126,6 +126,21 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
         let (count, error) = take_arrived(records, first, most, || self.try_next());
         self.pending_error = error;
         Poll::Ready(Ok(count))
+    }
+
+    /// Polls for what `recv_borrowed` returns.
+    ///
+    /// # Errors
+    /// Like `recv`.
+    pub fn poll_recv_borrowed(
+        &mut self,
+        cx: &mut Context<'_>,
+        most: usize,
+    ) -> Poll<Result<Option<RecordBatch>, Error>> {
+        let Some(first) = ready!(self.poll_recv(cx))? else { return Poll::Ready(Ok(None)) };
+        let mut batch = RecordBatch::new(first.channel, first.record);
+        self.driver().fill(&mut batch, most.saturating_sub(1));
+        Poll::Ready(Ok(Some(batch)))
     }
 
     fn try_next(&mut self) -> Option<Result<Option<Received>, Error>> {
@@ -267,6 +282,18 @@ impl<Rt: Handles> PatternReceiver<Rt, Receiver<Rt>> {
         poll_fn(|cx| self.poll_recv_many(cx, records, most)).await
     }
 
+    /// Like [`Receiver::recv_borrowed`]. A batch has records of one channel, and ends with that channel's turn of 64 records. If
+    /// channels are merged by time, it has one.
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv). Records before the error are returned first.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: no record is lost.
+    pub async fn recv_borrowed(&mut self, most: usize) -> Result<Option<RecordBatch>, Error> {
+        poll_fn(|cx| self.poll_recv_borrowed(cx, most)).await
+    }
+
     /// Moves the [cursor](PatternBuilder::cursor) of one channel to `position`, which says that all records of
     /// the channel before it are processed. Pass what [`position`](Self::position) returned after the record.
     /// Like [`Receiver::commit`] otherwise.
@@ -383,6 +410,15 @@ impl<Rt: BlockingRuntime> PatternReceiver<Rt, blocking::Receiver<Rt>> {
     /// Like [`recv_batch`](Self::recv_batch).
     pub fn recv_many(&mut self, records: &mut Vec<Received>, most: usize) -> Result<usize, Error> {
         blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv_many(cx, records, most)))
+    }
+
+    /// Like [`Receiver::recv_borrowed`]. A batch has records of one channel, and ends with that channel's turn of 64 records. If
+    /// channels are merged by time, it has one.
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv). Records before the error are returned first.
+    pub fn recv_borrowed(&mut self, most: usize) -> Result<Option<RecordBatch>, Error> {
+        blocking::wait::<Rt, _>(poll_fn(|cx| self.poll_recv_borrowed(cx, most)))
     }
 
     /// Moves the [cursor](PatternBuilder::cursor) of one channel to `position`, and waits until that is

@@ -1,6 +1,7 @@
 //! The types that are the same for all runtimes. Each runtime crate re-exports them.
 
 pub use netchan_proto::batch::record::{Headers, RecordTooLarge};
+pub use netchan_proto::batch::{BorrowedRecord, BorrowedRecords, RecordBatch};
 pub use netchan_proto::cursor::{InvalidCursorName, InvalidPositions};
 pub use netchan_proto::filter::{FilterProblem, TooCostly, UnknownValue, View};
 pub use netchan_proto::members::{Member, Message as MemberMessage, Timing};

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
 use netchan_proto::batch::RecordView;
-use netchan_proto::{ChannelName, Position, Positions, Record, Start};
+use netchan_proto::{ChannelName, Position, Positions, Record, RecordBatch, Start};
 
 use crate::api::failure::Failure;
 use crate::client::receiver::{Next, ReceiverCore};
@@ -175,6 +175,39 @@ impl<Rt: Runtime> Receiver<Rt> {
             self.flush(cx);
         }
         Poll::Ready(Ok(count))
+    }
+
+    /// Waits for one record, and returns it with those that were stored in the same batch, at most `most` in all (0 counts as 1).
+    /// `None` is the end. The program borrows the records from the batch, which is faster than owning each.
+    ///
+    /// The [position](Self::position) moves past the whole batch when it is returned. So process all of it before you save or
+    /// commit that.
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv). Records before the error are returned first.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: no record is lost.
+    pub async fn recv_borrowed(&mut self, most: usize) -> Result<Option<RecordBatch>, Error> {
+        poll_fn(|cx| self.poll_recv_borrowed(cx, most)).await
+    }
+
+    /// Polls for what [`recv_borrowed`](Self::recv_borrowed) returns.
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv).
+    pub fn poll_recv_borrowed(
+        &mut self,
+        cx: &mut Context<'_>,
+        most: usize,
+    ) -> Poll<Result<Option<RecordBatch>, Error>> {
+        let Some(first) = ready!(self.poll_recv(cx))? else { return Poll::Ready(Ok(None)) };
+        let mut batch = RecordBatch::new(self.name.clone(), first);
+        self.driver().machine.fill(&mut batch, most.saturating_sub(1));
+        if self.needs_flush() {
+            self.flush(cx);
+        }
+        Poll::Ready(Ok(Some(batch)))
     }
 
     /// What `recv` returns, if it is there without waiting.

@@ -11,6 +11,7 @@ use crate::api::handles::Handles;
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
+use crate::client::receiver::options::fixed_window;
 use crate::client::receiver::{ReceiverCore, ReceiverOptions, Wanted};
 use crate::driver::route::{ByName, IfMissing, Wish};
 use crate::driver::{ConnectWith, FromStream, NodeRuntime, Runtime};
@@ -33,9 +34,10 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         self.set(|options| options.start = start)
     }
 
-    /// How many bytes the sender may send ahead of this receiver. Default: 1 MiB.
+    /// Fixes how many bytes the sender may send ahead of this receiver. By default that begins at 1 MiB, and grows up to 8 MiB
+    /// while the receiver keeps up over a long round trip.
     pub fn window(self, bytes: u64) -> ReceiverBuilder<Rt> {
-        self.set(|options| options.window = bytes)
+        self.set(|options| options.window = fixed_window(bytes))
     }
 
     /// Whether to wait for new records (the default). Otherwise the receiver ends after the records that

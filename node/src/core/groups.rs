@@ -393,6 +393,10 @@ impl JobGroup {
         self.change(|state| state.group.set_busy(worker, is_busy));
     }
 
+    pub(crate) fn set_round_trip(&self, worker: WorkerId, round_trip: std::time::Duration) {
+        self.change(|state| state.group.set_round_trip(worker, round_trip));
+    }
+
     /// The worker works on another number of jobs at the same time.
     pub(crate) fn set_room(&self, worker: WorkerId, room: u64) {
         self.change(|state| state.group.set_room(worker, room));

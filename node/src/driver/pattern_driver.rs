@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use netchan_proto::{ChannelName, Holder, Instant, NodeId, Pattern, Position, Start};
+use netchan_proto::{ChannelName, Holder, Instant, NodeId, Pattern, Position, RecordBatch, Start};
 
 use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, Received};
@@ -92,6 +92,10 @@ impl<Rt: Runtime> PatternDriver<Rt> {
 
     pub(crate) fn next(&mut self) -> Next<Received> {
         either!(self, driver => driver.machine.next(driver.now))
+    }
+
+    pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize) {
+        either!(self, driver => driver.machine.fill(batch, more, driver.now));
     }
 
     /// After the end: closes the connections, unless cursors may still have to be committed.

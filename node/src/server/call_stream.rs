@@ -110,6 +110,7 @@ impl Drop for Calling {
 
 impl CallStream {
     pub(super) fn new(id: StreamId, call: Call, shared: &mut Shared) -> CallStream {
+        shared.connection.measure_round_trip();
         let ready = Ready::new(&shared.driver);
         let (node, now) = (shared.node.clone(), shared.now);
         let memory = node.groups().call_memory().share();

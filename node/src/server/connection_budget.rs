@@ -196,7 +196,7 @@ impl ConnectionBudget {
     }
 
     /// Whether the node holds data for the peer that has not moved for a while.
-    fn is_stalled(&self, now: Instant) -> bool {
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
         self.has_data && now.since(self.moved.0) >= STALL_TIME
     }
 
@@ -210,14 +210,6 @@ impl ConnectionBudget {
         self.reservation.start_release();
         self.memory_wait = None;
         self.node.leave(&self.waiter);
-    }
-
-    /// Whether log data that was read and cannot be sent now is to be released, and read again later. `read` is the number of
-    /// such bytes. Data that lacks credit is released at once if others need the memory and this connection would not send it
-    /// soon; any data is released when it is stalled.
-    pub(super) fn must_release_reads(&self, lacks_credit: bool, read: usize, now: Instant) -> bool {
-        let is_missed = || self.node.is_short() && !self.node.is_quickly_sent(self.rate, read);
-        (lacks_credit && is_missed()) || self.is_stalled(now)
     }
 
     /// Gets the permission for a batch of `bytes`, larger than any window, or queues for it.
@@ -278,21 +270,6 @@ impl Drop for ConnectionBudget {
 mod tests {
     use super::*;
     use crate::core::budget::Limits;
-
-    #[test]
-    fn reads_without_credit_are_released_when_memory_is_short_unless_the_connection_is_fast() {
-        const READ: usize = 1 << 20;
-        let node = Budget::new(Limits { memory: 1 << 20, ..Limits::default() });
-        let mut budget = ConnectionBudget::new(&node, &Arc::default(), Instant(0));
-        assert!(!budget.must_release_reads(true, READ, Instant(0)), "there is enough memory");
-        let _others = node.reserve(1 << 20);
-        assert!(budget.must_release_reads(true, READ, Instant(0)));
-        assert!(!budget.must_release_reads(false, READ, Instant(0)), "it waits only for the socket");
-        budget.rate = 100 << 20;
-        assert!(!budget.must_release_reads(true, READ, Instant(0)));
-        budget.rate = 50 << 20;
-        assert!(budget.must_release_reads(true, READ, Instant(0)));
-    }
 
     /// NC-LIM-014
     #[test]

@@ -256,9 +256,8 @@ impl LogSender {
         let (sent, done) = run.send(self.stream, room, &mut turn.shared.connection);
         self.batch_len = run.batch.len;
         if sent == 0 {
-            let blocks_others = room.by_credit
-                && (turn.shared.read_memory.has_waiters() || self.reads_by_credit(turn.shared));
-            if blocks_others || turn.shared.must_release_reads(room.by_credit) {
+            let is_stalled = turn.shared.budget.is_stalled(turn.shared.now);
+            if is_stalled || (room.by_credit && self.keeps_to_credit(turn.shared)) {
                 self.release_run(turn.shared);
                 turn.has_moved = true;
             }
@@ -402,7 +401,7 @@ impl LogSender {
     /// Reads what is not in the log's memory, from the page cache or by a job.
     fn read(&mut self, room: Room, turn: &mut Turn<'_>) -> Flow {
         // Nothing is read that cannot be sent.
-        if room.bytes == 0 || turn.shared.must_release_reads(false) {
+        if room.bytes == 0 || turn.shared.budget.is_stalled(turn.shared.now) {
             return Flow::Pause;
         }
         let was_queued = turn.shared.read_memory.is_queued(self.stream);

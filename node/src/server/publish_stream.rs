@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use netchan_proto::batch::{Batch, BatchStream, HEADER_LEN};
-use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, SMALL_WINDOW};
+use netchan_proto::conn::Window;
+use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset};
 use netchan_store::{AppendError, Claim, Log, LogError, Watermark};
@@ -67,7 +68,7 @@ struct Appender {
     is_noting: bool,
     /// The sequence of the next batch; `None` before the first.
     next_sequence: Option<u64>,
-    window: u64,
+    window: Window,
     /// Bytes since the stream was opened: allowed by credit, received, and appended to the log.
     granted: u64,
     received: u64,
@@ -98,6 +99,7 @@ pub(super) struct PublishStream {
 impl PublishStream {
     /// `others` is the number of streams of this connection that publish already.
     pub(super) fn new(id: StreamId, open: PublishOpen, others: usize, shared: &mut Shared) -> PublishStream {
+        shared.connection.measure_round_trip();
         let ready = Ready::new(&shared.driver);
         let window = if others < FULL_WINDOWS { CREDIT_WINDOW } else { SMALL_WINDOW };
         let listed = shared.list_stream(ReaderKind::Publishes, &open.name);
@@ -275,7 +277,7 @@ impl Appender {
             refuse_at: None,
             is_noting: false,
             next_sequence: None,
-            window,
+            window: Window::new(window),
             granted: window,
             received: 0,
             appended: 0,
@@ -545,20 +547,20 @@ impl Appender {
     /// Grants credit: a window beyond what was appended, or the rest of a larger batch that has begun to arrive. One stream at a
     /// time may send such a batch.
     fn grant(&mut self, id: StreamId, shared: &mut Shared) {
+        let max = if shared.may_grow_window() { MAX_WINDOW } else { 0 };
+        self.window.adapt(self.appended, max, &shared.connection);
         let partial = self.batches.partial_len() as u64;
-        let mut may_be_large = shared.large_batch.is_none_or(|holder| holder == id);
-        if partial > CREDIT_WINDOW && may_be_large {
-            may_be_large = shared.budget.take_large(self.batches.partial_len(), shared.now);
-        }
-        if partial > self.window && may_be_large {
+        let is_large = partial > self.window.size()
+            && shared.may_ask_for_large(id, self.appended + partial > self.granted)
+            && (partial <= CREDIT_WINDOW || shared.budget.take_large(self.batches.partial_len(), shared.now));
+        if is_large {
             shared.large_batch = Some(id);
         } else {
             shared.release_large_batch(id);
         }
-        let window = if may_be_large { self.window.max(partial) } else { self.window };
-        let total = self.appended + window;
+        let total = self.appended + if is_large { partial } else { self.window.size() };
         let is_exhausted = self.granted == self.received && total > self.granted;
-        if total.saturating_sub(self.granted) >= self.window / 4 || is_exhausted {
+        if total.saturating_sub(self.granted) >= self.window.step() || is_exhausted {
             self.granted = total;
             shared.connection.grant(id, total);
         }

@@ -155,10 +155,14 @@ impl ReadMemory {
         self.needs_others && self.has_waiters()
     }
 
-    /// True if the node holds as much as several reads beside those of this connection. Data that waits for credit then makes
-    /// the reads of all smaller: reading it later is cheaper.
-    pub(super) fn is_contended(&self) -> bool {
-        self.budget.held().saturating_sub(self.held()) > MAX_READ_BYTES
+    /// Returns true if a stream should hold no log data beyond its credit, because others have a better use for the memory.
+    ///
+    /// That is so if a stream of this connection waits for memory, or the node is short of it and this connection is slow. Data that
+    /// `is_cheap` to read again yields sooner: as soon as it makes the reads of other connections smaller.
+    pub(super) fn is_wanted_by_others(&self, is_cheap: bool) -> bool {
+        self.has_waiters()
+            || (self.budget.is_short() && !self.budget.is_quickly_sent(self.rate, self.held()))
+            || (is_cheap && self.budget.held().saturating_sub(self.held()) > MAX_READ_BYTES)
     }
 
     /// Bytes that are held.
@@ -167,7 +171,7 @@ impl ReadMemory {
     }
 
     /// Whether a stream waits for memory.
-    pub(super) fn has_waiters(&self) -> bool {
+    fn has_waiters(&self) -> bool {
         !self.queue.is_empty()
     }
 
@@ -215,6 +219,20 @@ mod tests {
 
     fn unlimited() -> ReadMemory {
         limited(1 << 30)
+    }
+
+    #[test]
+    fn reads_without_credit_are_released_when_memory_is_short_unless_the_connection_is_fast() {
+        let mut memory = limited(16 << 20);
+        let _read = memory.take_spare(1).unwrap();
+        assert!(!memory.is_wanted_by_others(true), "nobody else reads");
+        let mut others = memory.budget.reserve(2 << 20);
+        assert!(memory.is_wanted_by_others(true) && !memory.is_wanted_by_others(false));
+        others.set(15 << 20);
+        memory.set_rate(100 << 20);
+        assert!(!memory.is_wanted_by_others(false));
+        memory.set_rate(50 << 20);
+        assert!(memory.is_wanted_by_others(false));
     }
 
     #[test]

@@ -68,9 +68,16 @@ impl Shared {
         self.connection.stream_error(id, error);
     }
 
-    /// Whether log data that was read and cannot be sent now is to be released, because others need the memory.
-    pub(super) fn must_release_reads(&self, lacks_credit: bool) -> bool {
-        self.budget.must_release_reads(lacks_credit, self.read_memory.held(), self.now)
+    /// Returns true if the window of a stream from the peer may grow. Its data may then have to wait in the socket, before that of
+    /// any other stream.
+    pub(super) fn may_grow_window(&self) -> bool {
+        self.connection.stream_count() == 1 && self.budget.node().is_plentiful()
+    }
+
+    /// Returns true if `id` has the permission for a large batch, or needs it and no other stream has it. A batch needs none if the
+    /// credit of a window that has shrunk still covers it.
+    pub(super) fn may_ask_for_large(&self, id: StreamId, lacks_credit: bool) -> bool {
+        self.large_batch.map_or(lacks_credit, |holder| holder == id)
     }
 
     /// Takes the permission for a large batch from `id`, if it has it.
@@ -83,8 +90,11 @@ impl Shared {
 
     /// Grants credit for messages about jobs. One stream at a time may send a message that is larger than its window.
     pub(super) fn grant_messages(&mut self, flow: &mut MessageFlow) {
+        // Less than pauses reading: the peer's credit for the other direction comes behind its messages.
+        let max = if self.may_grow_window() { self.budget.node().share(0) / 2 } else { 0 };
+        flow.adapt_window(&self.connection, max as u64);
         let (id, large) = (flow.id(), flow.large());
-        let mut may_be_large = large > 0 && self.large_batch.is_none_or(|holder| holder == id);
+        let mut may_be_large = large > 0 && self.may_ask_for_large(id, flow.lacks_credit());
         if may_be_large {
             may_be_large = self.budget.take_large(large, self.now);
         }

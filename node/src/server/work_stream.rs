@@ -109,6 +109,8 @@ struct Working {
     /// When the current job was ordered. The leases of what it reads have not begun, although they are counted from then.
     ordered: Instant,
     lease: Duration,
+    /// The round trip as the group knows it.
+    round_trip: Duration,
     /// The time of its last turn.
     now: Instant,
     is_draining: bool,
@@ -146,6 +148,7 @@ impl Drop for WorkStream {
 
 impl WorkStream {
     pub(super) fn new(id: StreamId, work: Work, shared: &mut Shared) -> WorkStream {
+        shared.connection.measure_round_trip();
         let ready = Ready::new(&shared.driver);
         let stream = WorkStream {
             flow: MessageFlow::new(id, SMALL_WINDOW, 0),
@@ -261,6 +264,7 @@ impl WorkStream {
             settling: None,
             ordered,
             lease,
+            round_trip: Duration::ZERO,
             now: shared.now,
             is_draining: false,
             must_save: false,
@@ -318,6 +322,10 @@ impl WorkStream {
             return Err(ErrorFrame::new(ErrorCode::SUPERSEDED, "the worker has a newer connection"));
         }
         working.now = shared.now;
+        if working.round_trip != shared.connection.round_trip() {
+            working.round_trip = shared.connection.round_trip();
+            working.group.set_round_trip(working.worker, working.round_trip);
+        }
         working.group.handle_timeout(working.worker, working.begun_until(shared.now));
         working.take_in(&mut self.flow, &self.ready, shared.now)?;
         let mut calls = Vec::new();

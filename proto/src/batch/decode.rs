@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::borrowed::Run;
 use super::compression::Compression;
 use super::header::{BatchError, BatchHeader, HEADER_LEN, PRODUCER_PREFIX, RAW_PREFIX, RECORD_PREFIX};
 use super::record::{NO_KEY, Record, TAG_PREFIX, TAGGED, Tags};
@@ -164,10 +165,22 @@ impl Records {
         (self.min_time, self.min_offset) = (u64::from(time_delta) + 1, offset_delta + 1);
         Some(RecordView { offset, timestamp, body: &self.body, start, end, key_len, tags_len })
     }
+
+    /// Takes up to `most` records as [`next_if`](Self::next_if) does. Returns them with the offset of the last one.
+    #[inline]
+    pub(crate) fn take_run(
+        &mut self,
+        most: usize,
+        is_wanted: impl Fn(Offset, Timestamp) -> bool,
+    ) -> Option<(Run, Offset)> {
+        let (start, index) = (self.at, self.index);
+        let last = (0..most).map_while(|_| self.next_if(&is_wanted).map(|view| view.offset)).last()?;
+        Some((Run::new(self.body.slice(start..self.at), &self.header, index..self.index), last))
+    }
 }
 
 #[inline]
-fn take_word(bytes: &mut &[u8]) -> Option<u32> {
+pub(super) fn take_word(bytes: &mut &[u8]) -> Option<u32> {
     let (word, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     Some(u32::from_le_bytes(*word))
@@ -206,14 +219,17 @@ impl RecordView<'_> {
     #[inline(always)]
     pub fn to_record(self) -> Record {
         let RecordView { offset, timestamp, body, start, end, key_len, tags_len } = self;
-        let tags = (tags_len > 0).then(|| tags(body.slice(start + TAG_PREFIX..start + tags_len), key_len));
-        Record { offset, timestamp, payload: body.slice(start + tags_len..end), tags }
+        let (mut key, mut tags, payload) = (None, None, start + tags_len);
+        if tags_len > 0 {
+            let mut at = start + TAG_PREFIX;
+            if key_len != NO_KEY {
+                key = Some(body.slice(at..at + key_len as usize));
+                at += key_len as usize;
+            }
+            tags = (at < payload).then(|| Tags::of(body.slice(at..payload)));
+        }
+        Record { offset, timestamp, payload: body.slice(payload..end), key, tags }
     }
-}
-
-fn tags(mut bytes: Bytes, key_len: u32) -> Box<Tags> {
-    let key = (key_len != NO_KEY).then(|| bytes.split_to(key_len as usize));
-    Box::new(Tags { key, headers: bytes, holder: None })
 }
 
 #[cfg(test)]
@@ -238,6 +254,20 @@ mod tests {
             builder.push(Timestamp(1000 + index as i64 * 5), &record.as_record());
         }
         builder.finish(stamp()).1
+    }
+
+    /// The valid records, read through borrowed batches of up to seven.
+    fn borrowed(batch: &Batch) -> Vec<Record> {
+        let (mut records, mut all) = (batch.records(), Vec::new());
+        while let Some(Ok(first)) = records.next() {
+            let mut batch = crate::RecordBatch::new(crate::ChannelName::new("x").unwrap(), first);
+            if let Some((run, _)) = records.take_run(6, |_, _| true) {
+                batch.rest = run;
+            }
+            assert_eq!(batch.iter().count(), batch.len());
+            all.extend(batch.iter().map(|record| record.to_record()));
+        }
+        all
     }
 
     #[test]
@@ -313,6 +343,7 @@ mod tests {
             let batch = Batch::verify(build(&records), &SEED).unwrap();
             let read: Vec<_> = batch.records().map(Result::unwrap).collect();
             prop_assert_eq!(read.len(), records.len());
+            prop_assert_eq!(&borrowed(&batch), &read);
             for (index, (read, (payload, key, header))) in read.iter().zip(&parts).enumerate() {
                 prop_assert_eq!(read.offset, Offset(10 + index as u64));
                 prop_assert_eq!(read.timestamp, Timestamp(1000 + index as i64 * 5));
@@ -333,6 +364,7 @@ mod tests {
             stored.resize(header.stored_len(), 0);
             if let Ok(batch) = Batch::verify(stored.into(), &SEED) {
                 prop_assert!(batch.records().count() <= count as usize);
+                prop_assert_eq!(borrowed(&batch), batch.records().flatten().collect::<Vec<_>>());
             }
         }
     }

@@ -13,6 +13,7 @@
 //! ```
 
 mod atomic;
+mod borrowed;
 mod builder;
 pub mod compression;
 mod decode;
@@ -24,6 +25,7 @@ mod span;
 mod stream;
 
 pub use self::atomic::{AppendTooLarge, AtomicBatch};
+pub use self::borrowed::{BorrowedRecord, BorrowedRecords, RecordBatch};
 pub use self::builder::{BatchBuilder, Stamp, seal_batch};
 pub(crate) use self::decode::records_of;
 pub use self::decode::{Batch, RecordView, Records};

@@ -29,37 +29,42 @@ pub struct Record {
     pub timestamp: Timestamp,
     /// The payload.
     pub payload: Bytes,
-    /// Boxed to keep `Record` small: most records have neither key nor headers.
+    pub(crate) key: Option<Bytes>,
+    /// Boxed to keep `Record` small. `None` if there are neither headers nor a holder.
     pub(crate) tags: Option<Box<Tags>>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tags {
-    pub(crate) key: Option<Bytes>,
-    pub(crate) headers: Bytes,
-    pub(crate) holder: Option<Holder>,
+    headers: Bytes,
+    holder: Option<Holder>,
+}
+
+impl Tags {
+    pub(crate) fn of(headers: Bytes) -> Box<Tags> {
+        Box::new(Tags { headers, holder: None })
+    }
 }
 
 impl Record {
     /// A record without key and headers.
     #[must_use]
     pub fn new(offset: Offset, timestamp: Timestamp, payload: Bytes) -> Record {
-        Record { offset, timestamp, payload, tags: None }
+        Record { offset, timestamp, payload, key: None, tags: None }
     }
 
     /// A record with a copy of the payload, key and headers of `record`.
     #[must_use]
     pub fn copied(offset: Offset, timestamp: Timestamp, record: &RecordRef<'_>) -> Record {
         let copy = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
-        let tags =
-            || Box::new(Tags { key: record.key.map(copy), headers: copy(record.headers), holder: None });
-        let (payload, tags) = (copy(record.payload), record.is_tagged().then(tags));
-        Record { offset, timestamp, payload, tags }
+        let tags = (!record.headers.is_empty()).then(|| Tags::of(copy(record.headers)));
+        Record { offset, timestamp, payload: copy(record.payload), key: record.key.map(copy), tags }
     }
 
     /// The record's key.
+    #[inline]
     pub fn key(&self) -> Option<&Bytes> {
-        self.tags.as_ref().and_then(|tags| tags.key.as_ref())
+        self.key.as_ref()
     }
 
     /// The record's headers, in the order in which they were added.
@@ -86,24 +91,19 @@ impl Record {
             offset: self.offset,
             timestamp: self.timestamp,
             payload: own(&self.payload),
-            tags: self.tags.as_ref().map(|tags| {
-                Box::new(Tags {
-                    key: tags.key.as_ref().map(own),
-                    headers: own(&tags.headers),
-                    holder: tags.holder.clone(),
-                })
-            }),
+            key: self.key.as_ref().map(own),
+            tags: self
+                .tags
+                .as_ref()
+                .map(|tags| Box::new(Tags { headers: own(&tags.headers), holder: tags.holder.clone() })),
         }
     }
 
     /// A borrowed form of the record, for sending it again.
     #[inline]
     pub fn as_ref(&self) -> RecordRef<'_> {
-        let (key, headers) = match &self.tags {
-            Some(tags) => (tags.key.as_deref(), &*tags.headers),
-            None => (None, &[][..]),
-        };
-        RecordRef { payload: &self.payload, key, headers }
+        let headers = self.tags.as_ref().map_or(&[][..], |tags| &tags.headers);
+        RecordRef { payload: &self.payload, key: self.key.as_deref(), headers }
     }
 }
 
@@ -123,11 +123,13 @@ pub struct Headers<'a> {
 
 impl<'a> Headers<'a> {
     /// Iterates over encoded headers. Stops at the first one that is incomplete.
+    #[inline]
     pub fn decode(encoded: &'a [u8]) -> Headers<'a> {
         Headers { rest: encoded }
     }
 
     /// The value of the first header with the name `name`.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<&'a [u8]> {
         self.clone().find(|(found, _)| *found == name).map(|(_, value)| value)
     }
@@ -173,7 +175,7 @@ impl fmt::Debug for RecordRef<'_> {
 
 impl RecordRef<'_> {
     /// Adds the lengths of payload and key and the names of the headers.
-    fn outline<'f, 'a, 'b>(
+    pub(super) fn outline<'f, 'a, 'b>(
         &self,
         fields: &'f mut fmt::DebugStruct<'a, 'b>,
     ) -> &'f mut fmt::DebugStruct<'a, 'b> {
@@ -355,8 +357,13 @@ mod tests {
             format!("{new:?}"),
             r#"NewRecord { payload: 10 bytes, key: 7 bytes, headers: ["waiter"] }"#
         );
-        let record =
-            Record { offset: Offset(3), timestamp: Timestamp(0), payload: Bytes::from("tea"), tags: None };
+        let record = Record {
+            offset: Offset(3),
+            timestamp: Timestamp(0),
+            payload: Bytes::from("tea"),
+            key: None,
+            tags: None,
+        };
         let text = "Record { offset: 3, timestamp: 1970-01-01T00:00:00.000000000Z, payload: 3 bytes }";
         assert_eq!(format!("{record:?}"), text);
     }

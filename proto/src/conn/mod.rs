@@ -30,6 +30,7 @@ mod shared_credit;
 mod stream_events;
 mod streams;
 mod transport;
+mod window;
 mod working;
 
 use std::collections::VecDeque;
@@ -47,6 +48,9 @@ use self::rate_limit::{RateLimit, is_limited};
 use self::shared_credit::SharedCredit;
 use self::streams::{InboundFlow, OutboundFlow, Refused, Stream, Streams};
 pub use self::transport::Transport;
+use self::window::RoundTrip;
+#[doc(hidden)]
+pub use self::window::Window;
 use crate::conn::auth::Token;
 use crate::error_code::ErrorCode;
 use crate::limits::{
@@ -147,7 +151,10 @@ pub struct Connection {
     unserved: VecDeque<(StreamId, FrameType)>,
     shared: SharedCredit,
     started: Instant,
+    /// The time of the last poll.
+    now: Instant,
     last_received: Instant,
+    round_trip: RoundTrip,
     /// PING is sent this much sooner than usual.
     ping_lead: Duration,
     /// Whether bytes have arrived since the connection was last idle.
@@ -183,7 +190,9 @@ impl Connection {
             output_limit: MAX_OUTBOUND_BYTES,
             scratch: Vec::new(),
             started: now,
+            now,
             last_received: now,
+            round_trip: RoundTrip::default(),
             ping_lead: Duration::ZERO,
             busy: true,
             pinged: None,
@@ -305,6 +314,7 @@ impl Connection {
     /// [`ConnectionError`], once. The connection has then ended: write the remaining
     /// [`outbound`](Self::outbound) bytes and close the byte stream.
     pub fn poll_event(&mut self, now: Instant) -> Result<Option<Event>, ConnectionError> {
+        self.now = now.max(self.last_received);
         while !self.is_over() && !self.is_output_full() {
             if self.stops_when_ready && self.is_ready() {
                 return Ok(None);
@@ -396,7 +406,7 @@ impl Connection {
                 Deadline::Idle => Ok(()),
                 Deadline::Ping => {
                     self.pinged = Some(now);
-                    self.send(StreamId::CONNECTION, &Message::Ping(now.0));
+                    self.ping(now);
                     Ok(())
                 }
                 Deadline::Silence => Err(self.fail(ErrorCode::TIMEOUT, "the peer has stopped answering")),
@@ -460,6 +470,11 @@ impl Connection {
         Traffic { bytes_out: sent.max(self.traffic.bytes_out), ..self.traffic }
     }
 
+    /// The number of open streams.
+    pub fn stream_count(&self) -> usize {
+        self.streams.len()
+    }
+
     /// The number of bytes that can be transferred on a stream before its receiver grants more credit.
     pub fn credit(&self, id: StreamId) -> u64 {
         match self.streams.get(id) {
@@ -499,7 +514,8 @@ impl Connection {
         }
         match message {
             Message::Ping(token) => self.send(id, &Message::Pong(token)),
-            Message::Pong(_) | Message::Serves(_) | Message::Ignorable { .. } => {}
+            Message::Pong(token) => self.round_trip.on_pong(token, self.last_received),
+            Message::Serves(_) | Message::Ignorable { .. } => {}
             Message::SharedCredit(total) => self.shared.allow(total),
             Message::GoAway(go_away) => return Ok(Some(Event::GoAway(go_away))),
             Message::Error(error) if id == StreamId::CONNECTION => {

@@ -162,6 +162,10 @@ impl Streams {
         true
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.table.len()
+    }
+
     pub(super) fn get_mut(&mut self, id: StreamId) -> Option<&mut Stream> {
         self.table.get_mut(&id)
     }

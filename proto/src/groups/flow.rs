@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::message::{JobMessage, JobMessages, MessageError};
-use crate::conn::Connection;
+use crate::conn::{Connection, Window};
 use crate::limits::MAX_DATA;
 use crate::wire::StreamId;
 
@@ -12,7 +12,7 @@ use crate::wire::StreamId;
 pub struct MessageFlow {
     id: StreamId,
     incoming: JobMessages,
-    window: u64,
+    window: Window,
     /// Bytes that the peer may send in total.
     granted: u64,
     #[debug("{} bytes", outgoing.len())]
@@ -27,7 +27,7 @@ impl MessageFlow {
     #[must_use]
     pub fn new(id: StreamId, window: u64, granted: u64) -> MessageFlow {
         let (incoming, outgoing) = (JobMessages::default(), BytesMut::new());
-        MessageFlow { id, incoming, window, granted, outgoing, scratch: Vec::new() }
+        MessageFlow { id, incoming, window: Window::new(window), granted, outgoing, scratch: Vec::new() }
     }
 
     /// The stream.
@@ -80,7 +80,13 @@ impl MessageFlow {
     /// The length of a message that is larger than the window and has begun to arrive; 0 if there is none.
     #[must_use]
     pub fn large(&self) -> usize {
-        Some(self.incoming.partial_len()).filter(|len| *len as u64 > self.window).unwrap_or(0)
+        Some(self.incoming.partial_len()).filter(|len| *len as u64 > self.window.size()).unwrap_or(0)
+    }
+
+    /// Returns true if a message has begun to arrive whose end is beyond the peer's credit.
+    #[must_use]
+    pub fn lacks_credit(&self) -> bool {
+        self.incoming.consumed() + self.incoming.partial_len() as u64 > self.granted
     }
 
     /// Sends what is queued, as far as credit and the output allow. Returns whether it sent anything.
@@ -97,11 +103,18 @@ impl MessageFlow {
         has_sent
     }
 
+    /// Adapts the window to the [round trip](Connection::measure_round_trip), up to `max` bytes. Call it before each [`grant`](Self::grant).
+    pub fn adapt_window(&mut self, connection: &Connection, max: u64) {
+        self.window.adapt(self.incoming.consumed(), max, connection);
+    }
+
     /// Grants credit for a window beyond the messages that were taken in; for a larger one too, if `allows_large`.
     pub fn grant(&mut self, connection: &mut Connection, allows_large: bool) {
         let large = if allows_large { self.large() as u64 } else { 0 };
-        let total = self.incoming.consumed() + self.window.max(large);
-        if total.saturating_sub(self.granted) >= self.window / 4 || (large > 0 && total > self.granted) {
+        let total = self.incoming.consumed() + self.window.size().max(large);
+        if total.saturating_sub(self.granted) >= self.window.step()
+            || (self.lacks_credit() && total > self.granted)
+        {
             self.granted = total;
             connection.grant(self.id, total);
         }

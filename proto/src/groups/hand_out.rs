@@ -1,5 +1,7 @@
 //! Gives ready jobs to the workers that have room.
 
+use std::time::Duration;
+
 use super::job::{Job, State};
 use super::open::Loss;
 use super::workers::Worker;
@@ -162,6 +164,11 @@ impl Group {
     /// A busy `worker` gets no jobs for now, since too much is on its way to it. Others are woken for those that any may get.
     pub fn set_busy(&mut self, worker: WorkerId, is_busy: bool) {
         self.workers.set_busy(worker, is_busy);
+    }
+
+    /// Sets the round trip to `worker`. It gets jobs ahead for that time too, if it does them quickly.
+    pub fn set_round_trip(&mut self, worker: WorkerId, round_trip: Duration) {
+        self.workers.set_round_trip(worker, round_trip);
     }
 
     /// A worker for which there is something to [`take`](Self::take), until there is none. Wake it.

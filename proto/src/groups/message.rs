@@ -216,14 +216,12 @@ impl JobMessage {
         if key_bytes > MAX_KEY || headers_len > MAX_HEADERS || key_bytes + headers_len > bytes.len() {
             return Err(MessageError("length"));
         }
-        let tags = (key_len != NO_KEY || headers_len > 0).then(|| {
-            let key = (key_len != NO_KEY).then(|| bytes.split_to(key_bytes));
-            Box::new(Tags { key, headers: bytes.split_to(headers_len), holder: None })
-        });
+        let key = (key_len != NO_KEY).then(|| bytes.split_to(key_bytes));
+        let tags = (headers_len > 0).then(|| Tags::of(bytes.split_to(headers_len)));
         if bytes.len() > MAX_PAYLOAD {
             return Err(MessageError("length"));
         }
-        let record = Record { offset: Offset(number), timestamp: time, payload: bytes, tags };
+        let record = Record { offset: Offset(number), timestamp: time, payload: bytes, key, tags };
         let delay = Duration::from_millis(detail.into());
         Ok(match kind {
             1 => JobMessage::Job { attempt: detail, record },

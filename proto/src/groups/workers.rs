@@ -47,6 +47,8 @@ pub(super) struct Worker {
     queued: VecDeque<u64>,
     /// How many jobs it may hold beyond its room, so that it need not wait for the next.
     ahead: u32,
+    /// The part of the time until an answer that the network takes.
+    round_trip: Duration,
     /// The time when it last got jobs that had waited for the store, and how long that counts.
     store_wait: (Instant, Duration),
     /// How many jobs it was woken for, and has not taken yet.
@@ -163,6 +165,7 @@ impl Workers {
             leases,
             queued,
             ahead: 0,
+            round_trip: Duration::ZERO,
             store_wait: (Instant(0), Duration::ZERO),
             woken: 0,
             ready,
@@ -466,11 +469,18 @@ impl Workers {
         }
     }
 
+    pub(super) fn set_round_trip(&mut self, id: WorkerId, round_trip: Duration) {
+        if let Some(worker) = self.all.get_mut(&id) {
+            worker.round_trip = round_trip;
+        }
+    }
+
     /// The worker has done a job that it was given at `since`. It gets ahead as long as no job waits for long behind others.
     pub(super) fn done(&mut self, id: WorkerId, since: Instant, now: Instant) {
         let Some(worker) = self.all.get_mut(&id) else { return };
         let (sent, wait) = worker.store_wait;
-        let is_quick = now <= since.plus(AHEAD_TIME).plus(if since <= sent { wait } else { Duration::ZERO });
+        let wait = if since <= sent { wait } else { Duration::ZERO };
+        let is_quick = now <= since.plus(AHEAD_TIME).plus(worker.round_trip).plus(wait);
         worker.ahead = if is_quick { worker.ahead + 1 } else { worker.ahead / 2 };
         worker.ahead = worker.ahead.min(MAX_ROOM.saturating_sub(worker.options.room));
     }

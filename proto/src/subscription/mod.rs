@@ -17,6 +17,7 @@ pub use self::end_time::EndTime;
 use crate::batch::BatchStream;
 use crate::batch::digest::Digest;
 use crate::batch::{Batch, BatchError, BatchKind};
+use crate::conn::Window;
 use crate::filter::Filter;
 use crate::limits::MAX_QUEUED_EVENTS;
 use crate::types::{ChannelName, Epoch, LogId, Offset, Position, Timestamp};
@@ -118,7 +119,7 @@ pub struct Subscription {
     name: ChannelName,
     pub(crate) start: Start,
     pub(crate) wait: bool,
-    pub(crate) window: u64,
+    pub(crate) window: Window,
     filter: Option<Filter>,
     /// The next record to deliver. Known after the first OPENED.
     position: Option<Position>,
@@ -158,7 +159,7 @@ impl Subscription {
             name,
             start,
             wait,
-            window,
+            window: Window::new(window),
             filter: None,
             position: None,
             continues: false,
@@ -200,10 +201,11 @@ impl Subscription {
         self.continues = false;
         self.seeking = None;
         self.stream_is_open = true;
-        (self.granted, self.received, self.consumed) = (self.window, 0, 0);
+        self.window = Window::new(self.window.initial());
+        (self.granted, self.received, self.consumed) = (self.window.size(), 0, 0);
         let start = self.position.map_or_else(|| self.start, Start::Resume);
         let (name, filter) = (self.name.clone(), self.filter.clone());
-        Open { start, wait: self.wait, credit: self.window, name, filter }
+        Open { start, wait: self.wait, credit: self.granted, name, filter }
     }
 
     /// The next record to deliver; `None` before the sender has resolved the start.
@@ -361,9 +363,9 @@ impl Subscription {
     #[must_use = "the total is to be sent in a CREDIT frame"]
     pub fn credit_due(&mut self) -> Option<u64> {
         let partial = self.batches.as_ref().map_or(0, BatchStream::partial_len) as u64;
-        let total = self.consumed.saturating_add(self.window.max(partial));
+        let total = self.consumed.saturating_add(self.window.size().max(partial));
         let exhausted = self.granted == self.received && total > self.granted;
-        if total.saturating_sub(self.granted) >= self.window / 4 || exhausted {
+        if total.saturating_sub(self.granted) >= self.window.step() || exhausted {
             self.granted = self.granted.max(total);
             return Some(self.granted);
         }
@@ -373,7 +375,7 @@ impl Subscription {
     /// Whether a batch that is larger than the window is arriving. The next credit is enough for all of it.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        self.batches.as_ref().map_or(0, BatchStream::partial_len) as u64 > self.window
+        self.batches.as_ref().map_or(0, BatchStream::partial_len) as u64 > self.window.initial()
     }
 
     /// Queues a frame that needs no credit. Their number is limited.

@@ -210,7 +210,8 @@ fn messages_longer_than_the_window_arrive_in_both_directions() {
     assert_eq!((pair.dialler.room(id), pair.listener.room(id)), (0, 1000));
     let mut worker = MessageFlow::new(id, WINDOW, WINDOW);
     let mut node = MessageFlow::new(id, WINDOW, 0);
-    let lengths = [10, 900, 5000, 70_000, 0, 1000, 200_000, 1];
+    // The second fits the window, but not the credit that the first leaves.
+    let lengths = [100, 900, 10, 900, 5000, 70_000, 0, 1000, 200_000, 1];
     let sent: Vec<JobMessage> = lengths
         .iter()
         .map(|len| JobMessage::Result(Record::new(Offset(1), Timestamp(0), vec![7; *len].into())))

@@ -1,6 +1,6 @@
 //! Has the node also send the records that follow a sender's loss, whatever the filter: a search is not to seem complete.
 
-use netchan::{Filter, Record, Timestamp};
+use netchan::{BorrowedRecord, Filter, Timestamp};
 use netchan_formats::Loss;
 use netchan_formats::headers::AFTER_LOSS;
 
@@ -38,7 +38,16 @@ impl Wanted {
 
     /// Warns of a loss before a record of `channel`, if it concerns the command. Returns false if the record has come only for that.
     #[inline]
-    pub(super) fn see(&self, record: &Record, channel: impl FnOnce() -> String, status: Status) -> bool {
+    pub(super) fn see(
+        &self,
+        record: &BorrowedRecord<'_>,
+        channel: impl FnOnce() -> String,
+        status: Status,
+    ) -> bool {
+        if record.headers().get(AFTER_LOSS).is_none() {
+            return true;
+        }
+        let record = &record.to_record();
         let Some(loss) = Loss::before(record) else { return true };
         if loss.may_be_in(self.from, self.until, self.is_by_event_time) {
             formats::print_loss(&loss, &channel(), status);

@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::Result;
 use netchan::{ErrorKind, Event, Job, Node, Pattern, Target, Worker, parse_pattern};
 use netchan_proto::groups::UNSTORED;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -162,6 +163,11 @@ async fn open(node: &Node, args: &args::Work) -> Result<Worker> {
     Ok(worker.open().await?)
 }
 
+/// The most jobs, beyond `--jobs`, whose answers are on their way. A crash can repeat them.
+const MAX_UNSETTLED: usize = 64;
+/// A job with a larger result keeps its slot until that is stored, so that results do not pile up in memory.
+const SMALL_RESULT: usize = 64 << 10;
+
 /// What is done with each job.
 #[derive(Debug)]
 struct Working {
@@ -194,6 +200,8 @@ impl Working {
             if Pattern::is_meant(&self.target) { self.target.clone() } else { worker.name().to_string() };
         let (working, mut running) = (Arc::new(self), JoinSet::new());
         let (mut exit, mut counts) = (Exit::Done, Counts::default());
+        let slots = Arc::new(Semaphore::new(at_once));
+        let next = || async { (Arc::clone(&slots).acquire_owned().await, worker.next().await) };
         status.say(format_args!("{name}: working"));
         let ended = loop {
             tokio::select! {
@@ -215,10 +223,10 @@ impl Working {
                     }
                 }
                 error = outage.expired(status) => break Err(error),
-                job = worker.next(), if running.len() < at_once => match job {
+                (slot, job) = next(), if running.len() < at_once + MAX_UNSETTLED => match job {
                     Ok(Some(job)) => {
-                        let working = Arc::clone(&working);
-                        running.spawn(async move { working.work_on(job).await });
+                        let (working, slot) = (Arc::clone(&working), slot?);
+                        running.spawn(async move { working.work_on(job, slot).await });
                     }
                     Ok(None) => break Ok(()),
                     Err(error) => match print_missing(error, &working.target, status) {
@@ -275,7 +283,7 @@ impl Working {
     }
 
     /// Runs the command, and answers the job. Returns whether it is done.
-    async fn work_on(&self, job: Job) -> bool {
+    async fn work_on(&self, job: Job, slot: OwnedSemaphorePermit) -> bool {
         let name = &job.channel().clone();
         let place = job.holder().map(|holder| format!(" on {holder}")).unwrap_or_default();
         let attempt = job.attempt();
@@ -291,8 +299,18 @@ impl Working {
             |reason: &str| ("failed", failure(reason, format!("the job is moved to {}.dead", name.base())));
         // Each answer is sent before its warning, which may have to wait.
         let (answered, is_done) = match self.command.run(name, &job).await {
-            Attempt::Done(None) => (job.done().await, true),
-            Attempt::Done(Some(result)) => (job.done_with(result).await, true),
+            Attempt::Done(result) => {
+                let is_small = result.as_ref().is_none_or(|result| result.len() <= SMALL_RESULT);
+                let answered = match result {
+                    None => job.done(),
+                    Some(result) => job.done_with(result),
+                };
+                // The next command need not wait for a round trip and a sync.
+                if is_small {
+                    drop(slot);
+                }
+                (answered.await, true)
+            }
             Attempt::Failed(reason) => {
                 let warning = match job.retry_delay() {
                     Some(delay) => {

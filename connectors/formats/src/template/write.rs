@@ -8,7 +8,7 @@ use std::mem::{Discriminant, discriminant};
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use netchan_proto::limits::MAX_MATCHES;
-use netchan_proto::{ChannelName, Record, Timestamp};
+use netchan_proto::{BorrowedRecord, ChannelName, Record, Timestamp};
 
 use super::{Encoding, Field, Part, Template, TimeFormat, TimeOf};
 use crate::csv::{quoted, without_formula};
@@ -34,12 +34,12 @@ pub(crate) struct Warnings {
 }
 
 impl Warnings {
-    fn report(&mut self, channel: &ChannelName, record: &Record, warning: Warning) {
+    fn report(&mut self, channel: &ChannelName, record: &BorrowedRecord<'_>, warning: Warning) {
         if let Some(listener) = &mut self.listener
             && self.reported.len() < MAX_MATCHES
             && self.reported.insert((channel.clone(), discriminant(&warning)))
         {
-            listener(channel, record, warning);
+            listener(channel, &record.to_record(), warning);
         }
     }
 }
@@ -47,11 +47,11 @@ impl Warnings {
 /// The field of a JSON payload. One text in another encoding is no reason to leave out the other fields.
 fn json_field(
     channel: &ChannelName,
-    record: &Record,
+    record: &BorrowedRecord<'_>,
     path: &[String],
     warnings: &mut Warnings,
 ) -> Option<Vec<u8>> {
-    let text = String::from_utf8_lossy(&record.payload);
+    let text = String::from_utf8_lossy(record.payload);
     match json::first_at_path(text.as_bytes(), path) {
         Ok(Some(found)) => {
             if matches!(text, Cow::Owned(_))
@@ -81,7 +81,7 @@ pub(crate) fn push(
     format: &Template,
     out: &mut Vec<u8>,
     channel: &ChannelName,
-    record: &Record,
+    record: &BorrowedRecord<'_>,
     escape: Escape,
     clock: &mut Clock,
     warnings: &mut Warnings,
@@ -95,8 +95,8 @@ pub(crate) fn push(
             Part::Field(field, encoding) => {
                 let found;
                 let bytes = match field {
-                    Field::Payload => Some(&record.payload[..]),
-                    Field::Key => record.key().map(|key| &key[..]),
+                    Field::Payload => Some(record.payload),
+                    Field::Key => record.key(),
                     Field::Header(name) => record.headers().get(name),
                     Field::Channel => Some(channel.as_str().as_bytes()),
                     Field::NodeName if record.holder().is_some_and(|holder| !holder.name().is_empty()) => {
@@ -187,7 +187,7 @@ mod tests {
             &format,
             &mut out,
             &channel,
-            &received(&[sent])[0],
+            &BorrowedRecord::from(&received(&[sent])[0]),
             Escape::Off,
             &mut Clock::default(),
             &mut Warnings::default(),
@@ -242,7 +242,7 @@ mod tests {
             &format,
             &mut out,
             &ChannelName::new("x").unwrap(),
-            record,
+            &record.into(),
             Escape::On,
             &mut Clock::default(),
             &mut Warnings::default(),

@@ -19,6 +19,8 @@ use crate::source::Source;
 
 /// The most logs of one run. Each has a producer in the destination, and a connection to it.
 const MAX_LOGS: usize = 1024;
+/// Lanes that connect at the same time. A node limits its unfinished handshakes.
+const MAX_OPENING: usize = 32;
 
 /// The headers that say where a copied record was first stored.
 const FROM_NODE: &str = "from-node";
@@ -172,25 +174,32 @@ impl<'a> Collector<'a> {
 
     /// Opens a lane for each log of the source that has none. Returns whether an earlier run has begun one of them.
     async fn add_lanes(&mut self, source: &Source, own: LogId) -> Result<bool> {
-        let (is_first, mut was_begun) = (self.lanes.is_empty(), false);
-        for (holder, channel, position) in source.positions().entries() {
-            if position.log == own || self.lanes.contains_key(&position.log) {
-                continue;
+        let (is_first, mut was_begun, positions) = (self.lanes.is_empty(), false, source.positions());
+        let is_new = |log: &LogId| *log != own && !self.lanes.contains_key(log);
+        let new: BTreeMap<_, _> = positions
+            .entries()
+            .filter(|(.., position)| is_new(&position.log))
+            .map(|(holder, channel, position)| (position.log, (holder.cloned(), channel.clone())))
+            .collect();
+        if self.lanes.len() + new.len() > MAX_LOGS {
+            let text = format!(
+                "{} has more than {MAX_LOGS} logs: copy narrower patterns into several channels",
+                self.from.target
+            );
+            return Err(Error::Unusable(text));
+        }
+        for logs in Vec::from_iter(new).chunks(MAX_OPENING) {
+            // Senders connect in the background, so their round trips overlap.
+            let mut senders = Vec::new();
+            for (log, _) in logs {
+                let builder = self.destination.sender(self.to.to_string());
+                senders.push(builder.producer(producer_id(&self.to.name, *log)).open().await?);
             }
-            if self.lanes.len() == MAX_LOGS {
-                let text = format!(
-                    "{} has more than {MAX_LOGS} logs: copy narrower patterns into several channels",
-                    self.from.target
-                );
-                return Err(Error::Unusable(text));
+            for (sender, (log, (holder, channel))) in senders.into_iter().zip(logs) {
+                let lane = Lane::resume(sender, *log).await?;
+                was_begun |= lane.position().is_some();
+                self.lanes.insert(*log, (holder.clone(), channel.clone(), lane));
             }
-            let builder = self
-                .destination
-                .sender(self.to.to_string())
-                .producer(producer_id(&self.to.name, position.log));
-            let lane = Lane::resume(builder.open().await?, position.log).await?;
-            was_begun |= lane.position().is_some();
-            self.lanes.insert(position.log, (holder.cloned(), channel.clone(), lane));
         }
         if is_first
             && !self.lanes.is_empty()

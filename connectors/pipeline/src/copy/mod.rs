@@ -33,7 +33,8 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use netchan::{
-    Epoch, ErrorKind, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target,
+    Epoch, ErrorKind, LogId, Node, Offset, Position, Receiver, Record, RecordBatch, Sender, Settings, Start,
+    Target,
 };
 
 use self::checkpoint::producer_id;
@@ -41,11 +42,8 @@ pub use self::collector::Collector;
 use self::lane::Lane;
 use crate::error::{Error, Result};
 
-/// Records that are taken from the receiver at a time.
-const BATCH: usize = 1024;
-
 /// The next records, or none at the end.
-type Records = Result<Vec<Record>, netchan::Error>;
+type Records = Result<Option<RecordBatch>, netchan::Error>;
 
 /// The options of a [`Copier`].
 #[derive(Clone, Debug)]
@@ -179,8 +177,8 @@ impl<'a> Copier<'a> {
             let content = content::of_log(&self.source, from, at, *follows);
             content::declare(&self.destination, to, &self.sender, content).await?;
         }
-        if let Some(record) = self.first.iter().flatten().flatten().next() {
-            (self.on_event)(Event::First(record.clone()));
+        if let Some(Ok(Some(first))) = &self.first {
+            (self.on_event)(Event::First(first.first().to_record()));
         }
         loop {
             let records = match self.first.take() {
@@ -188,11 +186,11 @@ impl<'a> Copier<'a> {
                 None => next(&mut self.receiver, &mut self.on_event).await,
             };
             match records {
-                Ok(records) if records.is_empty() => break,
-                Ok(records) => {
+                Ok(None) => break,
+                Ok(Some(records)) => {
                     let epoch = self.receiver.position().map_or(Epoch(0), |position| position.epoch);
                     for record in &records {
-                        lane.send(record, Position { log: self.log, epoch, offset: record.offset }).await?;
+                        lane.send(&record, Position { log: self.log, epoch, offset: record.offset }).await?;
                     }
                 }
                 Err(error) => self.report(error, lane.position().map(|at| at.offset)).await?,
@@ -231,13 +229,18 @@ pub struct Copied {
 
 async fn next(receiver: &mut Receiver, on_event: &mut impl FnMut(Event)) -> Records {
     poll_fn(|cx| {
+        // Looking for events reads the socket, which would cost more than a small batch.
+        let next = receiver.poll_recv_borrowed(cx, usize::MAX);
+        if let Poll::Ready(Ok(Some(_))) = next {
+            return next;
+        }
         while let Poll::Ready(Some(event)) = receiver.poll_event(cx) {
             on_event(Event::Connection(event));
         }
-        receiver.poll_recv_batch(cx, BATCH)
+        if next.is_ready() { next } else { receiver.poll_recv_borrowed(cx, usize::MAX) }
     })
     .await
-    .inspect(|records| on_event(Event::Received(records.len())))
+    .inspect(|records| on_event(Event::Received(records.as_ref().map_or(0, RecordBatch::len))))
 }
 
 /// Returns whether anything was ever sent to the channel.

@@ -8,7 +8,10 @@ use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
-use netchan::{ChannelName, ChannelPositions, ErrorKind, Filter, Position, Record, Start, Timestamp};
+use netchan::{
+    BorrowedRecord, ChannelName, ChannelPositions, ErrorKind, Filter, Position, Record, RecordBatch, Start,
+    Timestamp,
+};
 use netchan_formats::time;
 use tokio::time::{Instant, timeout_at};
 
@@ -115,8 +118,8 @@ impl Exporter {
         // Until the node has answered, an empty list of positions would say that it has no channels, and that all later ones are new.
         let mut is_reached = false;
         loop {
-            let next = match poll_fn(|cx| Poll::Ready(source.poll_recv(cx))).await {
-                Poll::Ready(next) => Next::Record(next),
+            let next = match poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, usize::MAX))).await {
+                Poll::Ready(next) => Next::Records(next),
                 Poll::Pending => {
                     self.flush(source.positions(), is_reached)?;
                     let due = self.save_due().unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
@@ -128,13 +131,16 @@ impl Exporter {
                 Next::Event(netchan::Event::Lost { .. }) => {}
                 Next::Event(netchan::Event::Waiting) => source.set_absent(),
                 Next::Event(_) => is_reached = true,
-                Next::Record(Ok(Some(record))) => {
-                    if !self.has_room_for(&record) || self.file.is_some() && self.saved.is_none() {
-                        self.flush(source.positions_at(record.offset), true)?;
+                Next::Records(Ok(Some(batch))) => {
+                    for record in &batch {
+                        if !self.has_room_for_borrowed(&record) || self.file.is_some() && self.saved.is_none()
+                        {
+                            self.flush(source.positions_at(record.offset), true)?;
+                        }
+                        self.push_borrowed(source, &record)?;
                     }
-                    self.push(source, &record)?;
                 }
-                Next::Record(end) => {
+                Next::Records(end) => {
                     if end.as_ref().is_err_and(|error| error.kind() == ErrorKind::NoChannel) {
                         source.set_absent();
                         is_reached = true;
@@ -199,6 +205,12 @@ impl Exporter {
     /// Returns whether the record can be [pushed](Self::push). If not, [`write`](Self::write) first.
     #[inline]
     pub fn has_room_for(&self, record: &Record) -> bool {
+        self.has_room_for_borrowed(&record.into())
+    }
+
+    /// Like [`has_room_for`](Self::has_room_for), for a borrowed record.
+    #[inline]
+    pub fn has_room_for_borrowed(&self, record: &BorrowedRecord<'_>) -> bool {
         match &self.output {
             Sink::Stream(stream) => stream.has_room_for(record),
             Sink::ChannelFiles(files) => !files.is_full(),
@@ -213,6 +225,15 @@ impl Exporter {
     /// The record's own file cannot be written, or the position cannot be saved.
     #[inline]
     pub fn push(&mut self, source: &Source, record: &Record) -> Result<()> {
+        self.push_borrowed(source, &record.into())
+    }
+
+    /// Like [`push`](Self::push), for the next record of the last batch of `source`.
+    ///
+    /// # Errors
+    /// Like [`push`](Self::push).
+    #[inline]
+    pub fn push_borrowed(&mut self, source: &Source, record: &BorrowedRecord<'_>) -> Result<()> {
         let Some(channel) = source.channel() else { return Ok(()) };
         let after = || source.position_after(record.offset);
         match &mut self.output {
@@ -389,13 +410,13 @@ impl Exporter {
 
 enum Next {
     Event(netchan::Event),
-    Record(Result<Option<Record>, netchan::Error>),
+    Records(Result<Option<RecordBatch>, netchan::Error>),
 }
 
 async fn next(source: &mut Source) -> Next {
     poll_fn(|cx| match source.poll_event(cx) {
         Poll::Ready(Some(event)) => Poll::Ready(Next::Event(event)),
-        _ => source.poll_recv(cx).map(Next::Record),
+        _ => source.poll_recv_borrowed(cx, usize::MAX).map(Next::Records),
     })
     .await
 }

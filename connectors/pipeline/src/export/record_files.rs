@@ -9,7 +9,7 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use netchan_formats::Encoder;
-use netchan_proto::{ChannelName, Position, Record};
+use netchan_proto::{BorrowedRecord, ChannelName, Position};
 
 use crate::error::{Context, Error, Result};
 use crate::export::file::{Syncs, sync_directory, sync_file_system};
@@ -72,10 +72,10 @@ impl RecordFiles {
         &mut self,
         channel: &ChannelName,
         after: impl FnOnce() -> Position,
-        record: &Record,
+        record: &BorrowedRecord<'_>,
     ) -> Result<()> {
         self.scratch.clear();
-        self.encoder.push(&mut self.scratch, channel, after, record);
+        self.encoder.push_borrowed(&mut self.scratch, channel, after, record);
         // Give back the memory of a single huge record.
         self.scratch.shrink_to((4 * MAX_WRITE).max(self.scratch.len()));
         let name = file_name(record);
@@ -146,7 +146,7 @@ fn part(dir: &Path, name: &str) -> PathBuf {
 }
 
 /// The offset in twenty digits, so that names sort as offsets do.
-fn file_name(record: &Record) -> String {
+fn file_name(record: &BorrowedRecord<'_>) -> String {
     format!("{:020}", record.offset.0)
 }
 
@@ -195,9 +195,9 @@ mod tests {
         let dir = parent.path().join("a/b");
         let mut files = open(&dir);
         for record in received(&[NewRecord::new("one"), NewRecord::new("")]) {
-            files.write(&channel(), || BEFORE_FIRST, &record).unwrap();
+            files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(&record)).unwrap();
             files.sync().unwrap();
-            files.write(&channel(), || BEFORE_FIRST, &record).unwrap();
+            files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(&record)).unwrap();
             assert!(files.is_synced(), "it has its file");
         }
         assert_eq!(names(&dir), ["00000000000000000007", "00000000000000000008"]);
@@ -213,21 +213,21 @@ mod tests {
             record.offset = Offset(offset);
             record
         };
-        let records: Vec<Record> = (0..=MAX_UNSYNCED as u64).map(at).collect();
+        let records: Vec<netchan::Record> = (0..=MAX_UNSYNCED as u64).map(at).collect();
         let mut files = open(dir.path());
         for record in &records[..MAX_UNSYNCED] {
             assert!(!files.is_full());
-            files.write(&channel(), || BEFORE_FIRST, record).unwrap();
+            files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record)).unwrap();
         }
         assert!(files.is_full(), "so many may come again after a crash");
         assert!(names(dir.path()).iter().all(|name| name.starts_with('.')));
         // What a killed run left is replaced.
         let mut files = open(dir.path());
         for record in &records {
-            files.write(&channel(), || BEFORE_FIRST, record).unwrap();
+            files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record)).unwrap();
         }
         files.sync().unwrap();
-        let expected: Vec<String> = records.iter().map(file_name).collect();
+        let expected: Vec<String> = records.iter().map(|record| file_name(&record.into())).collect();
         assert_eq!(names(dir.path()), expected);
     }
 
@@ -237,7 +237,7 @@ mod tests {
         let mut files = open(dir.path());
         let records = received(&[NewRecord::new("one"), NewRecord::new("two")]);
         for record in records.iter().chain(&records) {
-            files.write(&channel(), || BEFORE_FIRST, record).unwrap();
+            files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record)).unwrap();
         }
         files.sync().unwrap();
         assert_eq!(names(dir.path()), ["00000000000000000007", "00000000000000000008"]);
@@ -245,9 +245,14 @@ mod tests {
         // The log was rolled back.
         let dir = tempfile::tempdir().unwrap();
         let mut files = open(dir.path());
-        files.write(&channel(), || BEFORE_FIRST, &records[0]).unwrap();
-        let error =
-            files.write(&channel(), || BEFORE_FIRST, &received(&[NewRecord::new("other")])[0]).unwrap_err();
+        files.write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(&records[0])).unwrap();
+        let error = files
+            .write(
+                &channel(),
+                || BEFORE_FIRST,
+                &BorrowedRecord::from(&received(&[NewRecord::new("other")])[0]),
+            )
+            .unwrap_err();
         assert!(error.to_string().contains("exists already"), "{error}");
     }
 
@@ -256,10 +261,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let record = &received(&[NewRecord::new("one")])[0];
         for other in ["two", "one\n", ""] {
-            fs::write(dir.path().join(file_name(record)), other).unwrap();
-            let error = open(dir.path()).write(&channel(), || BEFORE_FIRST, record).unwrap_err().to_string();
+            fs::write(dir.path().join(file_name(&record.into())), other).unwrap();
+            let error = open(dir.path())
+                .write(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(record))
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("another content"), "{error}");
-            assert_eq!(fs::read_to_string(dir.path().join(file_name(record))).unwrap(), other);
+            assert_eq!(fs::read_to_string(dir.path().join(file_name(&record.into()))).unwrap(), other);
         }
     }
 }

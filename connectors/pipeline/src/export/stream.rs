@@ -6,7 +6,7 @@
 use std::io;
 
 use netchan_formats::Encoder;
-use netchan_proto::{ChannelName, Position, Record};
+use netchan_proto::{BorrowedRecord, ChannelName, Position};
 
 use super::event::Events;
 use crate::error::{Error, Result};
@@ -36,18 +36,29 @@ impl OutputStream {
     }
 
     /// Whether the buffer can take the record. If not, [`write`](Self::write) first.
-    pub(crate) fn has_room_for(&self, record: &Record) -> bool {
+    pub(crate) fn has_room_for(&self, record: &BorrowedRecord<'_>) -> bool {
         // The length in other forms than the payload alone is not known before: half the buffer is left for it.
         let most = if self.encoder.writes_payload_unchanged() { MAX_WRITE - 16 } else { MAX_WRITE / 2 };
         self.buffer.is_empty() || self.buffer.len() + record.payload.len() <= most
     }
 
     /// Appends a record of `channel` to the buffer.
-    pub(crate) fn push(&mut self, channel: &ChannelName, after: impl FnOnce() -> Position, record: &Record) {
+    pub(crate) fn push(
+        &mut self,
+        channel: &ChannelName,
+        after: impl FnOnce() -> Position,
+        record: &BorrowedRecord<'_>,
+    ) {
         if !std::mem::replace(&mut self.is_buffered, true) {
             self.unterminated = false;
         }
-        self.encoder.push_terminated(&mut self.buffer, channel, after, record, &mut self.unterminated);
+        self.encoder.push_terminated_borrowed(
+            &mut self.buffer,
+            channel,
+            after,
+            record,
+            &mut self.unterminated,
+        );
     }
 
     /// Whether there is anything to [`write`](Self::write).
@@ -138,7 +149,7 @@ mod tests {
     fn written(delimiter: &[u8], unterminated: bool, sent: &[NewRecord]) -> Vec<u8> {
         let (mut output, mut file) = stream(delimiter, unterminated);
         for record in received(sent) {
-            output.push(&channel(), || BEFORE_FIRST, &record);
+            output.push(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(&record));
         }
         output.write().unwrap();
         let mut bytes = Vec::new();
@@ -168,10 +179,10 @@ mod tests {
         let sent: Vec<_> = sizes.iter().map(|&size| NewRecord::new(vec![b'x'; size])).collect();
         let (mut output, _file) = stream(b"\n", false);
         for record in received(&sent) {
-            if !output.has_room_for(&record) {
+            if !output.has_room_for(&BorrowedRecord::from(&record)) {
                 output.write().unwrap();
             }
-            output.push(&channel(), || BEFORE_FIRST, &record);
+            output.push(&channel(), || BEFORE_FIRST, &BorrowedRecord::from(&record));
             let most = MAX_WRITE.max(record.payload.len() + 1);
             assert!(output.buffer.len() <= most, "{}", output.buffer.len());
         }

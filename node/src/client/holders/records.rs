@@ -4,7 +4,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use netchan_proto::limits::SLOT_TURN;
-use netchan_proto::{Instant, Position};
+use netchan_proto::{Instant, Position, RecordBatch};
 
 use super::HoldersCore;
 use super::nodes::{Head, Part};
@@ -42,6 +42,15 @@ impl HoldersCore {
             } else if self.errors.is_empty() && self.failure.is_none() && !self.end_if_done() {
                 return Next::Idle;
             }
+        }
+    }
+
+    /// Adds up to `more` records to a batch of the one that was given out last, as far as the turn of its node lasts.
+    pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize, now: Instant) {
+        let part = self.parts.get_mut(self.turn).filter(|_| self.options.merge.is_none());
+        if let Some(core) = part.and_then(|part| part.core.as_mut()) {
+            core.fill(batch, more.min(SLOT_TURN - self.given_in_turn), now);
+            self.given_in_turn += batch.len() - 1;
         }
     }
 

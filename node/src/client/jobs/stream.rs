@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use netchan_proto::conn::{Connection, Event as Frame};
 use netchan_proto::groups::MessageFlow;
-use netchan_proto::limits::CREDIT_WINDOW;
+use netchan_proto::limits::{CREDIT_WINDOW, MAX_WINDOW};
 use netchan_proto::wire::{Opened, StreamId};
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset};
 
@@ -63,6 +63,7 @@ impl<R: Role> JobStream<R> {
 
     /// Opens the stream. There is none after this if the connection has as many as it may.
     pub(super) fn open(&mut self, connection: &mut Connection) {
+        connection.measure_round_trip();
         let id = self.role.open(connection).ok();
         self.flow = id.map(|id| MessageFlow::new(id, CREDIT_WINDOW, CREDIT_WINDOW));
     }
@@ -130,6 +131,7 @@ impl<R: Role> JobStream<R> {
         if flow.send(connection) && flow.queued() == 0 {
             waker.wake_by_ref(); // the program may have said more than was queued
         }
+        flow.adapt_window(connection, MAX_WINDOW);
         flow.grant(connection, true);
         if let Some(backlog) = &mut self.backlog {
             backlog.work(connection, now);

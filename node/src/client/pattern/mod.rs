@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
 
-use netchan_proto::batch::RecordView;
+use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::Connection;
 use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_SLOTS, SLOT_TURN};
 use netchan_proto::wire::{Roles, StreamId};
@@ -216,15 +216,30 @@ impl PatternCore {
     /// The next record, if it has arrived and nothing else is to be done for it. Otherwise call [`next`](Self::next).
     #[inline(always)]
     pub(crate) fn next_view(&mut self, now: Instant) -> Option<(&ChannelName, RecordView<'_>)> {
-        let is_in_turn = self.options.merge.is_none() && self.given_in_turn + 1 < SLOT_TURN;
-        if !(is_in_turn && self.pending.is_empty() && matches!(self.phase, Phase::Reading)) {
-            return None;
-        }
-        let channel = self.slots[*self.ready.front()?].as_mut()?;
+        let slot = self.slot_in_turn().filter(|_| self.given_in_turn + 1 < SLOT_TURN)?;
+        let channel = self.slots[slot].as_mut()?;
         let view = channel.subscription.receiver.next_view()?;
         self.given_in_turn += 1;
         channel.last_record = now;
         Some((&channel.name, view))
+    }
+
+    /// Adds up to `more` records to a batch of the one that was given out last, as far as the turn of its channel lasts.
+    pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize, now: Instant) {
+        let channel = self.slot_in_turn().and_then(|slot| self.slots[slot].as_mut());
+        if let Some(channel) = channel.filter(|channel| channel.name == *batch.channel()) {
+            let more = more.min(SLOT_TURN - self.given_in_turn.max(1));
+            channel.subscription.receiver.fill(batch, more, &mut self.reconnect);
+            self.count_given(batch.len() - 1, now);
+        }
+    }
+
+    /// The slot whose records come next, if channels take turns and nothing else is to be given out first.
+    #[inline(always)]
+    fn slot_in_turn(&self) -> Option<usize> {
+        let is_next =
+            self.options.merge.is_none() && self.pending.is_empty() && matches!(self.phase, Phase::Reading);
+        self.ready.front().copied().filter(|_| is_next)
     }
 
     /// The position after the last record given out, for each channel in which reading has begun: resume from them later. A
@@ -307,19 +322,24 @@ impl PatternCore {
         while let Some(&slot) = self.ready.front() {
             let Some(next) = self.next_of(slot, now) else { continue };
             if let Next::Record(_) = next {
-                self.given_in_turn += 1;
-                if self.given_in_turn >= SLOT_TURN {
-                    self.given_in_turn = 0;
-                    self.ready.rotate_left(1);
-                    let frames = (0..FRAMES_PER_TURN).take_while(|_| self.take_frame(now)).count();
-                    if frames > 0 {
-                        self.take_turns(now);
-                    }
-                }
+                self.count_given(1, now);
             }
             return Some(next);
         }
         None
+    }
+
+    /// Counts records of the channel whose turn it is, and ends that turn when it is used up.
+    fn count_given(&mut self, records: usize, now: Instant) {
+        self.given_in_turn += records;
+        if self.given_in_turn >= SLOT_TURN {
+            self.given_in_turn = 0;
+            self.ready.rotate_left(1);
+            let frames = (0..FRAMES_PER_TURN).take_while(|_| self.take_frame(now)).count();
+            if frames > 0 {
+                self.take_turns(now);
+            }
+        }
     }
 
     /// The next record of one ready channel, or an error to report. `None`: the channel has nothing, and is not ready any more.

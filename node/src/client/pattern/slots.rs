@@ -7,7 +7,7 @@ use netchan_proto::{ChannelName, Instant, Start};
 use super::options::PatternOptions;
 use super::state::{ActiveChannel, ChannelState, MatchingChannel, MergeState};
 use super::{MAX_OPENS, OPENS_PER_TURN, PatternCore};
-use crate::client::receiver::options::ReceiverOptions;
+use crate::client::receiver::options::{ReceiverOptions, window_grows};
 use crate::client::receiver::subscription::ChannelSubscription;
 use crate::client::reconnect::Reconnect;
 use crate::event::{Event, Events, Source};
@@ -22,8 +22,15 @@ impl PatternCore {
         self.opens_left > 0 && self.index.opening.len() < MAX_OPENING && self.reconnect.is_ready()
     }
 
+    /// Returns true if the channels' windows may grow on this connection. Only shared credit keeps their sum small.
+    fn windows_grow(&mut self) -> bool {
+        let has_shared_credit = self.reconnect.connection().is_some_and(|it| it.peer_serves().channels > 0);
+        window_grows(self.options.window) && self.options.merge.is_none() && has_shared_credit
+    }
+
     /// Opens the streams that active channels have lost.
     fn reopen(&mut self, now: Instant) {
+        let grows = self.windows_grow();
         while self.may_open()
             && let Some(slot) = self.to_reopen.pop_first()
         {
@@ -33,6 +40,7 @@ impl PatternCore {
             }
             let Some(channel) = &mut self.slots[slot] else { continue };
             let subscription = &mut channel.subscription;
+            subscription.receiver.set_window_grows(grows);
             if !subscription.has_begun() {
                 self.opens_left = self.opens_left.saturating_sub(frames_to_open(subscription));
                 subscription.begin(&mut self.reconnect);
@@ -49,6 +57,7 @@ impl PatternCore {
     /// Opens the streams of channels that have none, as fast as the node allows.
     pub(super) fn open_queued(&mut self, now: Instant) {
         self.reopen(now);
+        let grows = self.windows_grow();
         while self.active < self.max_active && self.may_open() {
             let Some(name) = self.queue.pop_front() else { break };
             self.subscribe(&name);
@@ -56,6 +65,7 @@ impl PatternCore {
             let ChannelState::Queued(start) = channel.state else { continue };
             let Some(mut subscription) = channel.paused.take() else { continue };
             subscription.resume();
+            subscription.receiver.set_window_grows(grows);
             subscription.receiver.set_allows_large_batch(false);
             self.opens_left = self.opens_left.saturating_sub(frames_to_open(&subscription));
             subscription.begin(&mut self.reconnect);

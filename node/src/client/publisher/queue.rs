@@ -479,8 +479,8 @@ impl SendQueue {
         let mut state = lock(&self.state);
         state.outbox.release(bytes);
         let mut woken = Vec::new();
-        // Not before half of the room is free, or senders would be woken for one record each.
-        if state.outbox.bytes() <= self.limit / 2 {
+        // Sooner, senders would be woken for one record each. Later, the free room would be missing from a long round trip.
+        if state.outbox.bytes() <= self.limit - self.limit / 16 {
             state.waiting_room.take_all(&mut woken);
         }
         drop(state);

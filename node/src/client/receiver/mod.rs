@@ -9,7 +9,7 @@ pub(crate) mod subscription;
 
 use std::task::Waker;
 
-use netchan_proto::batch::RecordView;
+use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
 use netchan_proto::wire::Roles;
 use netchan_proto::{ChannelName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
@@ -78,6 +78,11 @@ impl ReceiverCore {
     #[inline(always)]
     pub(crate) fn next_view(&mut self) -> Option<RecordView<'_>> {
         self.subscription.receiver.next_view()
+    }
+
+    /// Adds up to `more` records to a batch of the one that was given out last.
+    pub(crate) fn fill(&mut self, batch: &mut RecordBatch, more: usize) {
+        self.subscription.receiver.fill(batch, more, &mut self.reconnect);
     }
 
     /// Comes closer to the next record; `None` if there may be one now.

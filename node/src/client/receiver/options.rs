@@ -13,8 +13,8 @@ pub struct ReceiverOptions {
     pub name: ChannelName,
     /// Where to begin. Default: with the next record to come.
     pub start: Start,
-    /// The flow control window: bytes that may be in flight to this receiver, and so in its memory. At least 64 KiB;
-    /// default 1 MiB. A single batch may be larger.
+    /// The flow control window: bytes that may be in flight to this receiver, and so in its memory. At least 64 KiB. A single
+    /// batch may be larger. The default of 1 MiB grows up to 8 MiB over a long round trip, and any other size is fixed.
     pub window: u64,
     /// Whether to wait for a channel that does not exist yet. Default: yes.
     pub wait: bool,
@@ -30,6 +30,16 @@ pub struct ReceiverOptions {
     pub cursor: Option<CursorName>,
     /// When to stop trying to reach the node. Default: never.
     pub give_up: Option<GiveUp>,
+}
+
+/// Returns true for the value of the option `window` that grows.
+pub(crate) fn window_grows(window: u64) -> bool {
+    window == CREDIT_WINDOW
+}
+
+/// The value of the option `window` that never allows more than `bytes`.
+pub(crate) fn fixed_window(bytes: u64) -> u64 {
+    bytes - u64::from(window_grows(bytes))
 }
 
 /// The content that a channel's payloads must have.

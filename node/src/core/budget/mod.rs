@@ -148,6 +148,11 @@ impl Budget {
         remaining > self.0.limits.memory / 4 * 3 || (closing == 0 && self.has_memory_waits())
     }
 
+    /// Returns true while less than half of the memory is held.
+    pub(crate) fn is_plentiful(&self) -> bool {
+        self.shared() < self.0.limits.memory / 2
+    }
+
     /// Whether most of the memory is held.
     pub(crate) fn is_nearly_full(&self) -> bool {
         self.shared() > self.0.limits.memory / 4 * 3

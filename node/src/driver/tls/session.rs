@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, BytesMut};
 use netchan_proto::ErrorCode;
 use netchan_proto::conn::{ConnectionError, Outbound};
-use netchan_proto::limits::TLS_WRITE;
+use netchan_proto::limits::{MAX_READ, TLS_WRITE};
 use netchan_proto::types::Hash;
 use rustls::sign::CertifiedKey;
 use rustls::{Connection, ServerConnection};
@@ -20,7 +20,9 @@ use super::config::Listening;
 use crate::driver::Runtime;
 
 /// The least and the most that is read at a time.
-const READ: (usize, usize) = (4 << 10, 64 << 10);
+const READ: (usize, usize) = (4 << 10, MAX_READ);
+/// The most bytes in a TLS record.
+const RECORD: usize = 16 << 10;
 /// Slices that are encrypted at a time.
 const SLICES: usize = 64;
 
@@ -141,7 +143,8 @@ impl Session {
                 let _ = self.poll_flush::<Rt>(stream, cx)?;
             }
             let held = into.len();
-            let room = (into.capacity() - held).clamp(READ.0, READ.1);
+            // rustls may hold most of a record from the last read. Without room for that, all of `into` would be copied.
+            let room = (into.capacity() - held).saturating_sub(RECORD).clamp(READ.0, READ.1);
             let mut encrypted = BytesMut::with_capacity(room);
             if ready!(Rt::poll_read(stream, &mut encrypted, cx))? == 0 {
                 return Poll::Ready(Ok(0));

@@ -47,19 +47,19 @@ impl LogSender {
         }
     }
 
-    /// True if it keeps nothing beyond its credit: others need the memory, and it costs little to read a batch again.
-    pub(super) fn reads_by_credit(&self, shared: &Shared) -> bool {
-        self.filter.is_none()
+    /// Returns true if it neither reads nor keeps log data beyond its credit.
+    pub(super) fn keeps_to_credit(&self, shared: &Shared) -> bool {
+        let is_cheap = self.filter.is_none()
             && !self.reads_ahead
-            && self.most_credit >= MIN_WINDOW_BATCHES * self.batch_len.max(BATCH_TARGET)
-            && shared.read_memory.is_contended()
+            && self.most_credit >= MIN_WINDOW_BATCHES * self.batch_len.max(BATCH_TARGET);
+        shared.read_memory.is_wanted_by_others(is_cheap)
     }
 
     /// The most bytes that are worth reading now.
     pub(super) fn wanted(&mut self, shared: &Shared) -> usize {
         let credit = usize::try_from(shared.connection.credit(self.stream)).unwrap_or(usize::MAX);
         self.most_credit = self.most_credit.max(credit);
-        if self.reads_by_credit(shared) {
+        if self.keeps_to_credit(shared) {
             credit.saturating_add(self.next.skip).max(self.batch_len)
         } else {
             usize::MAX

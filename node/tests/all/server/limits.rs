@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use netchan_node::{DisconnectReason, Limits, Machine, NodeConfig, NodeCore};
 use netchan_proto::limits::{
-    CONNECTION_COST, CREDIT_WINDOW, HOLD_TIME, LARGE_TIME, MAX_OUTBOUND_BYTES, STREAM_COST,
+    CONNECTION_COST, CREDIT_WINDOW, HOLD_TIME, LARGE_TIME, MAX_MEMORY, MAX_OUTBOUND_BYTES, STREAM_COST,
 };
 use netchan_proto::subscription::Subscription;
 use netchan_proto::wire::{Counter, Open, StreamId, Watch};
@@ -262,4 +262,81 @@ fn partial_batches_wait_for_memory_and_continue() {
     assert!(came > 0 && came < 20, "{came} got through");
     drop(all);
     assert_eq!(held(&node), 0);
+}
+
+/// A publisher that has answered the node's PING after 50 ms.
+struct Distant {
+    link: Link,
+    id: StreamId,
+    producer: u8,
+    sent: u64,
+}
+
+impl Distant {
+    fn new(node: &TestNode, producer: u8) -> Distant {
+        let mut link = Link::new(node);
+        link.peer_reads = false;
+        let id = link.publish_open("log", producer);
+        link.peer_reads = true;
+        link.wait(Duration::from_millis(50));
+        Distant { link, id, producer, sent: 0 }
+    }
+
+    /// Sends up to so many records of 60 kB, as far as the node takes them.
+    fn send(&mut self, records: u64) {
+        for _ in 0..records {
+            let batch = batch(self.producer, self.sent, &[&[7; 60_000]]);
+            if self.link.peer.room(self.id) < batch.len() {
+                return;
+            }
+            self.link.publish(self.id, batch);
+            self.sent += 1;
+        }
+    }
+
+    fn has_grown(&self) -> bool {
+        self.link.peer.credit(self.id) > CREDIT_WINDOW
+    }
+}
+
+/// NC-FLW-017
+#[test]
+fn only_the_sole_stream_of_a_connection_gets_a_larger_window() {
+    let node = node_with_memory(MAX_MEMORY);
+    let (mut sole, mut shared) = (Distant::new(&node, 1), Distant::new(&node, 2));
+    shared.link.publish_open("other", 3);
+    sole.send(20);
+    shared.send(20);
+    assert!(sole.has_grown() && !shared.has_grown());
+}
+
+/// NC-FLW-017, NC-LIM-012
+#[test]
+fn a_hundred_distant_publishers_on_a_stalled_disk_stay_within_the_memory_and_lose_nothing() {
+    let node = node_with_memory(MAX_MEMORY);
+    let mut publishers: Vec<_> = (0..100).map(|producer| Distant::new(&node, producer)).collect();
+    for publisher in &mut publishers {
+        publisher.send(20);
+        assert!(publisher.has_grown());
+    }
+    for publisher in &mut publishers {
+        publisher.link.commits = None;
+        publisher.send(u64::MAX);
+    }
+    assert!((MAX_MEMORY / 2..=MAX_MEMORY).contains(&(held(&node) as usize)), "{}", held(&node));
+    let sent: u64 = publishers.iter().map(|publisher| publisher.sent).sum();
+    for _ in 0..30 {
+        node.commit();
+        publishers.iter_mut().for_each(|publisher| publisher.link.wait(Duration::from_millis(250)));
+    }
+    assert_eq!(node.log("log").visible().0, sent);
+}
+
+/// NC-LIM-012
+#[test]
+fn a_hundred_receivers_with_credit_that_stop_reading_stay_within_the_memory() {
+    let node = node_with_memory(MAX_MEMORY);
+    fill(&node);
+    let _stopped: Vec<_> = (0..100).map(|_| slow_reader(&node)).collect();
+    assert!((MAX_MEMORY / 4..=MAX_MEMORY).contains(&(held(&node) as usize)), "{}", held(&node));
 }

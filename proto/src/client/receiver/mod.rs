@@ -13,7 +13,8 @@ use std::time::Duration;
 pub use self::poll::ReceiverEvent;
 use self::records::OpenBatch;
 use super::Reconnect;
-use crate::limits::{CREDIT_WINDOW, MAX_DATA};
+use crate::conn::Window;
+use crate::limits::{CREDIT_WINDOW, MAX_DATA, MAX_WINDOW};
 use crate::subscription::awaited::Awaited;
 use crate::subscription::{EndTime, Subscription};
 use crate::wire::{Seek, StreamId};
@@ -83,19 +84,21 @@ pub struct Receiver {
     end_time: EndTime,
     /// True to grant credit for a batch that is larger than the window.
     allows_large_batch: bool,
+    window_grows: bool,
     /// The number of partitions of the channel of which this is one, once the sender has told.
     partitions: Option<Partitions>,
 }
 
 impl Receiver {
     /// A receiver of all records of the channel `name` from `start` on. It waits for a channel that does not exist yet.
+    /// Its window grows from 1 to 8 MiB if the round trip needs that.
     pub fn new(name: ChannelName, start: Start) -> Receiver {
-        Receiver::with(Subscription::new(name, start, CREDIT_WINDOW, true))
+        Receiver { window_grows: true, ..Receiver::with(Subscription::new(name, start, CREDIT_WINDOW, true)) }
     }
 
-    /// A receiver with the start, filter and window of a new `subscription`. The window is raised to 64 KiB if it is less.
+    /// A receiver with the start, filter and fixed window of a new `subscription`. The window is raised to 64 KiB if it is less.
     pub fn with(mut subscription: Subscription) -> Receiver {
-        subscription.window = subscription.window.max(MAX_DATA as u64);
+        subscription.window = Window::new(subscription.window.initial().max(MAX_DATA as u64));
         let start = subscription.start;
         let (position, has_position) = position_of(&start);
         Receiver {
@@ -123,6 +126,7 @@ impl Receiver {
             end_offset: Offset::NONE,
             end_time: EndTime::new(None),
             allows_large_batch: true,
+            window_grows: false,
             partitions: None,
         }
     }
@@ -212,6 +216,11 @@ impl Receiver {
     #[doc(hidden)]
     pub fn set_allows_large_batch(&mut self, allows: bool) {
         self.allows_large_batch = allows;
+    }
+
+    /// Lets the window grow with the round trip, up to [`MAX_WINDOW`]. Call it before a stream is opened.
+    pub fn set_window_grows(&mut self, grows: bool) {
+        self.window_grows = grows;
     }
 
     /// True if the sender has accepted a stream, or the receiver has ended.
@@ -338,6 +347,9 @@ impl Receiver {
             open = self.incoming.request();
         }
         self.note_wait(open.start, reconnect);
+        if let Some(connection) = reconnect.connection().filter(|_| self.window_grows) {
+            connection.measure_round_trip();
+        }
         let id = reconnect.connection().and_then(|connection| connection.open(&open).ok());
         tracing::debug!(channel = %open.name, start = ?open.start, wait = open.wait, is_sent = id.is_some(), "OPEN");
         self.stream = id.map(|id| Stream { id, is_opened: false });
@@ -371,10 +383,12 @@ impl Receiver {
         if self.has_large_batch() && !self.allows_large_batch {
             return;
         }
-        if let Some(stream) = self.stream
-            && let Some(total) = self.incoming.credit_due()
-            && let Some(connection) = reconnect.connection()
-        {
+        let (Some(stream), Some(connection)) = (self.stream, reconnect.connection()) else { return };
+        if self.window_grows {
+            let consumed = self.incoming.consumed_total();
+            self.incoming.window.adapt(consumed, MAX_WINDOW, connection);
+        }
+        if let Some(total) = self.incoming.credit_due() {
             connection.grant(stream.id, total);
         }
     }

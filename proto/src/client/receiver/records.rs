@@ -2,7 +2,7 @@
 
 use super::{Receiver, Rollback};
 use crate::batch::compression::CompressionError;
-use crate::batch::{Batch, BatchError, RecordView, Records};
+use crate::batch::{Batch, BatchError, RecordBatch, RecordView, Records};
 use crate::client::{ClientError, Reconnect};
 use crate::subscription::Delivery;
 use crate::wire::GapReason;
@@ -104,6 +104,22 @@ impl Receiver {
             batch.records.next_if(|offset, time| offsets.contains(&offset) && times.contains(&time))?;
         (self.position.offset, self.position.epoch) = (view.offset.plus(1), batch.epoch);
         Some(view)
+    }
+
+    /// Adds up to `more` records of the open batch to `records`, which must have only the one that was given out last.
+    #[doc(hidden)]
+    pub fn fill(&mut self, records: &mut RecordBatch, more: usize, reconnect: &mut Reconnect) {
+        let Some(batch) = &mut self.batch else { return };
+        // Offsets and times rise, so these are after the start.
+        let (end, end_time) = (self.end_offset, self.end_time.time());
+        let Some((run, last)) = batch.records.take_run(more, |offset, time| offset < end && time < end_time)
+        else {
+            return;
+        };
+        (records.rest, self.position.offset) = (run, last.plus(1));
+        if batch.end >= self.next_awaited {
+            self.confirm(reconnect);
+        }
     }
 
     /// Opens the next batch, or gives what comes in place of records.

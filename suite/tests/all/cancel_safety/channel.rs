@@ -266,7 +266,11 @@ impl<A: AsyncRuntime> Schedule<'_, A> {
         };
         let most = self.rng.usize(..20);
         let (counts, receiver) = (self.fixture.counts, &mut self.receiver);
-        let received = if self.rng.bool() {
+        let received = if self.rng.u8(..3) == 0 {
+            let batch =
+                counts.cut("Receiver::recv_borrowed", when, receiver.recv_borrowed(most)).await.ready();
+            batch.map(|batch| Ok(batch?.iter().flatten().map(|record| record.to_record()).collect()))
+        } else if self.rng.bool() {
             counts.cut("Receiver::recv_batch", when, receiver.recv_batch(most)).await.ready()
         } else {
             let mut records = Vec::new();

@@ -66,7 +66,7 @@ pub(crate) async fn gather<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64)
                 committed.ready().map(Result::unwrap);
             }
             let (mut records, most) = (Vec::new(), rng.usize(1..9));
-            match rng.u8(..3) {
+            match rng.u8(..4) {
                 0 => {
                     let got = counts.cut("PatternReceiver::recv", when, receiver.recv()).await.ready();
                     records.extend(got.map(|got| got.unwrap().unwrap()));
@@ -75,6 +75,17 @@ pub(crate) async fn gather<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64)
                     let got = receiver.recv_batch(most);
                     let got = counts.cut("PatternReceiver::recv_batch", when, got).await.ready();
                     records.extend(got.into_iter().flat_map(Result::unwrap));
+                }
+                2 => {
+                    let got = receiver.recv_borrowed(most);
+                    if let Some(got) = counts.cut("PatternReceiver::recv_borrowed", when, got).await.ready() {
+                        let batch = got.unwrap().unwrap();
+                        let owned = batch.iter().map(|record| record.to_record());
+                        records.extend(owned.map(|record| netchan_node::Received {
+                            channel: batch.channel().clone(),
+                            record,
+                        }));
+                    }
                 }
                 _ => {
                     let got = receiver.recv_many(&mut records, most);

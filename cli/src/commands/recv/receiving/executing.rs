@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{ErrorKind, LogId, Pattern, Record, parse_names};
+use netchan::{BorrowedRecord, ErrorKind, LogId, Pattern, parse_names};
 use netchan_pipeline::Source;
 use tokio::time::sleep;
 
@@ -19,10 +19,10 @@ const MOVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Receiving {
     /// Takes the last record of the source, and runs the command if the batch can have no more.
-    pub(super) async fn add_to_batch(&mut self, record: &Record) -> Result<()> {
+    pub(super) async fn add_to_batch(&mut self, record: &BorrowedRecord<'_>) -> Result<()> {
         let Some(channel) = self.source.channel().cloned() else { return Ok(()) };
         let entry =
-            Entry { channel, after: self.source.position_after(record.offset), record: record.clone() };
+            Entry { channel, after: self.source.position_after(record.offset), record: record.to_record() };
         self.batch.push(entry, || self.source.label());
         let is_full = self.exec.as_ref().is_some_and(|exec| exec.is_full(&self.batch))
             || self.left == Some(self.batch.len());

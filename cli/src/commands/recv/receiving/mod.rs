@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{
-    ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset, Position, Record, Start,
+    BorrowedRecord, ChannelName, ChannelPositions, CursorName, Error, ErrorKind, Event, Node, Offset,
+    Position, RecordBatch, Start,
 };
 use netchan_pipeline::Error::OutputClosed;
 use netchan_pipeline::Source;
@@ -53,7 +54,7 @@ struct Cursor {
 
 /// What comes next.
 enum Next {
-    Record(Result<Option<Record>, Error>),
+    Records(Result<Option<RecordBatch>, Error>),
     Event(Event),
     /// Output files are to be synced, and the position file is to be moved.
     SaveIsDue,
@@ -181,7 +182,7 @@ impl Receiving {
         self.bound = Some(bound).filter(|_| !self.keeps_place);
     }
 
-    fn is_after_end(&mut self, record: &Record) -> bool {
+    fn is_after_end(&mut self, record: &BorrowedRecord<'_>) -> bool {
         let Some(bound) = &mut self.bound else { return false };
         let place = self.source.channel().zip(self.source.position_at(record.offset));
         place.is_some_and(|(channel, position)| bound.excludes(channel, position))
@@ -236,43 +237,33 @@ impl Receiving {
         while self.left != Some(0) {
             let next = self.next(reader_gone, &mut handover).await?;
             self.is_reached |= match &next {
-                Next::Record(Ok(_)) => true,
-                Next::Record(Err(error)) => error.kind() == ErrorKind::NoChannel,
+                Next::Records(Ok(_)) => true,
+                Next::Records(Err(error)) => error.kind() == ErrorKind::NoChannel,
                 Next::Event(event) => !matches!(event, Event::Lost { .. }),
                 _ => false,
             };
-            if let Next::Record(Ok(Some(record))) = &next {
-                self.timeout.see_record(self.status);
-                if !self.wanted.see(record, || self.source.label(), self.status) {
-                    continue;
-                }
-                if self.received == 0 && self.batch.is_empty() {
-                    self.save_start(record.offset)?;
-                }
-            } else if !self.execute().await? {
+            if !matches!(next, Next::Records(Ok(Some(_)))) && !self.execute().await? {
                 // The position of another channel has passed its gap.
-                if let Next::Record(Err(error)) = next {
+                if let Next::Records(Err(error)) = next {
                     self.report(error)?;
                 }
                 break;
             }
             match next {
-                Next::Record(Ok(Some(record))) if self.is_after_end(&record) => {}
-                Next::Record(Ok(Some(record))) if self.exec.is_some() => self.add_to_batch(&record).await?,
-                Next::Record(Ok(Some(record))) => self.take(&record)?,
-                Next::Record(Ok(None)) if std::mem::take(&mut self.is_moved) => {
+                Next::Records(Ok(Some(records))) => self.take_all(&records).await?,
+                Next::Records(Ok(None)) if std::mem::take(&mut self.is_moved) => {
                     self.write()?;
                     self.commit().await?;
                     if self.left != Some(0) {
                         return Ok(Ended::AfterMove);
                     }
                 }
-                Next::Record(Ok(None)) => {
+                Next::Records(Ok(None)) => {
                     self.is_at_end = true;
                     break;
                 }
                 Next::Stopped => break,
-                Next::Record(Err(error)) => self.report(error)?,
+                Next::Records(Err(error)) => self.report(error)?,
                 Next::SaveIsDue => self.exporter.save_now()?,
                 Next::BatchIsDue => self.end_batch()?,
                 // The position is written before the next wait.
@@ -329,8 +320,11 @@ impl Receiving {
         reader_gone: &mut Pin<&mut impl Future<Output = ()>>,
         handover: &mut Handover,
     ) -> Result<Next> {
+        // After a command has run, the position of the source is saved. So that must not have passed further records.
+        let most = if self.exec.is_some() { Some(1) } else { self.left };
+        let most = most.and_then(|most| usize::try_from(most).ok()).unwrap_or(usize::MAX);
         let source = &mut self.source;
-        let available = poll_fn(|cx| Poll::Ready(source.poll_recv(cx))).await;
+        let available = poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, most))).await;
         if let Some(error) = self.ended.take() {
             // An error that nothing follows, or that is returned again, ended all channels.
             let is_repeated =
@@ -342,7 +336,7 @@ impl Receiving {
             self.exit = self.exit.max(Exit::Error);
         }
         if let Poll::Ready(record) = available {
-            return Ok(Next::Record(record));
+            return Ok(Next::Records(record));
         }
         if !self.batch.is_empty() {
             return Ok(Next::BatchIsDue);
@@ -357,12 +351,12 @@ impl Receiving {
             if let Poll::Ready(Some(event)) = source.poll_event(cx) {
                 return Poll::Ready(Next::Event(event));
             }
-            match source.poll_recv(cx) {
+            match source.poll_recv_borrowed(cx, most) {
                 // Records that the filter leaves out move the position too.
                 Poll::Pending if std::mem::replace(&mut has_waited, true) && keeps_place => {
                     Poll::Ready(Next::MayHaveMoved)
                 }
-                received => received.map(Next::Record),
+                received => received.map(Next::Records),
             }
         });
         let commit_is_due = ready_at(self.cursor.as_ref().map(|cursor| cursor.schedule.due()));
@@ -394,8 +388,32 @@ impl Receiving {
         Ok(())
     }
 
-    fn take(&mut self, record: &Record) -> Result<()> {
-        if !self.exporter.has_room_for(record) {
+    /// Takes the records that the source has given last. If a stop comes between them, the next one is `unfinished`.
+    async fn take_all(&mut self, records: &RecordBatch) -> Result<()> {
+        self.timeout.see_record(self.status);
+        for record in records {
+            if !self.wanted.see(&record, || self.source.label(), self.status) {
+                continue;
+            }
+            if self.received == 0 && self.batch.is_empty() {
+                self.save_start(record.offset)?;
+            }
+            if self.is_after_end(&record) {
+                continue;
+            }
+            match self.exec {
+                Some(_) => self.add_to_batch(&record).await?,
+                None => self.take(&record)?,
+            }
+            if self.left == Some(0) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, record: &BorrowedRecord<'_>) -> Result<()> {
+        if !self.exporter.has_room_for_borrowed(record) {
             self.unfinished = Some(record.offset);
             self.write()?;
             if self.hangup.came() {
@@ -407,7 +425,7 @@ impl Receiving {
             }
             self.unfinished = None;
         }
-        self.exporter.push(&self.source, record)?;
+        self.exporter.push_borrowed(&self.source, record)?;
         self.count(1);
         Ok(())
     }

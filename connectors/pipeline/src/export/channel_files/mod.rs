@@ -10,7 +10,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use netchan_formats::Encoder;
-use netchan_proto::{ChannelName, Holder, NodeId, Position, Record};
+use netchan_proto::{BorrowedRecord, ChannelName, Holder, NodeId, Position};
 
 use self::confined_dir::ConfinedDir;
 use crate::error::{Context, Result};
@@ -112,7 +112,7 @@ impl ChannelFiles {
         &mut self,
         channel: &ChannelName,
         after: impl FnOnce() -> Position,
-        record: &Record,
+        record: &BorrowedRecord<'_>,
         before: impl FnOnce() -> Option<Position>,
     ) {
         if !self.files.contains_key(channel) {
@@ -127,7 +127,13 @@ impl ChannelFiles {
             file.holders.push(holder);
         }
         let old = file.buffer.len();
-        self.encoder.push_terminated(&mut file.buffer, channel, after, record, &mut file.unterminated);
+        self.encoder.push_terminated_borrowed(
+            &mut file.buffer,
+            channel,
+            after,
+            record,
+            &mut file.unterminated,
+        );
         self.bytes += file.buffer.len() - old;
     }
 
@@ -305,13 +311,23 @@ mod tests {
         for (name, record) in
             [("a", NewRecord::new("one")), ("a/b", open_end), ("a", NewRecord::new("three"))]
         {
-            output.push(&channel(name), || BEFORE_FIRST, &received(&[record])[0], || None);
+            output.push(
+                &channel(name),
+                || BEFORE_FIRST,
+                &BorrowedRecord::from(&received(&[record])[0]),
+                || None,
+            );
         }
         assert!(output.open_files().unwrap() && !output.open_files().unwrap(), "files are new once");
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a.log")).unwrap(), b"one\nthree\n");
         assert_eq!(fs::read(dir.path().join("a/b.log")).unwrap(), b"two");
-        output.push(&channel("a/b"), || BEFORE_FIRST, &received(&[NewRecord::new("four")])[0], || None);
+        output.push(
+            &channel("a/b"),
+            || BEFORE_FIRST,
+            &BorrowedRecord::from(&received(&[NewRecord::new("four")])[0]),
+            || None,
+        );
         assert!(output.ends()[&channel("a/b")].unterminated, "while the next record is only buffered");
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a/b.log")).unwrap(), b"two\nfour\n");
@@ -320,7 +336,7 @@ mod tests {
         for expected in ["two\nfour\nend", "two\nfour\nend\nend"] {
             output.reopen().unwrap();
             let open_end = received(&[NewRecord::new("end").header(UNTERMINATED, "")]);
-            output.push(&channel("a/b"), || BEFORE_FIRST, &open_end[0], || None);
+            output.push(&channel("a/b"), || BEFORE_FIRST, &BorrowedRecord::from(&open_end[0]), || None);
             output.write().unwrap();
             assert_eq!(fs::read_to_string(dir.path().join("a/b.log")).unwrap(), expected, "not renamed");
         }
@@ -335,7 +351,12 @@ mod tests {
         let saved = |bytes| BTreeMap::from([(channel("a"), end(bytes))]);
         let mut output = open(dir.path(), &saved(4)).unwrap();
         for name in ["a", "b"] {
-            output.push(&channel(name), || BEFORE_FIRST, &received(&[NewRecord::new("more")])[0], || None);
+            output.push(
+                &channel(name),
+                || BEFORE_FIRST,
+                &BorrowedRecord::from(&received(&[NewRecord::new("more")])[0]),
+                || None,
+            );
         }
         output.write().unwrap();
         assert_eq!(fs::read(dir.path().join("a.log")).unwrap(), b"one\nmore\n");
@@ -351,7 +372,12 @@ mod tests {
         let names: Vec<_> = (0..2 * MAX_OPEN + 1).map(|number| format!("c/{number}")).collect();
         for round in ["one", "two"] {
             for name in &names {
-                output.push(&channel(name), || BEFORE_FIRST, &received(&[NewRecord::new(round)])[0], || None);
+                output.push(
+                    &channel(name),
+                    || BEFORE_FIRST,
+                    &BorrowedRecord::from(&received(&[NewRecord::new(round)])[0]),
+                    || None,
+                );
             }
             output.write().unwrap();
             assert!(output.open <= MAX_OPEN);

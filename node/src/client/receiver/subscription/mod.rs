@@ -16,7 +16,7 @@ use netchan_proto::wire::{GapReason, Reply};
 use netchan_proto::{ChannelName, Instant, Offset, Position, Start};
 
 use self::cursor_state::CursorState;
-use super::options::{Next, ReceiverOptions, Wanted};
+use super::options::{Next, ReceiverOptions, Wanted, window_grows};
 use crate::client::failure::client_error;
 use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
@@ -58,6 +58,7 @@ impl ChannelSubscription {
             options;
         let incoming = Subscription::new(name, start, window, wait).filtered(filter);
         let mut receiver = Receiver::with(incoming).follow(follow).until(until);
+        receiver.set_window_grows(window_grows(window));
         if let Some(Wanted { content, trust }) = content {
             receiver = receiver.content(content, trust);
         }
