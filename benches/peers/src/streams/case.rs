@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The key of each record in [`Variant::Keys`].
+pub const KEY: &[u8] = b"12345678";
 /// The key that a filter passes.
 pub const WANTED_KEY: usize = 42;
 /// The longest time for which a backlog is sent, or delays are measured. Neither depends on writeback.
@@ -41,34 +43,62 @@ impl Work {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Variant {
+    /// Records without keys, over loopback
+    Plain,
+    /// Each record has a key of 8 bytes
+    Keys,
+    /// The receiver is 50 ms away, or the sender if there is no receiver
+    Distant,
+}
+
 #[derive(Serialize)]
 pub struct Case {
     pub title: &'static str,
     pub work: Work,
+    pub variant: Variant,
     /// Bytes of a payload.
     pub size: usize,
     /// Records a second, if the sender is paced.
     pub pace: Option<u64>,
 }
 
+impl Case {
+    const fn new(title: &'static str, work: Work, size: usize) -> Case {
+        Case { title, work, variant: Variant::Plain, size, pace: None }
+    }
+
+    /// True if the sender can be so much faster than the receivers that it must not send for the whole duration.
+    pub fn needs_calibration(&self) -> bool {
+        self.work == Work::FanOut || (self.work, self.variant) == (Work::Stream, Variant::Distant)
+    }
+}
+
 pub const CASES: &[Case] = &[
-    Case { title: "Stream, 100 B", work: Work::Stream, size: 100, pace: None },
-    Case { title: "Stream, 1 KiB", work: Work::Stream, size: 1024, pace: None },
-    Case { title: "Publish, 100 B", work: Work::Publish, size: 100, pace: None },
-    Case { title: "Publish, 1 KiB", work: Work::Publish, size: 1024, pace: None },
-    Case { title: "Catch-up, 100 B", work: Work::CatchUp, size: 100, pace: None },
-    Case { title: "Catch-up, 1 KiB", work: Work::CatchUp, size: 1024, pace: None },
-    Case { title: "Delay at 1,000 records/s, 100 B", work: Work::Delay, size: 100, pace: Some(1000) },
-    Case { title: "Delay at 10,000 records/s, 100 B", work: Work::Delay, size: 100, pace: Some(10_000) },
-    Case { title: "100 receivers together, 100 B", work: Work::FanOut, size: 100, pace: None },
-    Case { title: "1,000 channels together, 100 B", work: Work::Channels, size: 100, pace: None },
-    Case { title: "Examined by a filter that passes 1 %, 100 B", work: Work::Filter, size: 100, pace: None },
+    Case::new("Stream, 100 B", Work::Stream, 100),
+    Case { variant: Variant::Keys, ..Case::new("Stream, 100 B with keys", Work::Stream, 100) },
+    Case::new("Stream, 1 KiB", Work::Stream, 1024),
+    Case { variant: Variant::Distant, ..Case::new("Stream at 50 ms, 1 KiB", Work::Stream, 1024) },
+    Case::new("Publish, 100 B", Work::Publish, 100),
+    Case::new("Publish, 1 KiB", Work::Publish, 1024),
+    Case { variant: Variant::Distant, ..Case::new("Publish at 50 ms, 1 KiB", Work::Publish, 1024) },
+    Case::new("Catch-up, 100 B", Work::CatchUp, 100),
+    Case { variant: Variant::Keys, ..Case::new("Catch-up, 100 B with keys", Work::CatchUp, 100) },
+    Case::new("Catch-up, 1 KiB", Work::CatchUp, 1024),
+    Case { pace: Some(1000), ..Case::new("Delay at 1,000 records/s, 100 B", Work::Delay, 100) },
+    Case { pace: Some(10_000), ..Case::new("Delay at 10,000 records/s, 100 B", Work::Delay, 100) },
+    Case::new("100 receivers together, 100 B", Work::FanOut, 100),
+    Case::new("1,000 channels together, 100 B", Work::Channels, 100),
+    Case::new("Examined by a filter that passes 1 %, 100 B", Work::Filter, 100),
 ];
 
 /// The parameters of one measurement, which sender and receiver share.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Setup {
     pub work: Work,
+    pub variant: Variant,
     pub size: usize,
     pub pace: Option<u64>,
     pub duration: Duration,
@@ -76,6 +106,8 @@ pub struct Setup {
     pub records: Option<u64>,
     /// The server's address. In a system without a server the sender listens on it.
     pub address: SocketAddr,
+    /// Set if `address` is that of a proxy: where that connects to.
+    pub behind_proxy: Option<SocketAddr>,
     /// The sender's directory. It is empty, except that many channels remain from round to round.
     pub dir: PathBuf,
 }

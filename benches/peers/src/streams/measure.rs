@@ -8,14 +8,15 @@ use anyhow::{Result, ensure};
 use serde::Serialize;
 use tempfile::TempDir;
 
-use super::case::{Case, SHORT, Setup, Work};
+use super::case::{Case, KEY, SHORT, Setup, Variant, Work};
 use super::client::{Client, Side, Summary};
+use super::distance::Proxy;
 use super::systems::System;
 use crate::process::Process;
 use crate::server::{Program, Server, free_address};
 
-/// The most trial runs that look for the number of records of a fan-out.
-const MAX_TRIALS: usize = 4;
+/// The most trial runs that look for the number of records to send.
+const MAX_TRIALS: usize = 6;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -56,7 +57,7 @@ impl<'a> Series<'a> {
     }
 
     pub fn measure(&mut self) -> Result<Figures> {
-        if self.case.work == Work::FanOut && self.records.is_none() {
+        if self.case.needs_calibration() && self.records.is_none() {
             self.calibrate()?;
         }
         Ok(self.sample()?.figures(self.case))
@@ -65,11 +66,11 @@ impl<'a> Series<'a> {
     /// Finds the number of records that are delivered in about `duration`. A sender that ran for that long could
     /// keep 100 receivers busy for a minute.
     fn calibrate(&mut self) -> Result<()> {
-        self.records = Some(1000);
+        self.records = Some(20);
         for _ in 0..MAX_TRIALS {
             let factor = self.duration.as_secs_f64() / self.sample()?.seconds;
             self.records = self.records.map(|records| (records as f64 * factor).ceil() as u64);
-            if factor < 3.0 {
+            if factor < 2.0 {
                 break;
             }
         }
@@ -83,13 +84,17 @@ impl<'a> Series<'a> {
             None => program.map(Program::start).transpose()?,
         };
         let dir = self.dir.take().map_or_else(tempfile::tempdir, Ok)?;
+        // The other systems have no keys, and get the same bytes as a part of the payload.
+        let pads = self.case.variant == Variant::Keys && !self.system.about().is_netchan();
         let setup = Setup {
             work: self.case.work,
-            size: self.case.size,
+            variant: self.case.variant,
+            size: self.case.size + if pads { KEY.len() } else { 0 },
             pace: self.case.pace,
             duration: self.duration,
             records: self.records,
             address: server.as_ref().map_or_else(free_address, |server| Ok(server.address))?,
+            behind_proxy: None,
             dir: dir.path().into(),
         };
         let sample = run(self.system, &setup, server.as_ref().map(|server| &server.process))?;
@@ -100,7 +105,14 @@ impl<'a> Series<'a> {
 }
 
 fn run(system: &dyn System, setup: &Setup, server: Option<&Process>) -> Result<Sample> {
-    let start = |side| Client::start(system.clients(), side, setup);
+    let proxy = (setup.variant == Variant::Distant).then(|| Proxy::to(setup.address)).transpose()?;
+    let start = |side| match &proxy {
+        Some(Proxy { address, .. }) if matches!(side, Side::Receiver) || setup.work == Work::Publish => {
+            let setup = Setup { address: *address, behind_proxy: Some(setup.address), ..setup.clone() };
+            Client::start(system.clients(), side, &setup)
+        }
+        _ => Client::start(system.clients(), side, setup),
+    };
     let sender = start(Side::Sender)?;
     // No system should pay for the writes and deletions that the one before it left to the kernel.
     rustix::fs::syncfs(File::open(&setup.dir)?)?;

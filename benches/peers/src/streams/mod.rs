@@ -6,11 +6,13 @@
 //! | `systems` | the trait that a system implements, and one file for each |
 //! | `source`, `sink` | the records that a system sends, and the count of those that it delivers |
 //! | `client` | the sending and the receiving process, and the messages that control them |
+//! | `distance` | a proxy that delays connections |
 //! | `measure` | one measurement: starts the processes, checks the counts, computes the figures |
 //! | `report`, `plot` | Markdown, JSON and SVG |
 
 mod case;
 mod client;
+mod distance;
 mod measure;
 mod plot;
 mod report;
@@ -26,7 +28,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::builder::PossibleValuesParser;
 
-use self::case::{CASES, Case, Work};
+use self::case::{CASES, Case, Variant, Work};
 use self::client::{Side, Task};
 use self::measure::Series;
 use self::report::{Outcome, Report, Table};
@@ -43,6 +45,9 @@ pub struct Options {
     /// Cases to measure, separated by commas [default: all]
     #[arg(long, value_delimiter = ',')]
     cases: Vec<Work>,
+    /// Variants of the cases, separated by commas [default: all]
+    #[arg(long, value_delimiter = ',')]
+    variants: Vec<Variant>,
     /// Rounds; each measures every system once
     #[arg(long, default_value = "5")]
     runs: NonZero<usize>,
@@ -58,7 +63,7 @@ pub struct Options {
 }
 
 fn system_ids() -> PossibleValuesParser {
-    SYSTEMS.map(|system| system.about().id).into()
+    SYSTEMS.iter().map(|system| system.about().id).into()
 }
 
 fn parse_seconds(text: &str) -> Result<Duration> {
@@ -70,10 +75,15 @@ fn parse_seconds(text: &str) -> Result<Duration> {
 impl Options {
     fn systems(&self) -> impl Iterator<Item = &'static dyn System> {
         let is_chosen = |id| self.systems.is_empty() || self.systems.iter().any(|chosen| chosen == id);
-        SYSTEMS.into_iter().filter(move |system| is_chosen(system.about().id)).flat_map(|system| {
-            let builds = self.baseline.iter().filter(move |_| system.about().is_embedded_netchan());
+        SYSTEMS.iter().copied().filter(move |system| is_chosen(system.about().id)).flat_map(|system| {
+            let builds = self.baseline.iter().filter(move |_| system.has_baseline());
             std::iter::once(system).chain(builds.map(move |program| Baseline::of(system, program)))
         })
+    }
+
+    fn cases(&self) -> impl Iterator<Item = &'static Case> {
+        let cases = CASES.iter().filter(|case| self.cases.is_empty() || self.cases.contains(&case.work));
+        cases.filter(|case| self.variants.is_empty() || self.variants.contains(&case.variant))
     }
 
     /// The servers that the chosen systems need.
@@ -90,7 +100,7 @@ pub fn compare(options: &Options) -> Result<()> {
     let mut report = Report::new(options.runs.get(), options.seconds)?;
     print!("{report}");
     let mut servers: Vec<_> = options.systems().map(|_| None).collect();
-    for case in CASES.iter().filter(|case| options.cases.is_empty() || options.cases.contains(&case.work)) {
+    for case in options.cases() {
         let table = in_turns(case, options, &mut servers);
         print!("{table}");
         report.tables.push(table);
@@ -110,7 +120,7 @@ pub fn compare(options: &Options) -> Result<()> {
 fn in_turns(case: &'static Case, options: &Options, servers: &mut [Option<Server>]) -> Table {
     let mut turns = Vec::new();
     for (system, server) in options.systems().zip(servers) {
-        let outcome = system.lacks(case.work).map_or(Outcome::Rounds(Vec::new()), Outcome::Unsupported);
+        let outcome = system.lacks(case).map_or(Outcome::Rounds(Vec::new()), Outcome::Unsupported);
         if matches!(outcome, Outcome::Unsupported(_)) {
             *server = None;
         }

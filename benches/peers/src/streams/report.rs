@@ -113,7 +113,7 @@ impl fmt::Display for Report {
 impl Table {
     pub fn new(case: &'static Case, outcomes: Vec<(About, Outcome)>) -> Table {
         let metrics = columns(case).map(|(metric, _)| metric);
-        let bases = outcomes.iter().filter(|(about, _)| about.is_embedded_netchan());
+        let bases = outcomes.iter().filter(|(about, _)| about.is_base());
         let bases: Vec<_> = bases.map(|(about, outcome)| (about.id, outcome.values(metrics[0]))).collect();
         let mut rows = Vec::new();
         for (about, outcome) in outcomes {
@@ -132,8 +132,7 @@ impl Table {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         let [(main, heading), others @ ..] = columns(self.case);
-        let bases: Vec<_> =
-            self.rows.iter().map(|row| &row.about).filter(|about| about.is_embedded_netchan()).collect();
+        let bases: Vec<_> = self.rows.iter().map(|row| &row.about).filter(|about| about.is_base()).collect();
         let mut headings = vec!["system".to_owned(), "durability".into(), heading.into()];
         headings.extend(bases.iter().map(|base| format!("{} ÷ this", base.name)));
         headings.extend(others.map(|(_, heading)| heading.into()));

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use tokio::runtime::Builder;
 
 use super::case::{Setup, Work};
 use super::client::{Summary, now, stop_with};
@@ -43,6 +44,16 @@ impl Sink<'_> {
     /// Reports that all receivers have subscribed, and blocks until the measurement starts.
     pub fn ready(&self) -> Result<()> {
         if self.setup.work.reads_backlog() { Ok(()) } else { stop_with(&()) }
+    }
+
+    /// Runs async receivers. Many of them use all cores, as those [on threads](on_threads) do.
+    pub fn on_tokio(&self, receivers: impl Future<Output = Result<Vec<Tally>>>) -> Result<Vec<Tally>> {
+        let mut runtime = if self.setup.receivers() > 1 {
+            Builder::new_multi_thread()
+        } else {
+            Builder::new_current_thread()
+        };
+        runtime.enable_all().build()?.block_on(receivers)
     }
 
     /// A tally for a connection that receives this many channels.

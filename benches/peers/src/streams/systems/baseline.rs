@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 
-use super::{About, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Setup, Sink, Source, System, Tally};
 
 pub struct Baseline {
     system: &'static dyn System,
@@ -28,8 +28,8 @@ impl System for Baseline {
         About { id: self.id, name: self.name, ..self.system.about() }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        self.system.lacks(work)
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        self.system.lacks(case)
     }
 
     fn clients(&self) -> (&Path, &'static str) {

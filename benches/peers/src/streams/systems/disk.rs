@@ -6,7 +6,7 @@ use std::io::Write;
 use anyhow::{Result, bail};
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{About, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::client::now;
 
 /// Bytes of a write at full rate, as in a busy log. It counts as the records whose payloads fit into it.
@@ -21,8 +21,11 @@ impl System for Disk {
         About { id: "disk", name: "write + fdatasync", durability: "fdatasync", server: None }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        (!matches!(work, Work::Stream | Work::Publish | Work::Delay)).then_some("only writes one file")
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        if case.variant == super::Variant::Distant {
+            return Some("has no network");
+        }
+        (!matches!(case.work, Work::Stream | Work::Publish | Work::Delay)).then_some("only writes one file")
     }
 
     fn has_receiver(&self) -> bool {

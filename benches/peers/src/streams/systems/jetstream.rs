@@ -10,11 +10,11 @@ use futures_util::StreamExt;
 use tokio::task::JoinSet;
 
 use super::nats::{ALL_SUBJECTS, connect, subject};
-use super::{About, Program, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::case::WANTED_KEY;
 
 const STREAM: &str = "bench";
-/// Unacknowledged records.
+/// Unacknowledged records. A distant sender has twice as many, which is netchan's largest window.
 const WINDOW: usize = 4096;
 
 pub enum JetStream {
@@ -32,14 +32,15 @@ impl System for JetStream {
         About { id, name, durability, server: Some(server) }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        super::differs_in_writes(work).filter(|_| matches!(self, JetStream::Syncing))
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        super::differs_in_writes(case).filter(|_| matches!(self, JetStream::Syncing))
     }
 
     #[tokio::main(flavor = "current_thread")]
     async fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
         let client = connect(setup).await?;
-        let context = jetstream::new(client.clone());
+        let window = if setup.behind_proxy.is_some() { 2 * WINDOW } else { WINDOW };
+        let context = jetstream::ContextBuilder::new().max_ack_inflight(2 * window).build(client.clone());
         let subjects = vec![ALL_SUBJECTS.into()];
         context.create_stream(stream::Config { name: STREAM.into(), subjects, ..Default::default() }).await?;
         let subjects: Vec<_> = (0..setup.topics()).map(subject).collect();
@@ -51,7 +52,7 @@ impl System for JetStream {
             if setup.is_paced() {
                 client.flush().await?;
             }
-            if acks.len() > setup.window(WINDOW)
+            if acks.len() > setup.window(window)
                 && let Some(ack) = acks.pop_front()
             {
                 ack.await?;
@@ -63,27 +64,29 @@ impl System for JetStream {
         source.finish()
     }
 
-    #[tokio::main(flavor = "current_thread")]
-    async fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
-        let mut tasks = JoinSet::new();
-        for _ in 0..setup.receivers() {
-            let client = connect(setup).await?;
-            let mut config = OrderedConfig { deliver_subject: client.new_inbox(), ..Default::default() };
-            if setup.work == Work::Filter {
-                config.filter_subject = subject(WANTED_KEY).to_string();
-            }
-            let consumer = jetstream::new(client.clone()).create_consumer_on_stream(config, STREAM).await?;
-            let mut messages = consumer.messages().await?;
-            client.flush().await?;
-            let mut tally = sink.tally(setup.channels());
-            tasks.spawn(async move {
-                while tally.expects_more() {
-                    tally.add(&messages.next().await.context("the consumer has ended")??.payload);
+    fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
+        sink.on_tokio(async {
+            let mut tasks = JoinSet::new();
+            for _ in 0..setup.receivers() {
+                let client = connect(setup).await?;
+                let mut config = OrderedConfig { deliver_subject: client.new_inbox(), ..Default::default() };
+                if setup.work == Work::Filter {
+                    config.filter_subject = subject(WANTED_KEY).to_string();
                 }
-                Ok(tally)
-            });
-        }
-        sink.ready()?;
-        tasks.join_all().await.into_iter().collect()
+                let consumer =
+                    jetstream::new(client.clone()).create_consumer_on_stream(config, STREAM).await?;
+                let mut messages = consumer.messages().await?;
+                client.flush().await?;
+                let mut tally = sink.tally(setup.channels());
+                tasks.spawn(async move {
+                    while tally.expects_more() {
+                        tally.add(&messages.next().await.context("the consumer has ended")??.payload);
+                    }
+                    Ok(tally)
+                });
+            }
+            sink.ready()?;
+            tasks.join_all().await.into_iter().collect()
+        })
     }
 }

@@ -9,7 +9,9 @@ mod netchan_cli;
 mod rabbitmq;
 mod redis;
 mod tcp;
+#[cfg(feature = "zenoh")]
 mod zenoh;
+#[cfg(feature = "zeromq")]
 mod zeromq;
 
 use std::path::Path;
@@ -18,13 +20,18 @@ use anyhow::Result;
 use serde::Serialize;
 
 pub use self::baseline::Baseline;
-use super::case::{Setup, Work};
+use super::case::{Case, Setup, Variant, Work};
 use super::sink::{Sink, Tally};
 use super::source::Source;
 use crate::server::Program;
 
-pub const SYSTEMS: [&dyn System; 14] = [
+pub const SYSTEMS: &[&dyn System] = &[
     &netchan::Netchan::Sync,
+    #[cfg(feature = "borrowed")]
+    &netchan::Netchan::Borrowed,
+    &netchan::Netchan::Tls,
+    &netchan::Netchan::Pattern,
+    &netchan::Netchan::Worker,
     &netchan::Netchan::Os,
     &netchan::Netchan::Remote,
     &netchan_cli::NetchanCli,
@@ -36,7 +43,9 @@ pub const SYSTEMS: [&dyn System; 14] = [
     &jetstream::JetStream::Syncing,
     &rabbitmq::RabbitMq,
     &nats::Nats,
+    #[cfg(feature = "zeromq")]
     &zeromq::ZeroMq,
+    #[cfg(feature = "zenoh")]
     &zenoh::Zenoh,
 ];
 
@@ -45,7 +54,7 @@ pub trait System {
     fn about(&self) -> About;
 
     /// Returns the reason if the system cannot do this work.
-    fn lacks(&self, _: Work) -> Option<&'static str> {
+    fn lacks(&self, _: &Case) -> Option<&'static str> {
         None
     }
 
@@ -53,6 +62,11 @@ pub trait System {
     fn clients(&self) -> (&Path, &'static str) {
         // Unlike the program's path, this is still the same program after a rebuild.
         (Path::new("/proc/self/exe"), self.about().id)
+    }
+
+    /// True if it is also measured with the netchan of `--baseline`.
+    fn has_baseline(&self) -> bool {
+        false
     }
 
     /// False if only the sender is measured.
@@ -84,9 +98,9 @@ impl About {
         self.id.starts_with("netchan")
     }
 
-    /// True for netchan in the sender's process, which the other systems are compared with.
-    pub fn is_embedded_netchan(&self) -> bool {
-        self.is_netchan() && self.server.is_none()
+    /// True for the modes of netchan that the other systems are compared with.
+    pub fn is_base(&self) -> bool {
+        ["netchan", "netchan-borrowed", "netchan-os"].contains(&self.id)
     }
 }
 
@@ -96,6 +110,6 @@ fn without_storage(work: Work) -> Option<&'static str> {
 }
 
 /// [`System::lacks`] for a mode of a system that changes nothing for its receivers.
-fn differs_in_writes(work: Work) -> Option<&'static str> {
-    (work.reads_backlog() || work == Work::FanOut).then_some("reads as in its default mode")
+fn differs_in_writes(case: &Case) -> Option<&'static str> {
+    (case.work.reads_backlog() || case.needs_calibration()).then_some("reads as in its default mode")
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tokio::task::JoinSet;
 
-use super::{About, Program, Setup, Sink, Source, System, Tally, Work, without_storage};
+use super::{About, Case, Program, Setup, Sink, Source, System, Tally, without_storage};
 
 pub const ALL_SUBJECTS: &str = "b.*";
 /// The client drops messages when a subscription has this many unread ones.
@@ -19,8 +19,8 @@ impl System for Nats {
         About { id: "nats", name: "core NATS", durability: "not stored", server: Some(Program::Nats) }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        without_storage(work)
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        without_storage(case.work)
     }
 
     #[tokio::main(flavor = "current_thread")]
@@ -38,23 +38,24 @@ impl System for Nats {
         source.finish()
     }
 
-    #[tokio::main(flavor = "current_thread")]
-    async fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
-        let mut tasks = JoinSet::new();
-        for _ in 0..setup.receivers() {
-            let client = connect(setup).await?;
-            let mut messages = client.subscribe(ALL_SUBJECTS).await?;
-            round_trip(&client).await?;
-            let mut tally = sink.tally(setup.channels());
-            tasks.spawn(async move {
-                while tally.expects_more() {
-                    tally.add(&messages.next().await.context("the subscription has ended")?.payload);
-                }
-                Ok(tally)
-            });
-        }
-        sink.ready()?;
-        tasks.join_all().await.into_iter().collect()
+    fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
+        sink.on_tokio(async {
+            let mut tasks = JoinSet::new();
+            for _ in 0..setup.receivers() {
+                let client = connect(setup).await?;
+                let mut messages = client.subscribe(ALL_SUBJECTS).await?;
+                round_trip(&client).await?;
+                let mut tally = sink.tally(setup.channels());
+                tasks.spawn(async move {
+                    while tally.expects_more() {
+                        tally.add(&messages.next().await.context("the subscription has ended")?.payload);
+                    }
+                    Ok(tally)
+                });
+            }
+            sink.ready()?;
+            tasks.join_all().await.into_iter().collect()
+        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use super::{About, Program, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::process::Process;
 
 /// The capacity of a pipe.
@@ -23,9 +23,10 @@ impl System for NetchanCli {
         }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        (!matches!(work, Work::Stream | Work::Publish | Work::CatchUp))
-            .then_some("only the rates of one channel are measured")
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        (!matches!(case.work, Work::Stream | Work::Publish | Work::CatchUp)
+            || case.variant == super::Variant::Keys)
+            .then_some("only the rates of one channel without keys are measured")
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 
-use super::{About, Program, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::sink::on_threads;
 
 const DECLARE_PUBLISHER: u16 = 0x01;
@@ -41,8 +41,9 @@ const SECTION_HEADER: usize = DATA_SECTION.len() + 4;
 const STREAMS_PER_CONNECTION: usize = 250;
 /// Unconfirmed records of a connection.
 const WINDOW: usize = 20_000;
-/// Chunks on their way to a subscription.
+/// Chunks on their way to a subscription. The server chooses their size.
 const CHUNKS: u16 = 10;
+const DISTANT_CHUNKS: u16 = 64;
 
 pub struct RabbitMq;
 
@@ -56,8 +57,8 @@ impl System for RabbitMq {
         }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        (work == Work::Filter).then_some("the stream protocol filters only whole chunks")
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        (case.work == Work::Filter).then_some("the stream protocol filters only whole chunks")
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
@@ -97,13 +98,14 @@ impl System for RabbitMq {
     }
 
     fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
+        let chunks = if setup.behind_proxy.is_some() { DISTANT_CHUNKS } else { CHUNKS };
         let from = if setup.work.reads_backlog() { FROM_FIRST } else { FROM_NEXT }.to_be_bytes();
         let mut connections = Vec::new();
         for _ in 0..setup.receivers() {
             for names in stream_names(setup).chunks(STREAMS_PER_CONNECTION) {
                 let mut connection = Connection::open(setup)?;
                 for (id, name) in (0..).zip(names) {
-                    connection.request(SUBSCRIBE, &[&[id], name, &from, &CHUNKS.to_be_bytes(), EMPTY_MAP])?;
+                    connection.request(SUBSCRIBE, &[&[id], name, &from, &chunks.to_be_bytes(), EMPTY_MAP])?;
                 }
                 connections.push((connection, sink.tally(names.len())));
             }

@@ -6,13 +6,15 @@ use std::net::TcpStream;
 
 use anyhow::{Result, bail};
 
-use super::{About, Program, Setup, Sink, Source, System, Tally, Work};
+use super::{About, Case, Program, Setup, Sink, Source, System, Tally, Work};
 use crate::streams::sink::on_threads;
 
 const BUFFER: usize = 64 << 10;
 /// Unanswered `XADD` commands. It must exceed what fits into the buffer, or the sender would wait for itself.
 const WINDOW: usize = 8192;
-const READ: [&str; 6] = ["XREAD", "COUNT", "1000", "BLOCK", "0", "STREAMS"];
+/// Entries of one `XREAD`. At a distance they are 8 MiB, which is netchan's largest window.
+const COUNT: &str = "1000";
+const DISTANT_COUNT: &str = "8192";
 
 pub enum Redis {
     Default,
@@ -29,10 +31,10 @@ impl System for Redis {
         About { id, name, durability, server: Some(server) }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
         match self {
-            Redis::Default => (work == Work::Filter).then_some("XREAD has no filter"),
-            Redis::Syncing => super::differs_in_writes(work),
+            Redis::Default => (case.work == Work::Filter).then_some("XREAD has no filter"),
+            Redis::Syncing => super::differs_in_writes(case),
         }
     }
 
@@ -68,12 +70,13 @@ impl System for Redis {
     fn receive(&self, setup: &Setup, sink: &Sink) -> Result<Vec<Tally>> {
         let connections = (0..setup.receivers()).map(|_| Connection::open(setup)).collect::<Result<_>>()?;
         let names: Vec<_> = stream_names(setup).collect();
+        let count = if setup.behind_proxy.is_some() { DISTANT_COUNT } else { COUNT };
         sink.ready()?;
         on_threads(connections, |mut connection| {
             let mut tally = sink.tally(names.len());
             let mut ids = vec![b"0".to_vec(); names.len()];
             while tally.expects_more() {
-                connection.request_entries(&names, &ids)?;
+                connection.request_entries(count, &names, &ids)?;
                 connection.read_entries(&mut ids, &mut tally)?;
             }
             Ok(tally)
@@ -101,9 +104,10 @@ impl Connection {
     }
 
     /// Asks for the entries after `ids`, which has one id for each name.
-    fn request_entries(&mut self, names: &[String], ids: &[Vec<u8>]) -> Result<()> {
-        write!(self.output, "*{}\r\n", READ.len() + names.len() + ids.len())?;
-        let words = READ.into_iter().map(str::as_bytes).chain(names.iter().map(String::as_bytes));
+    fn request_entries(&mut self, count: &str, names: &[String], ids: &[Vec<u8>]) -> Result<()> {
+        let read = ["XREAD", "COUNT", count, "BLOCK", "0", "STREAMS"];
+        write!(self.output, "*{}\r\n", read.len() + names.len() + ids.len())?;
+        let words = read.into_iter().map(str::as_bytes).chain(names.iter().map(String::as_bytes));
         for word in words.chain(ids.iter().map(Vec::as_slice)) {
             write!(self.output, "${}\r\n", word.len())?;
             self.output.write_all(word)?;

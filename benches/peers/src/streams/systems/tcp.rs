@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 
 use anyhow::Result;
 
-use super::{About, Setup, Sink, Source, System, Tally, Work, without_storage};
+use super::{About, Case, Setup, Sink, Source, System, Tally, Work, without_storage};
 use crate::streams::sink::on_threads;
 
 const BUFFER: usize = 64 << 10;
@@ -17,8 +17,8 @@ impl System for Tcp {
         About { id: "tcp", name: "bare TCP", durability: "not stored", server: None }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        if work == Work::Channels { Some("has no channels") } else { without_storage(work) }
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        if case.work == Work::Channels { Some("has no channels") } else { without_storage(case.work) }
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {

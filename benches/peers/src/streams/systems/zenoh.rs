@@ -7,7 +7,7 @@ use anyhow::{Error, Result};
 use zenoh::qos::CongestionControl;
 use zenoh::{Config, Session, Wait};
 
-use super::{About, Setup, Sink, Source, System, Tally, Work, without_storage};
+use super::{About, Case, Setup, Sink, Source, System, Tally, without_storage};
 
 pub struct Zenoh;
 
@@ -16,8 +16,8 @@ impl System for Zenoh {
         About { id: "zenoh", name: "zenoh", durability: "not stored", server: None }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        without_storage(work)
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        without_storage(case.work)
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {

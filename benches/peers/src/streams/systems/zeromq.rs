@@ -3,7 +3,7 @@
 use anyhow::Result;
 use zmq::{Context, Message};
 
-use super::{About, Setup, Sink, Source, System, Tally, Work, without_storage};
+use super::{About, Case, Setup, Sink, Source, System, Tally, Work, without_storage};
 use crate::streams::sink::on_threads;
 
 /// Messages in a queue before PUSH blocks.
@@ -16,8 +16,8 @@ impl System for ZeroMq {
         About { id: "zeromq", name: "ZeroMQ", durability: "not stored", server: None }
     }
 
-    fn lacks(&self, work: Work) -> Option<&'static str> {
-        without_storage(work)
+    fn lacks(&self, case: &Case) -> Option<&'static str> {
+        without_storage(case.work)
     }
 
     fn send(&self, setup: &Setup, source: &mut Source) -> Result<()> {
