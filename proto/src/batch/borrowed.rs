@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::decode::take_word;
 use super::header::BatchHeader;
-use super::record::{AsRecord, Headers, NO_KEY, Record, RecordRef, TAGGED};
+use super::record::{AsRecord, Headers, NO_KEY, Record, RecordRef, TAGGED, take_word};
 use crate::holder::Holder;
 use crate::types::{ChannelName, Offset, Timestamp};
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::borrowed::Run;
 use super::compression::Compression;
 use super::header::{BatchError, BatchHeader, HEADER_LEN, PRODUCER_PREFIX, RAW_PREFIX, RECORD_PREFIX};
-use super::record::{NO_KEY, Record, TAG_PREFIX, TAGGED, Tags};
+use super::record::{NO_KEY, Record, TAG_PREFIX, TAGGED, Tags, take_word};
 use crate::crc::crc32c;
 use crate::limits::MAX_BODY;
 use crate::types::{Offset, ProducerId, Timestamp};
@@ -177,13 +177,6 @@ impl Records {
         let last = (0..most).map_while(|_| self.next_if(&is_wanted).map(|view| view.offset)).last()?;
         Some((Run::new(self.body.slice(start..self.at), &self.header, index..self.index), last))
     }
-}
-
-#[inline]
-pub(super) fn take_word(bytes: &mut &[u8]) -> Option<u32> {
-    let (word, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(u32::from_le_bytes(*word))
 }
 
 /// The length of a tagged record's key, and of all that precedes its payload.

@@ -17,6 +17,14 @@ pub(crate) const NO_KEY: u32 = u32::MAX;
 /// Bytes for the lengths of key and headers.
 pub(crate) const TAG_PREFIX: usize = 8;
 
+/// Takes one of the 32-bit fields before a record's bytes.
+#[inline]
+pub(super) fn take_word(bytes: &mut &[u8]) -> Option<u32> {
+    let (word, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(u32::from_le_bytes(*word))
+}
+
 /// A record that was read from a channel. Payload, key and headers are slices of the buffer that was read.
 ///
 /// `Debug` shows the lengths of payload and key and the names of the headers, never their content, which may be secret.
