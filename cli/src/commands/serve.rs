@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use netchan::{BucketOptions, ErrorKind, LogOptions, Node, Retention, Side};
+use rustix::event::Timespec;
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
@@ -19,6 +20,7 @@ use crate::commands::bucket::linked;
 use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
+use crate::output::closed;
 use crate::settings::node;
 use crate::settings::reload::{reload, reload_certificates};
 use crate::stop::{Hangup, Stop};
@@ -211,20 +213,30 @@ fn created(args: &args::Serve) -> LogOptions {
 /// Serves one peer over stdin and stdout: from the data directory, or through the node that has it open.
 async fn serve_stdio(args: &args::Serve) -> Result<Exit> {
     let home = args::Home { token: None, token_file: None, ..args.home.clone() };
+    // A peer that has all it wants leaves without reading the last frames.
+    let is_peer_gone =
+        || closed::stdout().is_ok_and(|stdout| closed::has_no_reader(&stdout, Some(&Timespec::default())));
     let socket = home.data_dir()?.join("socket");
     for _ in 0..MAX_TRIES {
         match home.here(false)?.created(created(args)).limits(args.listen.peers.limits()).start().await {
             Ok(node) => {
-                node.serve_stream(join(stdin(), stdout()), Side::Listener).await?;
+                let served = node.serve_stream(join(stdin(), stdout()), Side::Listener).await;
                 node.shutdown(SHUTDOWN).await?;
-                return Ok(Exit::Done);
+                return match served {
+                    Err(error) if error.kind() != ErrorKind::Unreachable || !is_peer_gone() => {
+                        Err(error.into())
+                    }
+                    _ => Ok(Exit::Done),
+                };
             }
             Err(error) if error.kind() != ErrorKind::Locked => return Err(error.into()),
             Err(_) => {}
         }
         if let Ok(mut node) = UnixStream::connect(&socket).await {
             let copied = copy_bidirectional(&mut join(stdin(), stdout()), &mut node).await;
-            copied.context("the connection to this machine's node broke")?;
+            if !is_peer_gone() {
+                copied.context("the connection to this machine's node broke")?;
+            }
             return Ok(Exit::Done);
         }
         sleep(RETRY_INTERVAL).await;
