@@ -36,6 +36,8 @@ impl<Rt: Runtime> Finder<Rt> {
     /// The cluster or that member cannot be asked, or a bucket stays without an owner.
     pub(crate) async fn choose_member(self: &Arc<Self>) -> Result<bool, Error> {
         let (name, until) = (&self.wanted.name, self.runtime.now().plus(VACANCY_TIME));
+        // For a moment of a takeover no member speaks for the bucket, so it counts as vacant until it is seen served.
+        let mut awaited: Option<String> = None;
         let holding = loop {
             let missing = match self.first_place(self.runtime.now().plus(self.patience())).await {
                 Ok(Some(Place::Member { addresses, .. })) => match self.ask(addresses).await {
@@ -44,20 +46,24 @@ impl<Rt: Runtime> Finder<Rt> {
                 },
                 Ok(_) if self.runtime.has_here(name).await => return Ok(false),
                 Ok(_) => Ok(false),
-                Err(why) if why.is_final() => return Err(why.to_error(name)),
+                Err(why) if why.is_final() && awaited.is_none() => return Err(why.to_error(name)),
                 Err(why) => Err(why.to_error(name)),
             };
             let roles = self.roles().await;
             if let Some(found) = roles.iter().flat_map(|role| &role.holding).find(|it| it.log.is_some()) {
                 break found.clone();
             }
-            let is_served =
-                |bucket| roles.iter().any(|it| it.holding.is_some() && it.bucket.as_ref() == Some(bucket));
+            let is_served = |bucket: &String| {
+                roles.iter().any(|it| it.holding.is_some() && it.bucket.as_ref() == Some(bucket))
+            };
             let vacant =
                 roles.iter().find(|it| it.holding.is_none() && !it.bucket.as_ref().is_some_and(is_served));
-            let Some(Role { bucket, .. }) = vacant else { return missing };
+            awaited = vacant.and_then(|it| it.bucket.clone()).or(awaited).filter(|bucket| !is_served(bucket));
+            if vacant.is_none() && awaited.is_none() {
+                return missing;
+            }
             if self.runtime.now() >= until {
-                let text = match bucket {
+                let text = match awaited {
                     Some(url) => {
                         format!("the channel may be in {url}, which no member of the cluster serves now")
                     }
