@@ -475,3 +475,16 @@ fn a_resumed_file_names_the_open_quote_that_holds_its_rows_back() {
     dir.run(&format!("{send} --complete --skip-invalid")).success();
     assert_eq!(dir.run("recv x --from earliest --no-follow --format %k").success().lines(), ["1", "3"]);
 }
+
+#[test]
+fn lines_that_end_with_carriage_returns_give_the_same_records() {
+    let text = "id,n\r1,a\r2,b\r";
+    for input in ["cr.csv", "<cr.csv", "cr.csv --resume", "wide.csv"] {
+        let dir = TestDir::new();
+        fs::write(dir.path("cr.csv"), text).unwrap();
+        let wide: Vec<_> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        fs::write(dir.path("wide.csv"), wide).unwrap();
+        shell(&dir, &format!("$NC send x --csv {input}")).success();
+        assert_eq!(received(&dir, ""), [r#"{"id":"1","n":"a"}"#, r#"{"id":"2","n":"b"}"#], "{input}");
+    }
+}

@@ -200,8 +200,12 @@ impl Columns {
         if header.starts_with(b"{\"") {
             return Err(Error::new(ErrorKind::NotCsv, "it is JSON"));
         }
-        if header.contains(&b'\r') && !header.contains(&b'\n') {
-            return Err(r"carriage returns alone end its rows: convert it with tr '\r' '\n'".into());
+        let mut unquoted = header.split(|byte| *byte == b'"').step_by(2);
+        if unquoted.any(|part| part.contains(&b'\r')) && !header.contains(&b'\n') {
+            return Err(
+                r"carriage returns alone end its rows, but not its first line: convert it with tr '\r' '\n'"
+                    .into(),
+            );
         }
         let splits = SEPARATORS.into_iter().map(|separator| (separator, fields(header, separator, false)));
         // With one column, a comma in a row is a mistake.
@@ -251,9 +255,10 @@ impl Columns {
             fields.clone().count() == self.names.len()
                 && (self.is_padded || !fields.any(|field| field.starts_with(b" ")))
         };
-        let lines = || row.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
+        let newline = if row.contains(&b'\n') { b'\n' } else { b'\r' };
+        let lines = || row.split(|byte| *byte == newline).filter(|line| !line.trim_ascii().is_empty());
         let fitting = || lines().filter(fits).count();
-        self.names.len() > 1 && row.contains(&b'\n') && fitting() > 1 && 3 * fitting() > 2 * lines().count()
+        self.names.len() > 1 && row.contains(&newline) && fitting() > 1 && 3 * fitting() > 2 * lines().count()
     }
 
     /// Returns whether `fields` are the names. Those that are `given` may have another case.

@@ -3,9 +3,12 @@
 //! It is strict about quotes, unlike the `csv` crate: a stray one would make one row of several in silence.
 
 mod header;
+mod row_ends;
 mod write;
 
 use self::header::{Columns, KeyColumn, has_digits_as, is_remark, is_value};
+pub use self::row_ends::RowEnds;
+pub(crate) use self::row_ends::Search;
 pub(crate) use self::write::{quoted, without_formula};
 use crate::encoding::{after_nuls, not_utf8, trim};
 use crate::error::{Error, ErrorKind};
@@ -50,95 +53,6 @@ impl Quoting {
             Quoting::Closed | Quoting::Padding => Some(Quoting::Padding),
             Quoting::Plain | Quoting::Quoted => None,
         }
-    }
-}
-
-/// How far the search for the end of a row has come, so that no byte is looked at again when more arrive.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Search {
-    at: usize,
-    quoting: Quoting,
-    /// The first newline within quotes.
-    line_end: Option<usize>,
-}
-
-/// Finds the ends of the rows of one file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RowEnds {
-    /// `None` before the header.
-    separator: Option<u8>,
-    is_padded: bool,
-    key: KeyColumn,
-}
-
-impl RowEnds {
-    /// For the rows after `header`, if that was passed, and no other was before.
-    #[doc(hidden)]
-    pub fn after(mut self, header: Option<&[u8]>) -> RowEnds {
-        if let (None, Some(header)) = (self.separator, header) {
-            let columns = Columns::parse(clean(header));
-            self.separator = Some(columns.as_ref().map_or(b',', |columns| columns.separator));
-            self.is_padded = columns.is_ok_and(|columns| columns.is_padded);
-        }
-        self
-    }
-
-    /// Returns whether `row` is the header, if no row before it is.
-    #[doc(hidden)]
-    pub fn is_header(&self, row: &[u8]) -> bool {
-        self.key.is_header(row)
-    }
-
-    /// The newline after the first row of `bytes`. A row with a stray quote ends with its first line, so that it takes no others along.
-    /// `is_all` if no more bytes follow.
-    pub(super) fn find(&mut self, bytes: &[u8], search: &mut Search, is_all: bool) -> Option<usize> {
-        let end = self.end(bytes, search, is_all)?;
-        *search = Search::default();
-        if self.separator.is_none() && self.is_header(&bytes[..end]) {
-            *self = self.clone().after(Some(&bytes[..end]));
-        }
-        Some(end)
-    }
-
-    /// Returns whether an unfinished row ends within quotes.
-    #[doc(hidden)]
-    pub fn is_in_quotes(&self, row: &[u8]) -> bool {
-        self.pass(Quoting::Start, row) == Quoting::Quoted
-    }
-
-    /// The state after the next bytes of a row.
-    pub(crate) fn pass(&self, quoting: Quoting, bytes: &[u8]) -> Quoting {
-        let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-        bytes.iter().fold(quoting, |quoting, byte| self.next(quoting, *byte))
-    }
-
-    fn next(&self, quoting: Quoting, byte: u8) -> Quoting {
-        let is_separator = self.separator.map_or_else(|| SEPARATORS.contains(&byte), |it| it == byte);
-        let padding = quoting.after_padding(byte, is_separator).filter(|_| self.is_padded);
-        padding.unwrap_or_else(|| quoting.after(byte, is_separator))
-    }
-
-    fn end(&self, bytes: &[u8], search: &mut Search, is_all: bool) -> Option<usize> {
-        if search.at < BYTE_ORDER_MARK.len() && bytes.starts_with(BYTE_ORDER_MARK) {
-            *search = Search { at: BYTE_ORDER_MARK.len(), ..Search::default() };
-        }
-        let Search { at: start, mut quoting, mut line_end } = *search;
-        for (at, &byte) in bytes.iter().enumerate().skip(start) {
-            let next = self.next(quoting, byte);
-            let is_stray = matches!((quoting, next), (Quoting::Closed | Quoting::Padding, Quoting::Plain))
-                && byte != b'\r';
-            if line_end.is_some() && is_stray {
-                return line_end;
-            }
-            match (byte, next) {
-                (b'\n', Quoting::Start) => return Some(at),
-                (b'\n', _) => line_end = line_end.or(Some(at)),
-                _ => {}
-            }
-            quoting = next;
-        }
-        *search = Search { at: bytes.len(), quoting, line_end };
-        line_end.filter(|_| is_all && quoting == Quoting::Quoted)
     }
 }
 
@@ -191,12 +105,7 @@ impl Table {
 
     /// Where the rows of a file end that is read from its first one.
     pub fn row_ends(&self) -> RowEnds {
-        let columns = self.columns.iter().flatten().next();
-        RowEnds {
-            separator: columns.map(|columns| columns.separator),
-            is_padded: columns.is_some_and(|columns| columns.is_padded),
-            key: self.key.clone(),
-        }
+        RowEnds::new(self.columns.iter().flatten().next(), self.key.clone())
     }
 
     /// Takes a row as the header of those after it. Without the key it is none, and they are invalid.

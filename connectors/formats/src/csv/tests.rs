@@ -70,7 +70,16 @@ fn rows_become_objects_however_the_input_is_cut() {
         ("a;b, c, d\n1;x, y\n", r#"{"a":"1","b, c, d":"x, y"}"#),
         ("a, b, c;d\n1, 2, 3;4\n", r#"{"a":"1","b":"2","c;d":"3;4"}"#),
         ("a,\"b; c;d\"\n1,\"x; y\"\n", r#"{"a":"1","b; c;d":"x; y"}"#),
-        ("a\r1\r", r"carriage returns alone end its rows: convert it with tr '\r' '\n'"),
+        ("id,n\r1,a\r2,b\r", r#"{"id":"1","n":"a"}|{"id":"2","n":"b"}"#),
+        ("\u{feff}\"a\rb\"\r\"1\r2\n3\"\r\r4", r#"{"a\rb":"1\r2\n3"}|{"a\rb":"4"}"#),
+        ("a\r1\n2\r\n3\r", r#"{"a":"1"}|{"a":"2"}|{"a":"3"}"#),
+        ("a\r\r\n1\r\r\n", r#"{"a":"1"}"#),
+        ("a\r\n1\r2\r\n", r#"{"a":"1\r2"}"#),
+        ("a\n1\r2\n", r#"{"a":"1\r2"}"#),
+        (
+            "\na\r1\r",
+            r"carriage returns alone end its rows, but not its first line: convert it with tr '\r' '\n'",
+        ),
         ("a|b\n1,5|x\n", r#"{"a":"1,5","b":"x"}"#),
         ("a|b|c,d\n|,\n,\n", r#"{"a|b|c":"|","d":""}"#),
         ("a,b\n1,2\na,b\n", r#"{"a":"1","b":"2"}"#),
@@ -111,6 +120,11 @@ fn rows_become_objects_however_the_input_is_cut() {
     ] {
         assert_eq!(read(input.as_bytes()), expected, "{input:?}");
         assert_eq!(read(Slow(input.as_bytes())), expected, "{input:?}");
+        if !input.contains('\r') {
+            let (input, expected) = (input.replace('\n', "\r"), expected.replace(r"\n", r"\r"));
+            assert_eq!(read(input.as_bytes()), expected, "{input:?}");
+            assert_eq!(read(Slow(input.as_bytes())), expected, "{input:?}");
+        }
     }
 }
 
@@ -121,4 +135,21 @@ fn only_what_was_sent_before_is_read_on_after_an_open_quote() {
     let count = |found| if let Ok(Found::Records(chunk)) = found { chunk.count() } else { 0 };
     assert_eq!(splitter().skipping(true).map(count).sum::<u64>(), 0);
     assert_eq!(splitter().rereading().map(count).sum::<u64>(), 100);
+}
+
+#[test]
+fn with_given_columns_a_carriage_return_ends_rows_unless_the_first_line_is_one_row() {
+    for (input, expected) in [
+        ("1,a\r2,b\r", ["1,a", "2,b"]),
+        ("1,a\rb\n2,c\rd\n", ["1,a\rb", "2,c\rd"]),
+        ("1,a\r2,this row is too long\r3,c\r", ["1,a", "3,c"]),
+    ] {
+        let (split, mut rows) = (Split::Rows(Table::new(Some("id,n"), None).unwrap().row_ends()), Vec::new());
+        for found in Splitter::new(Slow(input.as_bytes()), split, 10) {
+            if let Ok(Found::Records(chunk)) = found {
+                rows.extend(chunk.pieces().map(|row| row.payload.to_vec()));
+            }
+        }
+        assert_eq!(rows, expected.map(str::as_bytes), "{input:?}");
+    }
 }

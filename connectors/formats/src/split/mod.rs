@@ -40,7 +40,7 @@ pub enum Split {
     At(Vec<u8>),
     /// Before each line that matches: the lines after it belong to its record.
     Before(FirstLine),
-    /// At each newline that is not in a quoted field of CSV.
+    /// At each newline that is not in a quoted field of CSV. A carriage return alone is one too, if the first line ends so.
     Rows(RowEnds),
     /// Not at all.
     Whole,
@@ -419,6 +419,9 @@ impl<R: Read> Splitter<R> {
                 ends.push(index(self.scanned + end));
                 self.scanned += end + 1;
             }
+        } else if self.split.is_rows() {
+            let found = memchr::memchr2(b'\n', self.rows.newline(), &self.buffer[from..]);
+            ends.extend(found.map(|at| index(from + at)));
         } else if let [byte] = delimiter[..] {
             ends.extend(memchr::memchr_iter(byte, &self.buffer[from..]).map(|at| index(from + at)));
             self.scanned = self.buffer.len();
@@ -551,6 +554,7 @@ impl<R: Read> Splitter<R> {
         self.failed = Some(InputError::TooLong { word, number, size, at_least, limit: self.limit });
         (self.excess, self.has_more, self.quoting) = (None, true, Quoting::Start);
         self.rescan();
+        self.rows.pass_row();
         self.is_done |= at_least;
     }
 

@@ -5,10 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use flate2::bufread::MultiGzDecoder;
+use netchan_formats::csv::RowEnds;
 use netchan_proto::crc::RunningCrc;
 
 use crate::disk::{Disk, File};
 use crate::mark::{Checksum, Ends, MAX_CHECKED, Mark, WINDOW, hash};
+use crate::options::Options;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
@@ -82,6 +84,12 @@ impl Content {
             false => self.ends(size).map(|all| ends = all),
         };
         (ends, result)
+    }
+
+    /// Returns the ends of its rows, before the header. Without CSV nothing is read.
+    pub(crate) fn row_ends(&self, options: &Options) -> io::Result<RowEnds> {
+        let rows = options.split.row_ends(None);
+        if options.split.is_rows() { rows.in_file(self.from(0)?, options.limit) } else { Ok(rows) }
     }
 
     pub(crate) fn has(&self, mark: &Mark) -> bool {

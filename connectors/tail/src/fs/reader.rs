@@ -84,8 +84,9 @@ impl Reader {
         options: &Options,
     ) -> io::Result<impl Iterator<Item = Result<Chunk, InputError>> + use<>> {
         let input = self.content.from(0)?.take(self.ends.len);
+        let rows = self.content.row_ends(options)?;
         let splitter = (self.ends.len > 0)
-            .then(|| Splitter::new(input, options.split.clone(), options.limit).rereading());
+            .then(|| Splitter::new(input, options.split.clone(), options.limit).in_table(rows).rereading());
         Ok(splitter.into_iter().flatten().filter_map(|found| match found {
             Ok(Found::Records(chunk)) => Some(Ok(chunk)),
             Ok(Found::Excess(_)) | Err(InputError::TooLong { .. }) => None,
@@ -109,7 +110,7 @@ impl Reader {
             };
             self.header = self.before(options)?.map_while(Result::ok).find_map(find);
         }
-        Ok(options.split.row_ends(self.header.as_deref()))
+        Ok(self.content.row_ends(options)?.after(self.header.as_deref()))
     }
 
     fn splitter(&mut self, options: &Options, until: u64) -> io::Result<Splitter<Take<Input>>> {
@@ -155,8 +156,12 @@ impl Reader {
         {
             return Ok(false);
         }
+        let newline = [self.content.row_ends(options)?.newline()];
+        if self.ends.tail.ends_with(&newline) {
+            return Ok(false);
+        }
         let next = self.content.bytes(self.ends.len, if until - self.ends.len > 1 { 2 } else { 1 })?;
-        let end = [&b"\r\n"[..], b"\n"].into_iter().find(|end| next.starts_with(end));
+        let end = [&b"\r\n"[..], b"\n", &newline].into_iter().find(|end| next.starts_with(end));
         self.ends.push(end.unwrap_or_default());
         Ok(end.is_none() && !b"\r".starts_with(&next))
     }
@@ -167,10 +172,12 @@ impl Reader {
             return Ok(false);
         }
         let (table, rest) = (self.table(options)?, self.content.bytes(self.ends.len, WINDOW)?);
+        let newlines = [b'\n', self.content.row_ends(options)?.newline()];
         let is_cut = |row: &[u8]| match &table {
             // Two whole rows lack only the newline between them.
             Some(table) => {
-                !table.fits(row) || !rest.split(|byte| *byte == b'\n').take(1).all(|rest| table.fits(rest))
+                !table.fits(row)
+                    || !rest.split(|byte| newlines.contains(byte)).take(1).all(|rest| table.fits(rest))
             }
             None => trim(row).starts_with(b"{") && json::at_path(row, &[]).is_err(),
         };
@@ -190,7 +197,10 @@ impl Reader {
         let start = self.ends.len.max(self.searched.saturating_sub(delimiter.len() as u64));
         let is_endless = !options.skips_invalid
             && until.saturating_sub(self.ends.len) / MAX_MEASURED > options.limit as u64;
-        Ok(is_endless || self.content.contains(delimiter, start, until)?)
+        Ok(is_endless
+            || self.content.contains(delimiter, start, until)?
+            || self.content.row_ends(options)?.newline() == b'\r'
+                && self.content.contains(b"\r", start, until)?)
     }
 
     pub(crate) fn begin_pass(&mut self, options: &Options, until: Mark, end: End) -> io::Result<Pass> {

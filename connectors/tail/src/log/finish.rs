@@ -161,7 +161,8 @@ impl Log {
         {
             return Ok(false);
         }
-        let rest = [&b"\n"[..], &self.content(cx, at)?.bytes(old.sent.mark.len, WINDOW)?].concat();
+        let newline = self.content(cx, next)?.row_ends(&cx.options)?.newline();
+        let rest = [&[newline][..], &self.content(cx, at)?.bytes(old.sent.mark.len, WINDOW)?].concat();
         Ok(self.shared(cx, at, next)? != Shared::None
             && self.content(cx, next)?.contains(&rest, 0, new.seen.len)?)
     }
@@ -239,7 +240,8 @@ impl Log {
         };
         let (mut input, mut missing, mut line) =
             (BufReader::new(self.content(cx, next)?.from(0)?.take(new.seen.len)), rows.clone(), Vec::new());
-        while input.by_ref().take(2 * WINDOW as u64).read_until(b'\n', &mut line)? > 0 {
+        let newline = self.content(cx, next)?.row_ends(&cx.options)?.newline();
+        while input.by_ref().take(2 * WINDOW as u64).read_until(newline, &mut line)? > 0 {
             let found = hash_of_row(&line);
             missing.retain(|row| Some(*row) != found);
             line.clear();

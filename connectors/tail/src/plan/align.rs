@@ -469,6 +469,7 @@ impl<'a> Aligner<'a> {
 /// Returns true if the first `len` bytes of a file have two different lines. One alone may be a header.
 fn is_telling(head: &[u8], len: u64) -> bool {
     let start = usize::try_from(len).ok().and_then(|len| head.get(..len)).unwrap_or(head);
-    let mut lines = start.split_inclusive(|byte| *byte == b'\n');
+    let newline = if head.contains(&b'\n') { b'\n' } else { b'\r' };
+    let mut lines = start.split_inclusive(|byte| *byte == newline);
     lines.next().is_some_and(|first| lines.any(|line| !first.starts_with(line)))
 }

@@ -93,7 +93,11 @@ pub(crate) fn hash_of_row(line: &[u8]) -> Option<u64> {
 
 /// Returns hashes of the first and last rows of an export, without the header, titles and totals that the next one has too.
 pub(crate) fn sample(ends: &Ends, log: &Path, options: &Options) -> Option<Vec<u64>> {
-    let lines = |bytes| <[u8]>::split(bytes, |byte| *byte == b'\n');
+    let newline = match &options.split {
+        Split::Rows(rows) => rows.clone().in_file(&ends.head[..], options.limit).ok()?.newline(),
+        _ => b'\n',
+    };
+    let lines = |bytes| <[u8]>::split(bytes, |byte| *byte == newline);
     let titles = match &options.split {
         Split::Rows(rows) if options.table.as_ref().is_some_and(Table::has_header_row) => {
             lines(&ends.head).position(|line| rows.is_header(line))

@@ -5,5 +5,6 @@ mod formats;
 mod histories;
 mod limits;
 mod names;
+mod rows;
 mod scripts;
 mod world;
