@@ -642,3 +642,18 @@ fn a_skipped_last_line_is_not_taken_for_an_edit() {
     let said = dir.run("send x --resume a.log --skip-invalid --listen none").success().stderr;
     assert!(!said.contains("--from-start"), "{said}");
 }
+
+#[test]
+fn a_stop_sends_the_last_lines_and_names_an_unfinished_one() {
+    for rest in ["", "half"] {
+        let dir = TestDir::new();
+        append(&dir, "app.log", b"started\n");
+        let sender = follow(&dir, "app.log -q");
+        sender.wait_for_stdout(2);
+        let lines = "line\n".repeat(100);
+        append(&dir, "app.log", format!("{lines}{rest}").as_bytes());
+        let said = stop(sender).stderr;
+        assert_eq!(received(&dir), format!("started\n{lines}"), "{said}");
+        assert_eq!(has_line_with(&said, &["app.log", "unsent"]), !rest.is_empty(), "{said}");
+    }
+}

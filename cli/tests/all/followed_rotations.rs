@@ -422,7 +422,7 @@ fn a_sender_that_is_stopped_during_an_outage_does_not_connect_again() {
     sender.signal("TERM");
     let _node = serve(&dir, &address);
     let stderr = sender.wait().code(143).stderr;
-    assert!(stderr.contains(" rest"), "{stderr}");
+    assert!(stderr.contains("unsent"), "{stderr}");
 }
 
 #[test]

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use netchan::Timestamp;
 use netchan_formats::time::in_message;
-use netchan_tail::{ErrorKind, Event, EventKind, LogStatus, Reason};
+use netchan_tail::{ErrorKind, Event, EventKind, Follower, LogStatus, Reason};
 
 use crate::input::files;
 use crate::terminal::formats;
 use crate::terminal::status::Status;
 use crate::terminal::units::{bytes, counted};
 
-/// Of more logs, those that are sent whole are only counted.
+/// Of more logs, those that are sent whole are only counted. A stop names so many with unsent lines.
 const MAX_LISTED: usize = 8;
 
 const SECOND: i64 = 1_000_000_000;
@@ -170,6 +170,29 @@ impl Wording {
         } else if whole > 0 {
             let other = if whole < logs.len() { "other " } else { "" };
             self.status.warn(format_args!("all valid lines of {whole} {other}files are in the channel"));
+        }
+    }
+
+    /// Says what a stop waits for. A second signal ends the process without another message.
+    pub(super) fn announce_drain(&self, unsent: u64) {
+        if unsent > 0 {
+            let (unsent, limit) = (bytes(unsent), Follower::DRAIN_TIME.as_secs());
+            self.status.tell(format_args!(
+                "stopping: trying for up to {limit} seconds to send the last {unsent}. A second signal leaves them behind"
+            ));
+        }
+    }
+
+    /// Names the logs whose files have more than the channel has acknowledged.
+    pub(super) fn warn_of_unsent(&self, logs: impl Iterator<Item = LogStatus>) {
+        let mut behind = logs.filter(|log| log.unsent > log.at_risk);
+        for LogStatus { path, unsent, at_risk, .. } in behind.by_ref().take(MAX_LISTED) {
+            let (file, unsent) = (path.display(), bytes(unsent - at_risk));
+            self.status
+                .warn(format_args!("{file}: up to {unsent} are unsent: keep the file for the next run"));
+        }
+        if let more @ 1.. = behind.count() as u64 {
+            self.status.warn(format_args!("there are unsent lines in {}", counted(more, "more file")));
         }
     }
 

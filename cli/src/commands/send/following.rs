@@ -73,8 +73,14 @@ impl Following {
             .map(|log| ((log.command.clone(), log.channel), log))
             .collect();
         let (replies, replied) = channel();
-        let reader =
-            Reader { follower, wording, queue: VecDeque::new(), refusal: None, skipped: BTreeMap::new() };
+        let reader = Reader {
+            follower,
+            wording,
+            queue: VecDeque::new(),
+            refusal: None,
+            is_draining: false,
+            skipped: BTreeMap::new(),
+        };
         let (steps, reports) =
             (on_a_thread(READ_AHEAD, move |out| reader.run(out, &replied))?, replies.clone());
         tokio::spawn(
@@ -131,6 +137,8 @@ struct Reader {
     queue: VecDeque<Result<Message>>,
     /// The last log that was left out. It ends the command with an error, after the others.
     refusal: Option<anyhow::Error>,
+    /// A signal has stopped `--follow`, so no error will say that lines are unsent.
+    is_draining: bool,
     /// The invalid lines of each log.
     skipped: BTreeMap<PathBuf, u64>,
 }
@@ -165,9 +173,17 @@ impl Reader {
                     Reply::Durable(checkpoint, sequence) => self.follower.acknowledge(&checkpoint, sequence),
                     Reply::Skipped(log) => *self.skipped.entry(log).or_default() += 1,
                     Reply::Report => self.wording.report(self.follower.status().collect(), &self.skipped),
+                    Reply::Drain => {
+                        self.is_draining = true;
+                        is_over = is_over || self.follower.drain().is_err_and(|error| self.fail(error));
+                        self.wording.announce_drain(self.follower.status().map(|log| log.unsent).sum());
+                    }
                     Reply::Stop(answer) => {
                         self.follower.stop();
                         self.take_events();
+                        if self.is_draining {
+                            self.wording.warn_of_unsent(self.follower.status());
+                        }
                         let _ = answer.send(self.wording.warn_of_dropped(self.follower.status()));
                         return;
                     }

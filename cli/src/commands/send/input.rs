@@ -105,6 +105,14 @@ impl Input {
         Ok((steps, None))
     }
 
+    /// Has the steps of `--follow` end after the lines that the files have. [`stop`](Self::stop) then names the unsent ones.
+    pub(super) fn drain(&self) {
+        if let Input::Logs(following, _) = self {
+            // The thread ends only with the command.
+            let _ = following.replies.send(Reply::Drain);
+        }
+    }
+
     /// Stops following. Returns true if a warning has said that this loses lines.
     pub(super) async fn stop(&self) -> bool {
         matches!(self, Input::Logs(following, _) if following.stop().await)

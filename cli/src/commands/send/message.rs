@@ -34,6 +34,8 @@ pub(super) enum Reply {
     Skipped(PathBuf),
     /// SIGUSR1 has come.
     Report,
+    /// A signal stops `--follow`: the steps are to end after the lines that the files have.
+    Drain,
     /// The command ends. The answer is true if that loses lines.
     Stop(oneshot::Sender<bool>),
 }

@@ -34,8 +34,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use netchan::{ErrorKind, Node, Target};
+use netchan_tail::Follower;
 use tokio::spawn;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::connections::Connections;
 use self::input::{Input, record_builder};
@@ -57,6 +58,9 @@ use crate::{args, metrics};
 
 /// How long a stop may take until all that was sent is known to be durable.
 const CONFIRMATION: Duration = Duration::from_secs(5);
+
+/// The same for `--follow`, which first drains its files. Its warnings must still come within [`STOP_TIMEOUT`](crate::stop::STOP_TIMEOUT).
+const FOLLOW_CONFIRMATION: Duration = Follower::DRAIN_TIME.saturating_add(Duration::from_secs(1));
 
 /// How long a pipe is read on after a stop. Its writer may have got the same signal, and what it has written is nowhere else.
 const DRAIN_TIME: Duration = Duration::from_millis(250);
@@ -132,6 +136,9 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         error = &mut lost => Err(with_outcome(error, "Nothing was sent")),
         error = stand_in.failed() => Err(with_outcome(error, "Nothing was sent")),
         exit = stop.wait() => {
+            if args.follow {
+                input.drain();
+            }
             input.stop().await;
             status.warn("stopped before anything was sent");
             return Ok(exit);
@@ -148,7 +155,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
-        end = deliver(&mut sending, (steps, is_piped), channel, &mut stop) => Ok(end),
+        end = deliver(&mut sending, (&input, steps, is_piped), channel, &mut stop) => Ok(end),
         error = &mut lost => Err(error),
         error = stand_in.failed() => Err(error),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
@@ -358,18 +365,30 @@ fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Sta
 /// Not all of the input was sent, or not all that was sent is known to be durable. The message says how much.
 async fn deliver(
     sending: &mut Sending,
-    (steps, is_piped): (Steps, bool),
+    (input, steps, is_piped): (&Input, Steps, bool),
     channel: Channel<'_>,
     stop: &mut Stop,
 ) -> Result<End> {
     let Channel { node, args, target, connections } = channel;
     let (closed, deleted) = (failures::closed(sending.logs()), failures::deleted(sending.logs()));
+    let mut confirmation = CONFIRMATION;
     let sent = {
         let mut all = pin!(sending.send_all(steps, channel));
         tokio::select! {
             sent = &mut all => sent.map(|()| None),
             exit = stop.wait() => match is_piped {
                 true => timeout(DRAIN_TIME, all).await.unwrap_or(Ok(())).map(|()| Some(exit)),
+                false if args.follow => {
+                    let since = Instant::now();
+                    input.drain();
+                    let sent = tokio::select! {
+                        biased;
+                        () = connections.lost() => Ok(()),
+                        sent = timeout(Follower::DRAIN_TIME, all) => sent.unwrap_or(Ok(())),
+                    };
+                    confirmation = FOLLOW_CONFIRMATION.saturating_sub(since.elapsed());
+                    sent.map(|()| Some(exit))
+                }
                 false => Ok(Some(exit)),
             },
             error = closed, if args.follow => return Err(error),
@@ -395,7 +414,7 @@ async fn deliver(
             Ok(Some(exit)) => {
                 // The next run sends the rest. It may have begun, and a new connection would take its files away from it.
                 tokio::select! {
-                    () = sleep(CONFIRMATION) => {}
+                    () = sleep(confirmation) => {}
                     () = connections.lost(), if args.follow || args.resume => {}
                 }
                 exit

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::Follower;
+use super::drain::Phase;
 use super::grouping::Candidate;
 use super::turns::MAX_OPEN;
 use crate::disk::{MILLISECOND, MINUTE, SECOND, Stat, Time, between};
 use crate::event::{Error, ErrorKind, EventKind, Reason};
 use crate::fs::inputs::{Input, Pattern};
 use crate::fs::listing::Listing;
-use crate::journal::store::{self, MAX_UNUSED};
+use crate::journal::store;
 use crate::journal::{Key, Kind, Location, legacy};
 use crate::log::{Duty, Log, Terms};
 use crate::names::{self, directory};
@@ -43,8 +44,6 @@ pub(super) struct Discovery {
     excluded: BTreeMap<usize, Stat>,
     /// The paths from which an earlier release has derived the producers of renamed logs.
     pub(super) renamed: BTreeMap<PathBuf, PathBuf>,
-    /// The number of journals after unused ones were last removed.
-    kept: usize,
 }
 
 impl Discovery {
@@ -94,7 +93,7 @@ impl Follower {
             if is_urgent { self.enqueue(key) } else { self.unchecked.push_back(key) }
         }
         self.discovery.searched_at = Some(self.cx.disk.now());
-        self.forget_unused();
+        self.tidy();
         if self.cx.options.follows {
             self.hold(true);
             // If this fails, so does saving the journals, which is reported.
@@ -188,13 +187,16 @@ impl Follower {
         Ok(keys)
     }
 
-    /// Searches for new logs, if that is due.
+    /// Searches for new logs, if that is due. During a drain it always is.
     pub(super) fn discover(&mut self) -> Result<(), Error> {
         let now = self.cx.disk.now();
         let interval = INTERVAL + INTERVAL_EACH * Time::try_from(self.discovery.serials.len()).unwrap_or(0);
-        if self.discovery.searched_at.is_some_and(|time| between(now, time) < interval) {
-            return Ok(());
-        }
+        let is_recent = self.discovery.searched_at.is_some_and(|time| between(now, time) < interval);
+        if is_recent && self.phase == Phase::Running { Ok(()) } else { self.search() }
+    }
+
+    pub(super) fn search(&mut self) -> Result<(), Error> {
+        let now = self.cx.disk.now();
         self.discovery.searched_at = Some(now);
         for at in 0..self.cx.options.inputs.len() {
             // A link may be missing for a moment while it is replaced.
@@ -207,7 +209,6 @@ impl Follower {
         let candidates = self.candidates()?;
         self.group(candidates)?.into_iter().for_each(|key| self.enqueue(key));
         self.cx.listings.forget_unused(now);
-        self.forget_unused();
         Ok(())
     }
 
@@ -384,22 +385,5 @@ impl Follower {
         if self.discovery.mentioned.insert(path.to_owned()) {
             self.cx.report(path, EventKind::LeftOut(reason));
         }
-    }
-
-    /// Removes the oldest journals of files that are gone.
-    fn forget_unused(&mut self) {
-        if self.logs.len() < self.discovery.kept + MAX_UNUSED / 4 {
-            return;
-        }
-        let is_unused = |log: &&Log| !self.awake.contains(&log.key) && log.can_be_forgotten();
-        let journals =
-            self.logs.values().map(|log| &**log).filter(is_unused).map(|log| (log.key, &log.journal));
-        for key in store::surplus(&*self.cx.disk, journals.collect()) {
-            self.cx.store.iter().for_each(|store| store.remove(key));
-            self.logs.remove(&key);
-        }
-        self.cx.heads.retain(|_, key| self.logs.contains_key(key));
-        self.index.retain(|key| self.logs.contains_key(&key));
-        self.discovery.kept = self.logs.len();
     }
 }

@@ -42,9 +42,12 @@ impl Follower {
     }
 
     pub(super) fn has_journal(&self, path: &Path) -> bool {
-        self.logs
-            .get(&self.key_of(path))
-            .is_some_and(|log| log.journal.kind == Kind::Log && !log.journal.generations.is_empty())
+        let key = self.key_of(path);
+        self.cx.unloaded.contains_key(&key)
+            || self
+                .logs
+                .get(&key)
+                .is_some_and(|log| log.journal.kind == Kind::Log && !log.journal.generations.is_empty())
     }
 
     /// Returns the new logs among the candidates, in their order, after a first look at each.
@@ -195,7 +198,9 @@ impl Follower {
 
     /// Makes a path a log of this run, unless it is one already, or the second name of one.
     pub(super) fn activate(&mut self, path: &Path, mut terms: Terms) -> Result<Option<Key>, Error> {
-        let (key, disk) = (self.key_of(path), &*self.cx.disk);
+        let key = self.key_of(path);
+        self.load(key);
+        let disk = &*self.cx.disk;
         if self.cx.heads.contains_key(path) {
             return Ok(None);
         }

@@ -1,13 +1,15 @@
 //! All logs of a run: their order, and the few that have a sender and open files at a time.
 //!
 //! A log waits in a queue for its turn, runs while it grows, and then rests. [`discovery`] finds logs, [`twins`] the lines of a log that were
-//! sent under another name, and [`backlog`] the old rotations that are to be added.
+//! sent under another name, and [`backlog`] the old rotations that are to be added. [`unused`] drops the logs that are gone, and [`drain`] ends a run.
 
 mod backlog;
 mod discovery;
+mod drain;
 mod grouping;
 mod turns;
 pub(crate) mod twins;
+mod unused;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -18,6 +20,7 @@ use std::time::Duration;
 use netchan_proto::{LogId, ProducerId};
 
 use self::discovery::Discovery;
+use self::drain::Phase;
 use self::twins::Index;
 use crate::disk::{Disk, RealDisk, Time};
 use crate::event::{Error, Event};
@@ -54,7 +57,7 @@ pub struct LogStatus {
 /// All methods block on the file system, and none waits for time or for the channel. The [crate's page](crate) has the loop that drives it.
 pub struct Follower {
     cx: Context,
-    /// Each journal of channels with this name, also those of other commands.
+    /// Each journal of channels with this name, also those of other commands, unless it is unloaded.
     logs: BTreeMap<Key, Box<Log>>,
     index: Index,
     discovery: Discovery,
@@ -76,6 +79,8 @@ pub struct Follower {
     /// The last log that was looked at in the round through all of them.
     swept: Key,
     scanned_at: Time,
+    tidied_at: Time,
+    phase: Phase,
     /// The last time at which the channel has answered, or owed no answer.
     heard_at: Time,
 }
@@ -108,10 +113,10 @@ impl Follower {
             .flat_map(Store::load)
             .map(|(key, journal, saved)| (key, Box::new(Log::new(key, journal, saved))))
             .collect();
-        let (listings, heads, senders, steps, events) = Default::default();
+        let (listings, heads, unloaded, senders, steps, events) = Default::default();
         let (index, discovery, queue, running, unchecked, awake, uncompared, unannounced, begun_links) =
             Default::default();
-        let cx = Context { disk, options, store, inputs, listings, heads, senders, steps, events };
+        let cx = Context { disk, options, store, inputs, listings, heads, unloaded, senders, steps, events };
         let mut follower = Follower {
             cx,
             logs,
@@ -127,6 +132,8 @@ impl Follower {
             begun_links,
             swept: 0,
             scanned_at: now,
+            tidied_at: now,
+            phase: Phase::Running,
             heard_at: now,
         };
         follower.start()?;
@@ -139,7 +146,8 @@ impl Follower {
     /// A file cannot be read on. The follower is of no further use, and the next one goes on from the last checkpoints.
     pub fn poll(&mut self) -> Result<Option<(ProducerId, Step)>, Error> {
         self.watch()?;
-        while self.cx.steps.is_empty() && self.advance()? {}
+        self.end_drain_if_due();
+        while self.phase != Phase::Drained && self.cx.steps.is_empty() && self.advance()? {}
         Ok(self.cx.steps.pop_front())
     }
 
@@ -181,12 +189,14 @@ impl Follower {
         }
     }
 
-    /// Returns true if a run that does not follow has nothing more to do.
+    /// Returns true if a run that does not follow has nothing more to do, or if a [`drain`](Self::drain) is over.
     pub fn is_done(&self) -> bool {
-        !self.cx.options.follows && self.queue.is_empty() && self.cx.steps.is_empty()
+        let is_over =
+            if self.cx.options.follows { self.phase == Phase::Drained } else { self.queue.is_empty() };
+        is_over && self.cx.steps.is_empty()
     }
 
-    /// Returns the state of each log, as of the last scan.
+    /// Returns the state of each log, as of the last scan. Of the logs that are gone, all but the newest 256 may be missing.
     pub fn status(&self) -> impl Iterator<Item = LogStatus> {
         let logs = self.cx.heads.values().filter_map(|key| self.logs.get(key));
         logs.filter(|log| log.terms.duty != Duty::None && log.journal.kind == Kind::Log).map(|log| {
@@ -201,14 +211,6 @@ impl Follower {
                 command: log.journal.command.clone(),
             }
         })
-    }
-
-    /// Scans once more, and saves the journals. Without this, the next run reads a little more again.
-    pub fn stop(&mut self) {
-        if self.cx.options.follows {
-            // The next run meets the error too.
-            let _ = self.scan(true);
-        }
     }
 }
 

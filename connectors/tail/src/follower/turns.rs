@@ -74,6 +74,12 @@ impl Follower {
         }
     }
 
+    pub(super) fn wake_if_needed(&mut self, key: Key) {
+        if !self.awake.contains(&key) && self.logs[&key].has_work(&self.cx.options) {
+            self.enqueue(key);
+        }
+    }
+
     /// Scans the files if that is due. Call it instead of [`poll`](Self::poll) while the channel takes no steps: files that are deleted meanwhile are then still sent, or reported.
     ///
     /// # Errors
@@ -83,7 +89,7 @@ impl Follower {
             return Ok(());
         }
         if self.cx.options.follows {
-            self.scan(false)?;
+            self.scan()?;
         } else if let Some(&key) =
             self.queue.front().filter(|_| self.turn.is_some_and(|turn| turn.is_waiting))
         {
@@ -98,15 +104,16 @@ impl Follower {
         self.running.iter().chain(self.queue.iter().take(MAX_OPEN)).copied().collect()
     }
 
-    pub(super) fn scan(&mut self, is_last: bool) -> Result<(), Error> {
+    fn scan(&mut self) -> Result<(), Error> {
         for key in self.open_logs() {
             self.with(key, |log, cx| log.glance(cx, SCAN_DEPTH))?;
         }
         self.sweep()?;
         self.discover()?;
         self.hand_over()?;
-        self.hold(is_last);
+        self.hold(false);
         self.retire();
+        self.tidy_if_due();
         Ok(())
     }
 
@@ -150,9 +157,7 @@ impl Follower {
                 key,
                 |log, cx| if log.sight.has_others { log.look(cx) } else { log.glance(cx, usize::MAX) },
             )?;
-            if !self.awake.contains(&key) && self.logs[&key].has_work(&self.cx.options) {
-                self.enqueue(key);
-            }
+            self.wake_if_needed(key);
         }
         Ok(())
     }

@@ -247,9 +247,9 @@ fn find_twins(cx: &Context, log: &Log, other: &Log, kin: Kin) -> Vec<Twin> {
 }
 
 impl Follower {
-    /// Returns the other journals that may have files of a log.
-    fn relatives(&self, key: Key) -> Vec<(Key, Kin)> {
-        let (log, journal) = (&self.logs[&key], &self.logs[&key].journal);
+    /// Returns the journals that share a clue or a twin with a log, also unloaded ones.
+    fn similar(&self, key: Key) -> BTreeSet<Key> {
+        let journal = &self.logs[&key].journal;
         let (files, origins) =
             (journal.generations.iter().filter(|it| it.has_file && it.seen.len > 0), origins(journal));
         let paths = origins.iter().chain([&journal.path]).map(|path| Clue::Path(path));
@@ -257,10 +257,15 @@ impl Follower {
             .flat_map(Clue::of)
             .chain(paths)
             .chain([Clue::InDirectory(journal.directory, name(&journal.path))]);
-        let keys: BTreeSet<Key> = clues
+        clues
             .flat_map(|clue| self.index.find(&clue))
             .chain(journal.twins.iter().map(|twin| twin.journal))
-            .collect();
+            .collect()
+    }
+
+    /// Returns the other journals that may have files of a log.
+    fn relatives(&self, key: Key) -> Vec<(Key, Kin)> {
+        let (log, journal, keys) = (&self.logs[&key], &self.logs[&key].journal, self.similar(key));
         // Another run may be adding a rotation while its log is followed. Later files are new to the journals of other commands.
         let may_have = |other: &&Log| {
             other.key != key
@@ -335,6 +340,9 @@ impl Follower {
             && self.unannounced.contains(&key)
         {
             self.add_aliases(key);
+        }
+        if self.unannounced.contains(&key) {
+            self.similar(key).into_iter().for_each(|other| self.load(other));
         }
         let (channel, mut relatives) = (self.logs[&key].journal.channel, self.relatives(key));
         relatives.retain(|(other, _)| {

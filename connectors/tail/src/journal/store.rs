@@ -96,6 +96,10 @@ impl Store {
         own.chain(old.map(|(key, journal)| (key, journal, None)))
     }
 
+    pub(crate) fn read(&self, key: Key) -> Option<(Journal, Saved)> {
+        decode(&self.disk.read(&self.path(key)).ok()?)
+    }
+
     pub(crate) fn save(&self, key: Key, journal: &Journal) -> io::Result<Saved> {
         let bytes = encode(journal)?;
         self.disk.replace(&self.path(key), &bytes, journal.kind != Kind::Once)?;
@@ -161,10 +165,15 @@ pub(crate) fn is_gone(disk: &dyn Disk, journal: &Journal) -> bool {
     !disk.exists(&journal.path) && journal.generations.last().is_none_or(|last| !disk.exists(&last.path))
 }
 
+/// Returns true if a journal counts towards [`MAX_UNUSED`].
+pub(crate) fn is_unused(disk: &dyn Disk, journal: &Journal) -> bool {
+    journal.kind == Kind::Once || is_gone(disk, journal)
+}
+
 /// Returns the oldest unused journals, beyond [`MAX_UNUSED`].
 pub(crate) fn surplus(disk: &dyn Disk, mut journals: Vec<(Key, &Journal)>) -> Vec<Key> {
     if journals.len() > MAX_UNUSED {
-        journals.retain(|(_, journal)| journal.kind == Kind::Once || is_gone(disk, journal));
+        journals.retain(|(_, journal)| is_unused(disk, journal));
         journals.sort_by_key(|(_, journal)| Reverse(journal.written()));
     }
     journals.into_iter().skip(MAX_UNUSED).map(|(key, _)| key).collect()

@@ -75,7 +75,8 @@ impl Log {
         }
         // Without records, only the node knows that it has forgotten a producer. So many logs make that likely.
         let is_forgotten = note.is_some_and(|note| note.sequence > count);
-        let may_be_forgotten = note.is_some() && count == 0 && cx.heads.len() > MAX_PRODUCERS / 2;
+        let may_be_forgotten =
+            note.is_some() && count == 0 && cx.heads.len() + cx.unloaded.len() > MAX_PRODUCERS / 2;
         if let Some(note) = note.filter(|_| is_forgotten) {
             count = note.sequence.max(self.journal.sequence);
         }

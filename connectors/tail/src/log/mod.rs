@@ -26,7 +26,7 @@ use crate::fs::inputs::Inputs;
 use crate::fs::listing::Listings;
 use crate::fs::snapshot::{Held, Scanner};
 use crate::journal::store::{Saved, Store};
-use crate::journal::{Generation, Journal, Key, Location, Position, State};
+use crate::journal::{Generation, Journal, Key, Kind, Location, Position, State};
 use crate::options::Options;
 use crate::plan::schedule::{Action, Schedule};
 use crate::step::Step;
@@ -40,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) listings: Listings,
     /// The logs of this run, by their paths.
     pub(crate) heads: BTreeMap<PathBuf, Key>,
+    /// The logs that are gone and whose journals are only on disk, each with the time of its last line.
+    pub(crate) unloaded: BTreeMap<Key, Time>,
     /// The log of each producer that has a sender.
     pub(crate) senders: BTreeMap<u128, Key>,
     pub(crate) steps: VecDeque<(ProducerId, Step)>,
@@ -220,11 +222,15 @@ impl Log {
     }
 
     fn next_action(&self, options: &Options) -> Action {
+        self.schedule(options).next()
+    }
+
+    fn schedule<'a>(&'a self, options: &'a Options) -> Schedule<'a> {
         let (now, is_complete) = (
             self.sight.time.unwrap_or_default(),
             options.is_complete || self.terms.duty == Duty::SendIfBegun,
         );
-        Schedule { journal: &self.journal, options, now, is_complete, is_ahead: self.is_ahead() }.next()
+        Schedule { journal: &self.journal, options, now, is_complete, is_ahead: self.is_ahead() }
     }
 
     pub(crate) fn has_work(&self, options: &Options) -> bool {
@@ -242,6 +248,17 @@ impl Log {
 
     pub(crate) fn can_be_forgotten(&self) -> bool {
         self.sender == Sender::Closed && (self.terms.duty == Duty::None || self.is_answered())
+    }
+
+    /// Returns true if it is a log that has had files, and its saved journal has all that is known of it.
+    pub(crate) fn can_be_unloaded(&self) -> bool {
+        let Journal { kind, generations, .. } = &self.journal;
+        *kind == Kind::Log && !generations.is_empty() && self.saved.is_some() && !self.has_lost
+    }
+
+    /// Returns true if the channel has all records that its files give without a further change.
+    pub(crate) fn is_drained(&self, options: &Options) -> bool {
+        !self.sends() || self.is_settled() && !self.sight.is_stale && self.schedule(options).is_exhausted()
     }
 
     pub(crate) fn can_rest(&self, cx: &Context) -> bool {

@@ -60,6 +60,21 @@ impl Schedule<'_> {
         }
     }
 
+    /// Returns true if no further record is due, now or later, unless the files change.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        let unfinished = self.journal.generations.iter().skip_while(|it| it.state != State::Pending);
+        match self.next() {
+            Action::Read(..) | Action::Finish(..) => false,
+            // For the open line of the newest file, time brings only a notice.
+            Action::Wait => {
+                !self.is_complete
+                    && !self.options.split.is_multiline()
+                    && unfinished.skip(1).all(Generation::is_blank)
+            }
+            Action::Idle => true,
+        }
+    }
+
     /// Returns true if reading a generation may give records.
     fn has_more(&self, at: usize, end: End) -> bool {
         let it = &self.journal.generations[at];

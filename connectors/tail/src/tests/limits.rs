@@ -2,13 +2,14 @@
 
 use netchan_proto::limits::MAX_PRODUCERS;
 
+use super::disk::Change;
 use super::world::World;
 use crate::EventKind;
 use crate::disk::{MILLISECOND, SECOND};
 use crate::journal::MAX_PAST;
 use crate::journal::store::{MAX_UNUSED, decode};
 
-fn with_files(count: usize) -> World {
+pub(super) fn with_files(count: usize) -> World {
     let mut world = World::new(0, "");
     (0..count).for_each(|number| world.append(&format!("day{number:05}.csv"), format!("{number}\n")));
     world.send();
@@ -61,19 +62,32 @@ fn files_go_on_whose_producers_the_channel_has_forgotten_and_old_journals_are_re
     let mut world = with_files(count);
     world.kill();
     world.channel.producers.values_mut().for_each(|(count, _)| *count = 0);
-    world.play("day00000.csv + more,; send; kill");
+    world.play("day00000.csv + more,; send");
     assert_eq!(
         (&world.channel.records[count..], world.channel.producers.len()),
         (&["more".to_owned()][..], count + 1)
     );
 
     (0..count).for_each(|number| world.play(&format!("rm day{number:05}.csv")));
-    world.send();
-    assert_eq!(
-        world.disk.files().state.values().filter(|(bytes, _)| !bytes.is_empty()).count(),
-        MAX_UNUSED + 256,
-        "the newest ones are asked about"
-    );
+    world.work(15 * SECOND);
+    assert_eq!(world.disk.files().state.values().filter(|(bytes, _)| !bytes.is_empty()).count(), MAX_UNUSED);
+}
+
+#[test]
+fn only_256_logs_that_are_gone_stay_in_memory_and_the_others_are_known_when_they_return() {
+    let mut world = with_files(300);
+    let saved = ["day00000.csv", "day00001.csv"].map(|name| world.disk.files().get(name).unwrap());
+    (0..300).for_each(|number| world.play(&format!("rm day{number:05}.csv")));
+    world.work(15 * SECOND);
+    let loaded = world.run.as_ref().unwrap().follower.status().count();
+    assert!((256..=256 + senders(&world)).contains(&loaded), "{loaded}");
+    for (name, (bytes, time)) in ["day00000.csv", "moved.csv"].into_iter().zip(saved) {
+        world.append(name, bytes);
+        world.change(Change::Touch(name.into(), Some(time)));
+    }
+    world.play("send; day00000.csv + a,; scan; moved.csv + b,; scan; day00002.csv + c,; send");
+    assert_eq!(world.channel.records[300..], ["a", "b", "c"]);
+    assert!(!world.has_loss());
 }
 
 #[test]

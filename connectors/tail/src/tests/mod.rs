@@ -1,6 +1,7 @@
 //! Followers on a simulated [`disk`], with a simulated channel, in a [`world`] that a seed decides.
 
 mod disk;
+mod drain;
 mod formats;
 mod histories;
 mod limits;
