@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use netchan::CursorName;
 
 use super::options::{CONNECTION, Home};
@@ -20,6 +21,7 @@ Exit codes:
 Examples:
   netchan bridge app nats://localhost:4222/shop.app --stream SHOP --no-follow
   netchan bridge 'nats://localhost:4222/shop.>' shop --stream SHOP --wait 1m
+  netchan bridge 'nats://localhost:4222/shop.>' shop --stream SHOP --domain paris --site paris
   netchan bridge app nats://localhost:4222/app --cursor to-nats --skip 17
   netchan bridge 'nats://localhost:4222/logs.*' build7:4747/all --queue bridges
   netchan bridge nats://localhost:4222/size sizes --reply --group workers --timeout 5s";
@@ -40,13 +42,19 @@ pub(crate) struct Bridge {
     /// Read or write this JetStream stream, which must exist
     #[arg(long, value_name = "NAME")]
     pub(crate) stream: Option<String>,
+    /// JetStream domain of the stream [default: that of the server]
+    #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["queue", "reply"])]
+    pub(crate) domain: Option<String>,
+    /// Keep a separate position under this name, if several NATS systems have the same stream or subject
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) site: Option<String>,
     /// End after what the channel or stream has at the start
     #[arg(long)]
     pub(crate) no_follow: bool,
     /// Leave out the record with this offset, or the stream's message with this sequence; can be repeated
     #[arg(long, value_name = "N")]
     pub(crate) skip: Vec<u64>,
-    /// Cursor of a bridge to NATS [default: nats- and a hash of the subject and the stream]
+    /// Cursor of a bridge to NATS [default: nats- and a hash of the subject, the stream and the site]
     #[arg(long, value_name = "NAME", value_parser = cursor)]
     pub(crate) cursor: Option<CursorName>,
     /// Share the subject's messages with the other subscribers of this NATS queue group
@@ -61,9 +69,9 @@ pub(crate) struct Bridge {
     /// With --reply: answer with an error if no result comes within TIME
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration, requires = "reply", conflicts_with = "stream")]
     pub(crate) timeout: Duration,
-    /// Time to wait for a server or node that is out of reach: 30s, 5m
+    /// Time to wait for a server or node that is out of reach, or for room in a full stream: 30s, 5m
     ///
-    /// Without it NATS must answer at the start. Other outages may last forever, or 30s with --no-follow.
+    /// Without it NATS must answer at the start. Other waits may last forever, or 30s with --no-follow.
     #[arg(long, value_name = "TIME", value_parser = duration, help_heading = CONNECTION)]
     pub(crate) wait: Option<Duration>,
     #[command(flatten)]

@@ -57,6 +57,12 @@ pub(crate) async fn run(mut args: args::Bridge, status: Status) -> Result<Exit> 
     if let Some(cursor) = &args.cursor {
         bridge = bridge.cursor(cursor.as_str());
     }
+    if let Some(site) = &args.site {
+        bridge = bridge.site(site);
+    }
+    if let Some(domain) = &args.domain {
+        bridge = bridge.domain(domain);
+    }
     let queue = args.queue.as_deref();
     let passed = match (args.is_from_nats(), &args.stream) {
         (true, Some(stream)) => bridge.read_stream(&nats, stream).await,
@@ -95,6 +101,9 @@ fn misplaced_option(args: &args::Bridge) -> Option<&'static str> {
         true if args.cursor.is_some() => Some("--cursor is for a bridge to NATS"),
         true if args.stream.is_none() && (args.no_follow || !args.skip.is_empty()) => {
             Some("--no-follow and --skip need --stream here, since core NATS stores no messages")
+        }
+        true if args.stream.is_none() && args.site.is_some() => {
+            Some("--site needs --stream here, since a subscription has no position")
         }
         _ => None,
     }
@@ -156,7 +165,13 @@ fn with_options(error: Error) -> anyhow::Error {
         Error::Channel(error) if error.partitions().is_some() => {
             anyhow!("the channel has partitions: run a bridge for each, as NAME@0")
         }
+        Error::Channel(error) if error.kind() == ErrorKind::Superseded => {
+            anyhow!(
+                "{error}; if another bridge reads a stream of this name elsewhere, give that one a --site NAME"
+            )
+        }
         Error::Channel(error) => error.into(),
+        Error::OtherStream(why) => anyhow!("{why}; a new --site NAME reads this one from its oldest message"),
         Error::Record { offset, .. } => anyhow!(
             "{error}; unless the server or stream can be made to take it, --skip {offset} leaves it out"
         ),
@@ -194,8 +209,11 @@ fn print(event: Event, route: &str, channel: &str, status: Status) -> Exit {
             status.warn(format_args!("the stream has lost the records from offset {offset} on: publishing them again"));
         }
         Event::FromCursor(offset) => status.warn(format_args!(
-            "the stream may have deleted this bridge's last message: continuing at the cursor, offset {offset}; after a kill, records can repeat"
+            "the stream may have deleted this bridge's last message: continuing at the cursor, offset {offset}; after a kill, records can repeat. Bridges to several servers need a --site each"
         )),
+        Event::NoMatch => status.warn(
+            "none of the stream's messages has this subject; if a mapping rewrites it, read the mapped subject",
+        ),
         other => status.warn(format_args!("{other:?}")),
     }
     Exit::Done

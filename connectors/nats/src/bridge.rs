@@ -14,7 +14,9 @@ use crate::error::{Error, Result};
 
 /// The time that a bridge has to finish its work after a stop.
 const GRACE: Duration = Duration::from_secs(5);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The pause between attempts grows with the outage, since a full stream often has room again at once.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_millis(200);
 /// A server refuses valid requests while it shuts down. A refusal counts once it has lasted so long.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 
@@ -26,7 +28,7 @@ pub enum Event {
     Ready,
     /// An event of the connection to the channel.
     Connection(netchan::Event),
-    /// An outage of the server has begun.
+    /// An outage of the server has begun, or the stream is full.
     Retrying(Error),
     /// The channel has a gap, or was rolled back.
     Missing(netchan::Error),
@@ -40,6 +42,8 @@ pub enum Event {
     Republishing(Offset),
     /// The stream may have deleted the bridge's last message, so the cursor's offset applies. After a kill, records can repeat.
     FromCursor(Offset),
+    /// The stream has messages, but none with the subject, and the bridge has never had one. A mapping may rewrite the subject.
+    NoMatch,
 }
 
 /// Connects a channel with a subject. One of five methods runs it, and returns the number of records or messages that it has passed on.
@@ -59,6 +63,8 @@ pub struct Bridge {
     pub(crate) skipped: Vec<u64>,
     pub(crate) patience: Option<Duration>,
     pub(crate) cursor: Option<String>,
+    pub(crate) domain: Option<String>,
+    site: Option<String>,
     stop: Shared<BoxFuture<'static, ()>>,
     on_event: Box<dyn Fn(Event) + Send + Sync>,
     passed: AtomicU64,
@@ -76,6 +82,8 @@ impl Bridge {
             skipped: Vec::new(),
             patience: None,
             cursor: None,
+            domain: None,
+            site: None,
             stop: std::future::pending().boxed().shared(),
             on_event: Box::new(drop),
             passed: AtomicU64::new(0),
@@ -92,13 +100,24 @@ impl Bridge {
         Bridge { skipped: numbers.into_iter().collect(), ..self }
     }
 
-    /// Names the cursor of a bridge out of the channel. The default is `nats-` and a hash of the subject and the stream.
+    /// Names the cursor of a bridge out of the channel. The default is `nats-` and a hash of the subject, the stream and the site.
     pub fn cursor(self, name: impl Into<String>) -> Bridge {
         Bridge { cursor: Some(name.into()), ..self }
     }
 
-    /// Fails when the server or the channel's node is out of reach for so long. By default a bridge waits forever, and
-    /// a subscription always waits for its server.
+    /// Names the NATS system, so that bridges of one channel to streams or subjects of the same name have a position each.
+    /// A bridge with a new name begins anew. By default a bridge has no site.
+    pub fn site(self, name: impl Into<String>) -> Bridge {
+        Bridge { site: Some(name.into()), ..self }
+    }
+
+    /// Uses the stream in this JetStream domain, such as that of a leaf node. The default is the server's own domain.
+    pub fn domain(self, name: impl Into<String>) -> Bridge {
+        Bridge { domain: Some(name.into()), ..self }
+    }
+
+    /// Fails when the server or the channel's node is out of reach for so long, or a full stream takes no message for so long.
+    /// By default a bridge waits forever, and a subscription always waits for its server.
     pub fn give_up_after(self, time: Duration) -> Bridge {
         Bridge { patience: Some(time), ..self }
     }
@@ -111,6 +130,14 @@ impl Bridge {
     /// Calls a function for each event. Losses are reported in no other way.
     pub fn on_event(self, on_event: impl Fn(Event) + Send + Sync + 'static) -> Bridge {
         Bridge { on_event: Box::new(on_event), ..self }
+    }
+
+    /// Returns the identity under which the channel keeps the bridge's position.
+    pub(crate) fn position_id(&self, stream: &str) -> u128 {
+        match &self.site {
+            Some(site) => identity(&[stream, &self.subject, site]),
+            None => identity(&[stream, &self.subject]),
+        }
     }
 
     pub(crate) fn report(&self, event: Event) {
@@ -194,7 +221,8 @@ impl Outage {
                 if self.refused_since.get_or_insert_with(Instant::now).elapsed() < REFUSAL_TIME => {}
             error => return Err(error),
         }
-        Ok(tokio::time::timeout(RETRY_PAUSE, bridge.stopped()).await.is_err())
+        let pause = self.since.map_or(MAX_PAUSE, |since| since.elapsed().clamp(MIN_PAUSE, MAX_PAUSE));
+        Ok(tokio::time::timeout(pause, bridge.stopped()).await.is_err())
     }
 }
 

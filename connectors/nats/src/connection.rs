@@ -213,7 +213,12 @@ pub(crate) struct Session<'a> {
     outages: u64,
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    /// Returns the `HOST:PORT` that the user gave.
+    pub(crate) fn server(self) -> &'a str {
+        &self.nats.server
+    }
+
     /// Returns the session after the outages so far. Its requests wait for the connection.
     pub(crate) fn successor(self) -> Self {
         Session { outages: self.nats.health.borrow().outages, ..self }

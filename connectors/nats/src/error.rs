@@ -15,7 +15,7 @@ pub enum Error {
     /// An address, a subject, a name or a message is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The server is out of reach. A later attempt may succeed.
+    /// The server is out of reach, or the stream is full. A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
     /// The server refuses the credentials or a request, or has no such stream.
@@ -32,4 +32,7 @@ pub enum Error {
     #[error("the stream's message {sequence} cannot be stored: {why}")]
     #[non_exhaustive]
     Message { sequence: u64, why: String },
+    /// The channel's position is that of another stream with this name. Each needs its own [site](crate::Bridge::site).
+    #[error("{0}")]
+    OtherStream(String),
 }

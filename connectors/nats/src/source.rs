@@ -7,7 +7,7 @@ use std::time::Duration;
 use netchan::{ErrorKind, Offset, Position, Receiver, Start};
 use tokio::time::{Instant, sleep_until};
 
-use crate::bridge::{Bridge, Event, identity};
+use crate::bridge::{Bridge, Event};
 use crate::error::{Error, Result};
 use crate::message::Message;
 use crate::subject::Template;
@@ -40,7 +40,7 @@ impl<'a> Source<'a> {
     /// Opens the channel at the cursor. `stream` is empty for core NATS. Returns `None` after a stop.
     pub(crate) async fn open(bridge: &'a Bridge, stream: &str) -> Result<Option<Source<'a>>> {
         let template = Template::parse(&bridge.subject)?;
-        let cursor = format!("nats-{:016x}", identity(&[stream, &bridge.subject]) >> 64);
+        let cursor = format!("nats-{:016x}", bridge.position_id(stream) >> 64);
         let (receiver, confirmed) = tokio::select! {
             opened = open_at(bridge, bridge.cursor.as_ref().unwrap_or(&cursor)) => opened?,
             () = bridge.stopped() => return Ok(None),

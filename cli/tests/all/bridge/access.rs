@@ -33,6 +33,8 @@ fn mistakes_are_named() {
         ("NATS/a..b in", 1, "invalid subject"),
         ("out NATS/a --queue q", 2, "from NATS"),
         ("NATS/a in --no-follow", 2, "need --stream"),
+        ("NATS/a in --site b", 2, "needs --stream"),
+        ("NATS/shop.a in --stream SHOP --domain none", 1, "domain none"),
         ("out NATS/a --stream NONE", 1, "no stream NONE"),
         ("NATS/a in --stream a.b", 1, "invalid stream name"),
         ("out NATS/a --stream SHOP", 1, "has the subjects"),

@@ -40,7 +40,8 @@ impl Shop {
     }
 
     fn with(config: Value) -> Option<Shop> {
-        let server = NatsServer::start()?;
+        // An example in the help names the domain.
+        let server = NatsServer::with_config("jetstream { store_dir: store, domain: paris }")?;
         let shop = Shop { client: connect(&server), server, dir: TestDir::new() };
         shop.create(config);
         Some(shop)

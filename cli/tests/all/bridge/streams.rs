@@ -103,13 +103,28 @@ fn large_records_pass_beyond_the_limits_of_bytes_in_flight() {
 }
 
 #[test]
-fn a_full_stream_is_an_error_and_loses_nothing() {
+fn a_bridge_waits_for_room_in_a_full_stream() {
     let Some(shop) = Shop::with(json!({ "max_msgs": 2, "discard": "new" })) else { return };
     shop.send("out", "0 1 2 3");
-    assert_says(shop.sync("out NATS/shop.a"), 1, "offset 2 ");
+    let mut bridge = shop.spawn("out NATS/shop.a --stream SHOP --no-follow --wait 3m");
+    bridge.wait_for_line("is full");
     shop.api("PURGE", Value::Null);
-    assert_says(shop.sync("out NATS/shop.a"), 0, "at the cursor, offset 2");
+    bridge.wait().success();
     assert_eq!(shop.payloads(), ["2", "3"]);
+    shop.api("PURGE", Value::Null);
+    assert_says(shop.sync("out NATS/shop.a"), 0, "at the cursor, offset 4");
+}
+
+#[test]
+fn a_second_server_with_the_same_stream_needs_a_site() {
+    let (Some(shop), Some(other)) = (Shop::open(), Shop::open()) else { return };
+    other.publish("shop.a", "b1 b2");
+    shop.publish("shop.a", "a1 a2");
+    shop.sync("NATS/shop.a all").success();
+    let route = format!("{}/shop.a all", other.server.url());
+    assert_says(shop.sync(&route), 1, "--site NAME");
+    shop.sync(&format!("{route} --site b")).success();
+    assert_eq!(shop.lines("all"), ["a1", "a2", "b1", "b2"]);
 }
 
 #[test]

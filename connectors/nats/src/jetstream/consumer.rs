@@ -9,6 +9,7 @@ use netchan::Timestamp;
 use serde_json::{Value, json};
 
 use super::api::Stream;
+use super::config::Config;
 use crate::connection::received;
 use crate::error::Result;
 use crate::message::Message;
@@ -17,8 +18,6 @@ use crate::message::Message;
 pub(super) const PULL: u64 = 4096;
 const PULL_BYTES: usize = 8 << 20;
 const PULL_TIME: Duration = Duration::from_secs(2);
-/// The server deletes the consumer of a killed bridge after this time.
-const INACTIVE: Duration = Duration::from_secs(30);
 
 pub(super) struct Delivery {
     pub(super) message: Message,
@@ -33,6 +32,8 @@ pub(super) struct Consumer<'a> {
     messages: Subscriber,
     /// The sequence after which the consumer has begun.
     pub(super) start: u64,
+    /// The most messages that the server allows in one pull.
+    max_batch: u64,
     delivered: u64,
     /// Messages that the open pull can still bring.
     pulled: u64,
@@ -41,6 +42,7 @@ pub(super) struct Consumer<'a> {
 impl<'a> Consumer<'a> {
     pub(super) async fn after(
         stream: Stream<'a>,
+        settings: &Config,
         sequence: u64,
         pattern: &str,
         headers_only: bool,
@@ -51,39 +53,58 @@ impl<'a> Consumer<'a> {
             "filter_subject": if pattern == ">" { "" } else { pattern },
             "headers_only": headers_only,
         });
-        Consumer::create(stream, config).await
+        Consumer::create(stream, settings, config).await
     }
 
-    pub(super) async fn after_time(stream: Stream<'a>, time: Timestamp) -> Result<Consumer<'a>> {
+    pub(super) async fn after_time(
+        stream: Stream<'a>,
+        settings: &Config,
+        time: Timestamp,
+    ) -> Result<Consumer<'a>> {
         let start = time.plus_nanos(1).to_rfc3339();
-        Consumer::create(stream, json!({ "deliver_policy": "by_start_time", "opt_start_time": start })).await
+        Consumer::create(
+            stream,
+            settings,
+            json!({ "deliver_policy": "by_start_time", "opt_start_time": start }),
+        )
+        .await
     }
 
-    async fn create(stream: Stream<'a>, mut config: Value) -> Result<Consumer<'a>> {
+    async fn create(stream: Stream<'a>, settings: &Config, mut config: Value) -> Result<Consumer<'a>> {
         config["ack_policy"] = json!("none");
         config["mem_storage"] = json!(true);
         config["num_replicas"] = json!(1);
-        config["inactive_threshold"] = json!(INACTIVE.as_nanos());
+        config["inactive_threshold"] = json!(settings.inactive_threshold()?.as_nanos());
         let request = json!({ "stream_name": stream.name, "config": config });
         let info: Value = stream.request("CONSUMER.CREATE", request).await?;
         let (Some(name), Some(start)) = (info["name"].as_str(), info["delivered"]["stream_seq"].as_u64())
         else {
             return Err(stream.session.refused("invalid answer to CONSUMER.CREATE"));
         };
+        let max_batch = info["config"]["max_batch"].as_u64().filter(|most| *most > 0).unwrap_or(PULL);
         let inbox = stream.session.client.new_inbox();
         let messages = stream.session.ask(stream.session.client.subscribe(inbox.clone())).await?;
-        Ok(Consumer { stream, name: name.to_owned(), inbox, messages, start, delivered: 0, pulled: 0 })
+        Ok(Consumer {
+            stream,
+            name: name.to_owned(),
+            inbox,
+            messages,
+            start,
+            max_batch,
+            delivered: 0,
+            pulled: 0,
+        })
     }
 
     /// Returns the messages that have arrived, or none at the end of a pull. That does not prove the end of the stream: the
     /// consumer may be on a replica that lags.
     pub(super) async fn next(&mut self, most: u64, waits: bool) -> Result<Vec<Delivery>> {
-        let session = self.stream.session;
+        let (session, most) = (self.stream.session, most.min(self.max_batch));
         if self.pulled == 0 {
             let bytes = PULL_BYTES.saturating_add(session.client.max_payload());
             let expires = if waits { PULL_TIME.as_nanos() } else { 0 };
             let pull = json!({ "batch": most, "max_bytes": bytes, "no_wait": !waits, "expires": expires });
-            let pull = Message::new(self.subject("MSG.NEXT"), pull.to_string());
+            let pull = Message::new(self.subject("CONSUMER.MSG.NEXT"), pull.to_string());
             session.send(Message { reply: Some(self.inbox.clone()), ..pull }).await?;
             self.pulled = most;
         }
@@ -111,14 +132,15 @@ impl<'a> Consumer<'a> {
     }
 
     fn subject(&self, api: &str) -> String {
-        format!("$JS.API.CONSUMER.{api}.{}.{}", self.stream.name, self.name)
+        format!("{}.{}", self.stream.subject(api), self.name)
     }
 }
 
 impl Drop for Consumer<'_> {
     fn drop(&mut self) {
         let client = self.stream.session.client;
-        let delete = client.publish_with_reply(self.subject("DELETE"), self.inbox.clone(), Bytes::new());
+        let delete =
+            client.publish_with_reply(self.subject("CONSUMER.DELETE"), self.inbox.clone(), Bytes::new());
         let _ = tokio::task::unconstrained(delete).now_or_never();
     }
 }

@@ -1,56 +1,59 @@
 //! A stream into a channel, each message once.
 
 use netchan::{AsRecord, NewRecord, ProducerId, Sender, Timestamp};
-use serde_json::json;
 
 use super::api::{Info, Stream};
 use super::checkpoint::Checkpoint;
 use super::consumer::{Consumer, Delivery, PULL};
-use crate::bridge::{Bridge, Event, Outage, identity};
+use super::history::{self, History};
+use crate::bridge::{Bridge, Event, Outage};
 use crate::connection::Nats;
 use crate::error::{Error, Result};
 use crate::subject;
 
 impl Bridge {
     /// Sends the subject's messages from a JetStream stream into the channel, each once and in order. The first run begins with
-    /// the oldest one. The channel keeps the position, by the names of the stream and the subject.
+    /// the oldest one. The channel keeps the position, by the names of the stream, the subject and the [site](Self::site).
     ///
     /// # Errors
-    /// The stream is missing, lacks the subject, or has another retention policy than `limits`; [`Error::Message`]; errors of
-    /// the channel and the server.
+    /// The stream is missing, lacks the subject, or has another retention policy than `limits`; [`Error::Message`];
+    /// [`Error::OtherStream`]; errors of the channel and the server.
     ///
     /// # Cancel safety
     /// The next run continues after the records that have reached the channel.
     pub async fn read_stream(self, nats: &Nats, stream: &str) -> Result<u64> {
         subject::check_pattern(&self.subject)?;
         let work = async {
-            let Some(info) = self.stream_info(nats, stream).await? else { return Ok(()) };
-            let config = &info.config;
-            if config.is_queue() {
-                let why = "deletes messages that are read; a bridge needs the retention policy `limits`";
-                return Err(Error::Invalid(format!("the stream {stream} {why}")));
-            }
-            let knows_subjects = config.sources.is_empty() && !config.subjects.is_empty();
-            if knows_subjects {
-                config.require_subject(&self.subject)?;
-            }
-            let reads_all =
-                knows_subjects && config.subjects.iter().all(|own| subject::covers(&self.subject, own));
-            let filter = if reads_all { ">" } else { &self.subject };
-            let sender =
-                self.sender(Some(ProducerId(identity(&[stream, &self.subject]).to_be_bytes()))).await?;
-            let reading =
-                async { Reader::resume(&self, &sender, filter, &info).await?.run(nats, stream).await };
+            let check = |stream, info| check_readable(stream, info, &self.subject);
+            let Some(info) = self.open_stream(nats, stream, check).await? else { return Ok(()) };
+            let sender = self.sender(Some(ProducerId(self.position_id(stream).to_be_bytes()))).await?;
+            let reading = async { Reader::resume(&self, &sender, &info).await?.run(nats, stream).await };
             self.sending(&sender, reading).await
         };
         self.finish(work).await.map(|_| self.passed())
     }
 }
 
+async fn check_readable(stream: Stream<'_>, info: Info, pattern: &str) -> Result<Info> {
+    info.config.check_readable()?;
+    // The stream may have messages from before its settings were changed.
+    if !info.config.is_covered_by(pattern)
+        && let Err(error) = info.config.check_stores(pattern)
+        && stream.next(0, pattern).await?.is_none()
+    {
+        return Err(error);
+    }
+    Ok(info)
+}
+
 struct Reader<'a> {
     bridge: &'a Bridge,
     sender: &'a Sender,
+    /// The server delivers these subjects: all if possible, so that each deletion shows.
     filter: &'a str,
+    /// These of them are stored. A stream can have other subjects than its settings had at the start.
+    wanted: &'a str,
+    is_ready: bool,
     at: Checkpoint,
     /// The last sequence to read.
     end: u64,
@@ -60,12 +63,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    async fn resume(
-        bridge: &'a Bridge,
-        sender: &'a Sender,
-        filter: &'a str,
-        info: &Info,
-    ) -> Result<Reader<'a>> {
+    async fn resume(bridge: &'a Bridge, sender: &'a Sender, info: &Info) -> Result<Reader<'a>> {
         let (producer, state) = (sender.producer().await?, &info.state);
         let (is_new, count) = (producer.note.bytes().is_empty(), producer.next_sequence);
         let at = match is_new && count == 0 {
@@ -77,17 +75,26 @@ impl<'a> Reader<'a> {
                 ))
             })?,
         };
+        let filter = if info.config.is_covered_by(&bridge.subject) { ">" } else { &bridge.subject };
+        let wanted = if info.config.has_transform() { filter } else { &bridge.subject };
         let dense_after = match filter {
+            _ if info.config.skips_sequences() => u64::MAX,
             ">" if is_new && state.num_deleted > 0 => state.last_seq,
             ">" => 0,
             _ => u64::MAX,
         };
         let end = if bridge.follows { u64::MAX } else { state.last_seq };
-        let mut reader = Reader { bridge, sender, filter, at, end, dense_after, outage: Outage::default() };
-        // A new bridge must notice later deletions, even if it gets no message now.
-        reader.move_to(at.after).await?;
-        bridge.report(Event::Ready);
-        Ok(reader)
+        Ok(Reader {
+            bridge,
+            sender,
+            filter,
+            wanted,
+            is_ready: false,
+            at,
+            end,
+            dense_after,
+            outage: Outage::default(),
+        })
     }
 
     async fn run(mut self, nats: &Nats, stream: &str) -> Result<()> {
@@ -105,8 +112,16 @@ impl<'a> Reader<'a> {
 
     /// Reads up to the end, a stop or an outage.
     async fn read(&mut self, nats: &Nats, stream: &str) -> Result<()> {
-        let stream = Stream::new(nats, stream)?;
-        self.check_history(stream).await?;
+        let stream = Stream::new(self.bridge, nats, stream)?;
+        let info = stream.info().await?;
+        self.check_history(stream, &info).await?;
+        if !self.is_ready {
+            if self.at.count == 0 && info.state.messages > 0 && stream.next(0, self.filter).await?.is_none() {
+                self.bridge.report(Event::NoMatch);
+            }
+            self.is_ready = true;
+            self.bridge.report(Event::Ready);
+        }
         while let Some(next) = stream.next(self.at.after, self.filter).await?
             && next.headers().is_none()
             && next.seq > self.at.after
@@ -121,7 +136,7 @@ impl<'a> Reader<'a> {
             self.report_hole(self.at.after, next.seq - 1, stream.info().await?.state.first_seq);
             self.move_to(next.seq).await?;
         }
-        let mut consumer = Consumer::after(stream, self.at.after, self.filter, false).await?;
+        let mut consumer = Consumer::after(stream, &info.config, self.at.after, self.filter, false).await?;
         while self.at.after < self.end {
             let batch = tokio::select! {
                 biased;
@@ -137,28 +152,29 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Moves back if the stream has lost its newest messages, or is another one of that name. The stream's creation time cannot
-    /// tell: some servers change it at a restart.
-    async fn check_history(&mut self, stream: Stream<'_>) -> Result<()> {
-        let last = stream.info().await?.state.last_seq;
-        self.end = if self.bridge.follows { self.end } else { self.end.min(last) };
-        let mut kept = None;
-        if let Some((sequence, time)) = self.at.witness {
-            let stored = stream.get(json!({ "seq": sequence })).await?;
-            if last < sequence.max(self.at.after)
-                || stored.is_some_and(|stored| stored.time.parse() != Ok(time))
-            {
-                kept = Some(Consumer::after_time(stream, time).await?.start.min(self.at.after));
+    /// Moves back if the stream has lost its newest messages or was created again, and refuses that of another site.
+    async fn check_history(&mut self, stream: Stream<'_>, info: &Info) -> Result<()> {
+        self.end = if self.bridge.follows { self.end } else { self.end.min(info.state.last_seq) };
+        let mut at = Checkpoint { origin: Some(history::origin(stream, info, self.at.origin)), ..self.at };
+        match history::compare(stream, info, self.at, self.filter).await? {
+            History::Intact => {}
+            History::RolledBack(kept) => {
+                at.after = kept.max(info.config.base());
+                at.witness = history::time_of(stream, kept).await?.map(|time| (kept, time));
+                self.bridge.report(Event::StreamRolledBack(at.after.saturating_add(1)));
             }
-        } else if last < self.at.after {
-            kept = Some(0);
+            History::Foreign => {
+                let (channel, name, server) = (&self.bridge.channel, stream.name, stream.session.server());
+                return Err(Error::OtherStream(format!(
+                    "{channel} has the position of another stream {name} than the one at {server}"
+                )));
+            }
         }
-        let Some(kept) = kept else { return Ok(()) };
-        // Sequence 0 has no message, and a server refuses the question.
-        let stored = if kept > 0 { stream.get(json!({ "seq": kept })).await? } else { None };
-        self.at.witness = stored.and_then(|stored| Some((kept, stored.time.parse().ok()?)));
-        self.bridge.report(Event::StreamRolledBack(kept.saturating_add(1)));
-        self.move_to(kept).await
+        // A new bridge must notice later deletions, even if it gets no message now.
+        if std::mem::replace(&mut self.at, at) != at || !self.is_ready {
+            self.move_to(at.after).await?;
+        }
+        Ok(())
     }
 
     /// Moves to the stream's end if no message is left to read, so that retention of other subjects is not taken for a loss.
@@ -187,7 +203,7 @@ impl<'a> Reader<'a> {
             if sequence > self.end {
                 break;
             }
-            if !self.bridge.skipped.contains(&sequence) {
+            if subject::covers(self.wanted, &message.subject) && !self.bridge.skipped.contains(&sequence) {
                 let record = message.to_record(&self.bridge.subject);
                 if let Err(why) = record.as_record().check() {
                     result = Err(Error::Message { sequence, why: why.to_string() });
@@ -211,9 +227,7 @@ impl<'a> Reader<'a> {
     /// Returns the stream's first sequence. It waits a little for the next connection, if there is none.
     async fn first_kept(&self, stream: Stream<'_>) -> Result<u64> {
         let info = match stream.info().await {
-            Err(Error::Unavailable(_)) => {
-                Stream { session: stream.session.successor(), ..stream }.info().await
-            }
+            Err(Error::Unavailable(_)) => stream.successor().info().await,
             info => info,
         };
         Ok(info?.state.first_seq)

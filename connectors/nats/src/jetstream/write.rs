@@ -9,19 +9,21 @@
 //!
 //! Another publisher breaks the chain, and the next one begins at the break. If that publisher also keeps moving the sequence to
 //! expect, chains begin without a condition. A repeat could then only be of a message so recent that the server knows its ID.
+//!
+//! A full stream breaks the chain too. The bridge then offers one message, until the stream takes it.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use netchan::{Epoch, Offset, Position};
-use serde_json::json;
 
-use super::api::{Ack, Config, Stream};
-use super::consumer::{Consumer, PULL};
-use crate::bridge::{Bridge, Event, Outage, identity};
+use super::api::{Ack, Info, Stream};
+use super::config::Config;
+use super::search::{Found, Ids, Scope};
+use crate::bridge::{Bridge, Event, Outage};
 use crate::connection::Nats;
 use crate::error::{Error, Result};
-use crate::message::{ID_PREFIX, MESSAGE_ID, Message};
+use crate::message::{MESSAGE_ID, Message};
 use crate::source::{Outgoing, Source};
 use crate::subject::Template;
 
@@ -36,35 +38,37 @@ const ACK_EVERY: usize = 256;
 
 impl Bridge {
     /// Publishes the channel's records into a JetStream stream, each once and in order, until the channel is sealed. It continues
-    /// after its last message in the stream, or at its [cursor](Self::cursor) if the stream has deleted that.
+    /// after its last message in the stream, or at its [cursor](Self::cursor) if the stream has deleted that. It waits while
+    /// the stream is full.
     ///
     /// # Errors
-    /// The stream is missing or lacks the subject; [`Error::Record`], also for a full stream; errors of the channel and the server.
+    /// The stream is missing, lacks the subject, or would keep no record; [`Error::Record`]; errors of the channel and the server.
     ///
     /// # Cancel safety
     /// The next run continues after the records that have reached the stream.
     pub async fn write_stream(self, nats: &Nats, stream: &str) -> Result<u64> {
         let pattern = Template::parse(&self.subject)?.pattern();
         let work = async {
-            let Some(info) = self.stream_info(nats, stream).await? else { return Ok(()) };
-            info.config.require_subject(&pattern)?;
-            if info.config.no_ack {
-                return Err(Error::Invalid(format!(
-                    "the stream {stream} sends no acknowledgements: turn off its no_ack"
-                )));
-            }
+            let check = |stream, info| check_writable(stream, info, &pattern);
+            let Some(info) = self.open_stream(nats, stream, check).await? else { return Ok(()) };
             let Some(source) = Source::open(&self, stream).await? else { return Ok(()) };
-            let id = identity(&[&source.confirmed.log.to_string(), &self.subject]) >> 64;
             let mut writer = Writer {
                 bridge: &self,
+                ids: Ids::new(source.confirmed, &self.subject),
+                scope: match source.template {
+                    Template::Fixed(subject) => Scope::Subject(subject),
+                    Template::Keyed(_) => Scope::Stream,
+                },
                 source,
                 config: info.config,
-                id_prefix: format!("{ID_PREFIX}{id:016x}-"),
+                domain: info.domain,
                 unconfirmed: VecDeque::new(),
                 bytes: 0,
                 absent_at: Instant::now(),
                 max_window: MAX_WINDOW,
                 was_interrupted: false,
+                has_answered: false,
+                is_full: false,
                 is_ready: false,
                 outage: Outage::default(),
             };
@@ -73,6 +77,19 @@ impl Bridge {
         };
         self.finish(work).await.map(|_| self.passed())
     }
+}
+
+async fn check_writable(stream: Stream<'_>, info: Info, pattern: &str) -> Result<Info> {
+    let config = &info.config;
+    config.check_writable(pattern)?;
+    if config.needs_consumer()
+        && !stream.has_consumer(if config.has_transform() { ">" } else { pattern }).await?
+    {
+        return Err(config.refusal(format_args!(
+            "has the retention policy `interest`, and would drop each record: create a consumer for {pattern} first"
+        )));
+    }
+    Ok(info)
 }
 
 /// The end of a chain.
@@ -85,13 +102,17 @@ enum End {
     Broken,
     /// The first message expected another sequence.
     Outrun,
+    /// The stream has no room for the first message, because of this limit.
+    Full(String),
 }
 
 struct Writer<'a> {
     bridge: &'a Bridge,
     source: Source<'a>,
     config: Config,
-    id_prefix: String,
+    domain: String,
+    ids: Ids,
+    scope: Scope<'a>,
     /// The records after `source.confirmed`, and their size.
     unconfirmed: VecDeque<Outgoing>,
     bytes: usize,
@@ -100,6 +121,10 @@ struct Writer<'a> {
     max_window: usize,
     /// The last answer was a refusal.
     was_interrupted: bool,
+    /// A message of this run has reached the stream.
+    has_answered: bool,
+    /// The stream has taken no message since it was full.
+    is_full: bool,
     is_ready: bool,
     outage: Outage,
 }
@@ -116,98 +141,122 @@ impl Writer<'_> {
 
     /// Publishes chains up to the end, a stop or an outage.
     async fn write(&mut self, nats: &Nats, stream: &str) -> Result<()> {
-        let (stream, mut end, mut is_contended) = (Stream::new(nats, stream)?, End::Broken, false);
+        let (stream, mut end, mut is_contended) =
+            (Stream::new(self.bridge, nats, stream)?, End::Broken, false);
+        self.config = stream.info().await?.config;
         let recent = Duration::from_nanos(self.config.duplicate_window / 2);
+        let mut expected = None;
         loop {
-            let expected = match end {
+            expected = match end {
                 End::Done => return Ok(()),
                 End::Interrupted(_) if is_contended && self.absent_at.elapsed() < recent => None,
                 End::Interrupted(last) => Some(last),
-                End::Broken | End::Outrun => {
+                End::Full(_) if expected.is_some() || self.absent_at.elapsed() < recent => expected,
+                End::Broken | End::Outrun | End::Full(_) => {
                     self.absent_at = Instant::now();
-                    let (last, found) = self.find_own(stream).await?;
-                    self.resume(stream, found).await?;
+                    let (last, found) = self.resume(stream, expected.filter(|_| end == End::Outrun)).await?;
                     is_contended = end == End::Outrun && last != found.map_or(0, |(sequence, _)| sequence);
                     // Without a record at hand, this could be long ago by the time one comes.
                     (!is_contended || self.unconfirmed.is_empty()).then_some(last)
                 }
             };
             end = self.publish_chain(stream, expected).await?;
+            if let End::Full(limit) = &end {
+                self.is_full = true;
+                self.source.commit_if_due().await?;
+                let error =
+                    stream.session.unavailable(format!("the stream {} is full ({limit})", stream.name));
+                // The same error ends `run` when the time is up.
+                if !self.outage.retries(self.bridge, error).await? {
+                    return Ok(());
+                }
+            }
         }
     }
 
-    /// Moves to the first record that the stream lacks.
-    async fn resume(&mut self, stream: Stream<'_>, found: Option<(u64, Position)>) -> Result<()> {
-        let known = self.source.confirmed;
-        match found {
-            Some((_, at)) if at == known => {}
-            Some((_, at)) if (at.epoch, at.offset) > (known.epoch, known.offset) => {
-                match self.unconfirmed.iter().position(|record| record.end == at) {
-                    Some(index) => self.confirm(index + 1),
-                    None => self.seek(at),
-                }
+    /// Moves to the first record that the stream lacks. Returns the scope's last sequence, and the bridge's last message.
+    ///
+    /// A client cannot ask for the server's mappings, so the scope widens at any sign that the subject is rewritten. One sign
+    /// is that the stream has `refused` an expected sequence although that is the subject's last.
+    async fn resume(&mut self, stream: Stream<'_>, refused: Option<u64>) -> Result<(u64, Found)> {
+        if !self.is_ready && self.ids.end_outside(stream, self.scope).await? {
+            self.scope = Scope::Stream;
+        }
+        let (mut last, mut found) = self.ids.find(stream, &self.config, self.scope).await?;
+        let mut start = self.start(stream, found).await?;
+        let (known, is_rewritten) = (self.source.confirmed, refused == Some(last));
+        if self.scope != Scope::Stream && (is_rewritten || start.is_some_and(|at| is_before(at, known))) {
+            let (end, anywhere) = self.ids.find(stream, &self.config, Scope::Stream).await?;
+            if is_rewritten || anywhere.is_some_and(|own| Some(own) != found) {
+                (self.scope, last, found) = (Scope::Stream, end, anywhere);
+                start = self.start(stream, found).await?;
             }
-            _ => self.go_back_if_lost(stream, found).await?,
+        }
+        match start {
+            Some(at) if at == known => {}
+            Some(at) if is_before(at, known) => {
+                if found.is_some() {
+                    self.bridge.report(Event::Republishing(at.offset));
+                }
+                self.seek(at);
+            }
+            Some(at) => match self.unconfirmed.iter().position(|record| record.end == at) {
+                Some(index) => self.confirm(index + 1),
+                None => self.seek(at),
+            },
+            None if self.is_ready => {}
+            None => self.bridge.report(Event::FromCursor(known.offset)),
         }
         if !std::mem::replace(&mut self.is_ready, true) {
             self.bridge.report(Event::Ready);
         }
-        Ok(())
+        Ok((last, found))
     }
 
-    /// Handles a stream without the last confirmed record. A lost record is published again, a deleted one is not.
-    async fn go_back_if_lost(&mut self, stream: Stream<'_>, found: Option<(u64, Position)>) -> Result<()> {
-        let (state, known) = (stream.info().await?.state, self.source.confirmed);
-        match found {
-            None if state.messages == state.last_seq && (state.messages == 0 || !self.config.is_queue()) => {
-                if known.offset > Offset::ZERO {
-                    self.seek(Position { epoch: Epoch(0), offset: Offset::ZERO, ..known });
-                }
-            }
+    /// Returns the position of the first record that the stream lacks, or `None` if it may have deleted later ones. A lost
+    /// record is published again, a deleted one is not.
+    async fn start(&mut self, stream: Stream<'_>, found: Found) -> Result<Option<Position>> {
+        let known = self.source.confirmed;
+        if let Some((_, at)) = found.filter(|(_, at)| !is_before(*at, known)) {
+            return Ok(Some(at));
+        }
+        let Info { config, state, .. } = stream.info().await?;
+        let has_all = state.messages == state.last_seq.saturating_sub(config.base());
+        Ok(match found {
+            None if has_all && (state.messages == 0 || !config.is_queue()) => match known.offset {
+                Offset::ZERO => Some(known),
+                _ => Some(Position { epoch: Epoch(0), offset: Offset::ZERO, ..known }),
+            },
             Some((sequence, at))
                 if sequence == state.last_seq || (state.num_deleted == 0 && state.first_seq <= sequence) =>
             {
-                self.bridge.report(Event::Republishing(at.offset));
-                self.seek(at);
+                Some(at)
             }
-            _ if self.is_ready => {}
-            _ => self.bridge.report(Event::FromCursor(known.offset)),
-        }
-        Ok(())
+            _ => None,
+        })
     }
 
-    /// Returns the last sequence of the subject (with keys: of the stream), and the sequence and position of the bridge's last message.
-    async fn find_own(&self, stream: Stream<'_>) -> Result<(u64, Option<(u64, Position)>)> {
-        let (last, stored, pattern) = match self.source.template {
-            Template::Fixed(subject) => {
-                let stored = stream.get(json!({ "last_by_subj": subject })).await?;
-                (stored.as_ref().map_or(0, |stored| stored.seq), stored, subject)
-            }
-            Template::Keyed(_) => match stream.info().await?.state.last_seq {
-                0 => return Ok((0, None)),
-                last => (last, stream.get(json!({ "seq": last })).await?, ">"),
-            },
-        };
-        let headers = stored.and_then(|stored| stored.headers()).unwrap_or_default();
-        let mut found = self.position(&headers).map(|at| (last, at));
-        // A consumer reads forwards, so the search goes back in growing steps. On a queue it would delete messages.
-        let (mut end, mut step) = (last, 256_u64);
-        while found.is_none() && end > 0 && !self.config.is_queue() {
-            let start = end.saturating_sub(step);
-            let (mut consumer, mut seen) = (Consumer::after(stream, start, pattern, true).await?, start);
-            while seen < end {
-                let batch = consumer.next((end - seen).min(PULL), false).await?;
-                if batch.is_empty() && stream.next(seen, pattern).await?.is_none() {
-                    break;
-                }
-                for delivery in batch {
-                    seen = delivery.sequence;
-                    found = self.position(&delivery.message.headers).map(|at| (seen, at)).or(found);
-                }
-            }
-            (end, step) = (start, step.saturating_mul(4));
+    /// Returns the bytes that a chain may add. Server 2.9 takes a message that almost fits, and deletes the oldest one for it.
+    async fn free_bytes(&mut self, stream: Stream<'_>) -> Result<u64> {
+        if self.config.capacity().is_none() {
+            return Ok(u64::MAX);
         }
-        Ok((last, found))
+        let Info { config, state, .. } = stream.info().await?;
+        self.config = config;
+        Ok(self.config.capacity().map_or(u64::MAX, |most| most.saturating_sub(state.bytes)))
+    }
+
+    /// Returns the error for a message without an answer. It is final if the stream is well, and no message has ever reached it.
+    async fn unanswered(&mut self, stream: Stream<'_>) -> Result<End> {
+        let (info, subject) = (stream.info().await?, &self.bridge.subject);
+        info.config.check_writable(&self.source.template.pattern())?;
+        let why = format!("the stream {} does not answer on {subject}", stream.name);
+        if self.has_answered || self.bridge.passed() > 0 || !info.has_leader() {
+            return Err(stream.session.unavailable(why));
+        }
+        Err(stream
+            .session
+            .refused(format!("{why}: check the subject mappings, and the permissions of leaf nodes")))
     }
 
     async fn publish_chain(&mut self, stream: Stream<'_>, mut last: Option<u64>) -> Result<End> {
@@ -218,19 +267,28 @@ impl Writer<'_> {
         // Both count from the start of the chain.
         let (mut sent, mut acked) = (0, 0);
         let mut idle_at = Instant::now();
+        let mut free = self.free_bytes(stream).await?;
         loop {
             if sent == acked {
                 idle_at = Instant::now();
             }
-            let (mut messages, window) = (Vec::new(), (MIN_WINDOW + acked).min(self.max_window));
+            let window = if self.is_full { 1 } else { (MIN_WINDOW + acked).min(self.max_window) };
+            let mut messages = Vec::new();
             // Bursts need fewer acknowledgements, and other publishers get between their messages less often.
             let room = if sent - acked <= window / 2 { window } else { 0 };
             for index in sent - acked..self.unconfirmed.len().min(room) {
                 match self.message(index, last, session.client.max_payload()) {
-                    Ok(message) => messages.push(message),
+                    Ok(message) if self.config.stored_size(&message) <= free => {
+                        free -= self.config.stored_size(&message);
+                        messages.push(message);
+                    }
+                    Ok(_) if index == 0 && sent == 0 => {
+                        return Ok(End::Full("maximum bytes exceeded".into()));
+                    }
+                    Ok(_) if index == 0 => return Ok(last.map_or(End::Broken, End::Interrupted)),
                     Err(error) if index == 0 => return Err(error),
                     // The records before it must be confirmed first.
-                    Err(_) => break,
+                    _ => break,
                 }
             }
             let end = sent + messages.len();
@@ -251,7 +309,7 @@ impl Writer<'_> {
             }
             let answer = tokio::select! {
                 biased;
-                answer = session.next(&mut acks), if sent > acked => answer?,
+                answer = session.next(&mut acks), if sent > acked => answer,
                 error = session.ended() => return Err(error),
                 batch = self.source.next(MAX_WINDOW / 4), if has_room && !self.source.has_ended() => {
                     self.bytes += batch.iter().map(|record| record.message.size()).sum::<usize>();
@@ -259,14 +317,15 @@ impl Writer<'_> {
                     continue;
                 }
             };
-            if answer.status.is_some() {
-                return Err(session.unavailable(format!("the stream {} does not answer", stream.name)));
-            }
+            let Some(answer) = answer.ok().filter(|answer| answer.status.is_none()) else {
+                return self.unanswered(stream).await;
+            };
             let number = answer.subject.rsplit('.').next().and_then(|number| number.parse().ok());
             let Some(number) = number.filter(|number| (acked..sent).contains(number)) else { continue };
             // A plain subscriber of the subject may answer too.
-            let ack =
-                serde_json::from_slice(&answer.payload).ok().filter(|ack: &Ack| ack.stream == stream.name);
+            let ack = serde_json::from_slice(&answer.payload)
+                .ok()
+                .filter(|ack: &Ack| ack.is_from(stream.name, &self.domain));
             if ack.as_ref().is_some_and(Ack::is_id_reserved) {
                 // Replicated streams of newer servers keep the IDs after a break for the duplicate window. Single messages avoid that.
                 if self.was_interrupted {
@@ -277,7 +336,7 @@ impl Writer<'_> {
                 ));
             }
             let Some(Ack { error, seq, duplicate, .. }) = ack else { continue };
-            self.was_interrupted = error.is_some();
+            (self.has_answered, self.was_interrupted) = (true, error.is_some());
             match error {
                 None => self.confirm(number + 1 - acked),
                 // The cause may lie in an earlier message, which then begins the next chain.
@@ -285,9 +344,15 @@ impl Writer<'_> {
                 Some(_) if number > 0 => return Ok(last.map_or(End::Broken, End::Interrupted)),
                 Some(error) if error.is_conflict() => return Ok(End::Outrun),
                 Some(error) if error.is_temporary() => return Err(session.unavailable(error.description)),
+                Some(error) if error.is_full() => return Ok(End::Full(error.description)),
                 Some(error) => {
                     let why = format!("stream {}: {}", stream.name, error.description);
-                    return Err(Error::Record { offset: self.unconfirmed[0].offset, why });
+                    let offset = self.unconfirmed[0].offset;
+                    return Err(if error.is_too_large() {
+                        Error::Record { offset, why }
+                    } else {
+                        session.refused(why)
+                    });
                 }
             }
             (acked, last) = (number + 1, Some(seq));
@@ -300,32 +365,21 @@ impl Writer<'_> {
     /// Returns the message of an unconfirmed record, with its ID and condition.
     fn message(&self, index: usize, last: Option<u64>, max_size: usize) -> Result<Message> {
         let record = &self.unconfirmed[index];
-        let message = record.message.clone().with_header(MESSAGE_ID, self.id(record.end));
-        let message = match (index, last, self.source.template) {
+        let message = record.message.clone().with_header(MESSAGE_ID, self.ids.id(record.end));
+        let message = match (index, last, self.scope) {
             (0, None, _) => message,
-            (0, Some(last), Template::Fixed(_)) => {
+            (0, Some(last), Scope::Subject(_)) => {
                 message.with_header("Nats-Expected-Last-Subject-Sequence", last.to_string())
             }
-            (0, Some(last), Template::Keyed(_)) => {
+            (0, Some(last), Scope::Stream) => {
                 message.with_header("Nats-Expected-Last-Sequence", last.to_string())
             }
-            _ => message.with_header("Nats-Expected-Last-Msg-Id", self.id(self.unconfirmed[index - 1].end)),
+            _ => {
+                message.with_header("Nats-Expected-Last-Msg-Id", self.ids.id(self.unconfirmed[index - 1].end))
+            }
         };
-        let checked = message.check(max_size).and_then(|()| self.config.require_subject(&message.subject));
+        let checked = message.check(max_size).and_then(|()| self.config.check_message(&message));
         checked.map(|()| message).map_err(|why| Error::Record { offset: record.offset, why: why.to_string() })
-    }
-
-    fn id(&self, end: Position) -> String {
-        format!("{}{}-{}", self.id_prefix, end.epoch.0, end.offset.0 - 1)
-    }
-
-    /// Returns the position after a message of this bridge.
-    fn position(&self, headers: &[(String, String)]) -> Option<Position> {
-        let (_, id) = headers.iter().find(|(name, _)| name == MESSAGE_ID)?;
-        let (epoch, offset) = id.strip_prefix(&self.id_prefix)?.split_once('-')?;
-        let (epoch, offset) =
-            (Epoch(epoch.parse().ok()?), Offset(offset.parse::<u64>().ok()?.checked_add(1)?));
-        Some(Position { epoch, offset, ..self.source.confirmed })
     }
 
     fn confirm(&mut self, count: usize) {
@@ -334,6 +388,7 @@ impl Writer<'_> {
             self.source.confirmed = record.end;
         }
         self.bridge.count(count);
+        self.is_full = false;
         self.outage = Outage::default();
     }
 
@@ -341,4 +396,8 @@ impl Writer<'_> {
         (self.unconfirmed, self.bytes) = (VecDeque::new(), 0);
         self.source.seek(to);
     }
+}
+
+fn is_before(one: Position, other: Position) -> bool {
+    (one.epoch, one.offset) < (other.epoch, other.offset)
 }
