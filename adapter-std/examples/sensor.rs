@@ -5,10 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
-use netchan_std::{ErrorKind, Node, Note, ProducerId, Retention, Start};
-
-/// Identifies the sensor, also after a restart.
-const SENSOR: ProducerId = ProducerId(*b"sensor in room 7");
+use netchan_std::{Node, Retention, Start};
 
 /// How long a shutdown waits for peers.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -26,31 +23,11 @@ fn measure(data: &Path, readings: std::ops::Range<u32>) -> Result<(), Box<dyn Er
 }
 
 /// Forwards the readings that the other node does not have yet, and returns their number.
-fn forward(data: &Path, house: &str) -> Result<usize, Box<dyn Error>> {
+fn forward(data: &Path, house: &str) -> Result<u64, Box<dyn Error>> {
     let node = Node::builder().data_dir(data).start()?;
-    let there = node.sender(format!("{house}/room7")).producer(SENSOR).open()?;
-    // The other node stores this position together with the readings before it.
-    let start = match str::from_utf8(there.producer()?.note.bytes())? {
-        "" => Start::Earliest,
-        position => Start::Resume(position.parse()?),
-    };
-    let mut stored = node.receiver("readings").from(start).follow(false).wait(false).open()?;
-    let mut count = 0;
-    loop {
-        match stored.recv_batch(1000) {
-            Ok(readings) if readings.is_empty() => break,
-            Ok(readings) => {
-                let note = Note::new(stored.position().ok_or("no position")?.to_string())?;
-                count += readings.len();
-                there.append(readings).note(note).wait()?;
-            }
-            // Retention has deleted readings before they were forwarded.
-            Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => eprintln!("{error}"),
-            // The position is from a disk that was replaced, so all readings here are new.
-            Err(error) if error.kind() == ErrorKind::OtherLog => stored.seek(Start::Earliest),
-            Err(error) => return Err(error.into()),
-        }
-    }
+    // The other node stores how far the copy is. Without `follow(false)`, this would go on with new readings.
+    let push = node.push("readings", format!("{house}/room7/")).follow(false);
+    let count = push.on_error(|error| eprintln!("{error}")).run()?;
     node.shutdown(DEADLINE)?;
     Ok(count)
 }
@@ -67,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(forward(sensor.path(), &address)?, 0);
 
     let mut count = 0;
-    for record in node.receiver("room7").from(Start::Earliest).follow(false).open()? {
+    for record in node.receiver("room7/readings").from(Start::Earliest).follow(false).open()? {
         let record = record?;
         println!("{} {}", record.offset, String::from_utf8_lossy(&record.payload));
         assert_eq!(record.payload, format!("{count} lx"));

@@ -133,6 +133,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Info(args) => commands::channels::info(args, status).await,
             Command::Members(args) => commands::members::members(args, status).await,
             Command::Find(args) => commands::members::find(args, status).await,
+            Command::Retire(args) => commands::retire::run(args, status).await,
             Command::Seal(args) => commands::channels::seal(args, status).await,
             Command::Rm(args) => commands::channels::rm(args, status).await,
             Command::Cursor(args) => commands::cursor::run(args, status).await,

@@ -20,6 +20,7 @@ mod position;
 mod publishing;
 mod recovery;
 mod relay;
+mod retirement;
 mod subscription;
 mod template;
 mod time;
@@ -44,6 +45,7 @@ pub use position::position_file;
 pub use publishing::publishing;
 pub use recovery::recovery;
 pub use relay::relay;
+pub use retirement::retirement;
 pub use subscription::subscription;
 pub use template::template;
 pub use time::time_formats;
@@ -76,6 +78,7 @@ pub const TARGETS: &[Target] = &[
     ("time_formats", time_formats),
     ("template", template),
     ("position_file", position_file),
+    ("retirement", retirement),
     ("file_journal", file_journal),
     ("file_alignment", file_alignment),
     ("address", address),

@@ -134,6 +134,9 @@ pub enum ErrorKind {
         /// The channel's next offset. All records before it are durable.
         next: Offset,
     },
+    /// A node has ended for good, and had or may have had records that were not received. Reported once; receiving continues with the
+    /// other nodes.
+    Retired,
 }
 
 impl ErrorKind {
@@ -145,6 +148,7 @@ impl ErrorKind {
             ErrorKind::Gap { .. }
                 | ErrorKind::Truncated { .. }
                 | ErrorKind::Decode { .. }
+                | ErrorKind::Retired
                 | ErrorKind::DiskFull
                 | ErrorKind::Full
                 | ErrorKind::Busy

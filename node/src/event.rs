@@ -141,6 +141,12 @@ pub enum Event {
         /// Where it is reached.
         address: std::net::SocketAddr,
     },
+    /// For a receiver of all holders: a node has [retired](crate::Node::retire) and stopped, and its positions are dropped.
+    #[non_exhaustive]
+    HolderRetired {
+        /// The node.
+        holder: Holder,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -278,6 +284,9 @@ impl Events {
                 tracing::info!(%channel, ?source, %holder, %why, "a node cannot be reached; trying again");
             }
             Event::HolderBack { holder } => tracing::info!(%channel, ?source, %holder, "a node is back"),
+            Event::HolderRetired { holder } => {
+                tracing::info!(%channel, ?source, %holder, "a node has retired")
+            }
             Event::OtherHolder { holder, address } => {
                 tracing::info!(%channel, ?source, %holder, %address, "another member has a channel of this name, which is not used");
             }

@@ -258,6 +258,12 @@ pub fn parse_pattern(text: &str) -> Result<(Option<Remote>, Pattern), Error> {
     Ok((remote, pattern(names.as_str())?))
 }
 
+/// Returns a test for the channels that match `pattern`. A name without `*` stands for its partitions too.
+pub(crate) fn meant_by(pattern: &Pattern) -> impl Fn(&ChannelName) -> bool + Send + Sync {
+    let matcher = pattern.matcher();
+    move |name| matcher.matches(name) || name.base().as_str() == pattern.as_str()
+}
+
 fn pattern(text: &str) -> Result<Pattern, Error> {
     Pattern::new(text)
         .map_err(|error| Error::new(ErrorKind::Target, format!("{text:?} is not a pattern: {error}")))

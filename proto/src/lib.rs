@@ -150,6 +150,8 @@ pub mod batch;
 pub mod bucket;
 pub mod client;
 pub mod conn;
+#[doc(hidden)]
+pub mod copy;
 pub mod crc;
 pub mod cursor;
 mod deprecated;
@@ -162,6 +164,8 @@ pub mod members;
 pub mod partition;
 pub mod pattern;
 pub mod permissions;
+#[doc(hidden)]
+pub mod retirement;
 pub mod rfc3339;
 pub mod rights;
 #[cfg(feature = "serde")]

@@ -5,6 +5,7 @@
 mod borrowed;
 mod debug_output;
 mod failures;
+mod fleets;
 mod glob_imports;
 mod restarts;
 mod settings;

@@ -35,7 +35,8 @@ Examples:
   netchan copy app app-copy
   netchan copy build7:4747/app app-of-build7        # from another machine to this one
   netchan copy app build7:4747/app-copy --follow    # until app is sealed
-  netchan copy app all-apps --all --join build7:4747
+  netchan copy 'logs/**' build7:4747/hosts/web1/ --follow --append
+  netchan copy app all-apps --all --join build7:4747 --cursor archive
   netchan copy app @prod/app-copy --keep-age 30d
   netchan copy logs/web app --append                # after the records that app has
   netchan copy app app --to-data-dir backup         # into another data directory of this machine
@@ -52,6 +53,8 @@ pub(crate) struct Copy {
     #[arg(value_name = "FROM")]
     pub(crate) from: String,
     /// Channel to copy to: NAME, HOST:PORT/NAME or @PLACE/NAME. It is created if it does not exist
+    ///
+    /// If it ends with /, FROM may be a pattern, and each channel is copied to its name after this prefix. See docs/fleets.md.
     #[arg(value_name = "TO")]
     pub(crate) to: String,
     /// Continue with new records until FROM is sealed
@@ -60,6 +63,9 @@ pub(crate) struct Copy {
     /// Copy FROM, which may be a pattern, from all nodes of the cluster. See docs/cluster.md
     #[arg(long, conflicts_with = "seal")]
     pub(crate) all: bool,
+    /// With --all: show in this cursor how far the copy is, for `netchan retire`
+    #[arg(long, value_name = "CURSOR", value_parser = super::recv::cursor, requires = "all", conflicts_with = "seal", hide_short_help = true)]
+    pub(crate) cursor: Option<netchan::CursorName>,
     /// Seal TO when all of FROM is copied; fail if FROM is not sealed
     #[arg(long)]
     pub(crate) seal: bool,

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         "Send and receive",
         &["send", "recv", "work", "call", "copy", "bridge", "load", "serve", "token", "demo"],
     ),
-    ("Manage channels", &["ls", "info", "create", "set", "seal", "truncate", "rm", "cursor"]),
+    ("Manage channels", &["ls", "info", "create", "set", "seal", "truncate", "rm", "cursor", "retire"]),
     ("Monitor and repair", &["top", "members", "find", "doctor", "verify", "repair", "restore", "bench"]),
     ("Help and settings", &["examples", "config", "completions", "man"]),
 ];

@@ -2,8 +2,6 @@
 //!
 //! clap lets them pass although they `require` an option, because that one conflicts with the other.
 
-use std::time::Duration;
-
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -54,12 +52,6 @@ const RECV: &[Rule<Recv>] = &[
         reset: |recv| recv.epoch = false,
     },
     Rule {
-        options: &["commit_every"],
-        beside: &["position"],
-        why: "it needs --cursor",
-        reset: |recv| recv.commit_every = Duration::from_secs(1),
-    },
-    Rule {
         options: &["on_failure"],
         beside: &["output", "null", "delimiter", "raw"],
         why: "it needs --exec",
@@ -95,7 +87,16 @@ pub(crate) fn is_beside(command: &str, option: &str, other: &str) -> bool {
 pub(crate) fn remove(command: &mut Command, matches: &ArgMatches) -> Vec<String> {
     match (command, matches.subcommand()) {
         (Command::Send(send), Some((_, matches))) => apply(SEND, send, matches),
-        (Command::Recv(recv), Some((_, matches))) => apply(RECV, recv, matches),
+        (Command::Recv(recv), Some((_, matches))) => {
+            let is_unused = recv.cursor.is_none()
+                && matches.value_source("commit_every") == Some(ValueSource::CommandLine);
+            let mut warnings = apply(RECV, recv, matches);
+            warnings.extend(
+                is_unused
+                    .then(|| "--commit-every has no effect with --position: it needs --cursor".to_owned()),
+            );
+            warnings
+        }
         (
             Command::Load(Load { all: false, .. }) | Command::Copy(Copy { all: false, .. }),
             Some((_, matches)),

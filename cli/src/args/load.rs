@@ -29,7 +29,7 @@ Exit codes (`netchan --help` has all):
 Examples:
   netchan load sales shop.db --key-field id
   netchan load build7:4747/sales shop.db --key-field id --table events --wait 30s
-  netchan load sales shop.db --key-field id --all --join build7:4747
+  netchan load sales shop.db --key-field id --all --join build7:4747 --cursor shop
   netchan load 'sales*' shop.db --key-field user.id --table users --follow
   netchan load sales shop.db --key-field id --table berlin --filter \"json.shop == 'Berlin'\"
   netchan load sales shop.db --key-field id --by event-time   # the newest event of an ID wins
@@ -64,6 +64,9 @@ pub(crate) struct Load {
     /// Load the channels of all nodes of the cluster. See docs/cluster.md
     #[arg(long)]
     pub(crate) all: bool,
+    /// Show in this cursor how far the table is, for `netchan retire`. See docs/fleets.md
+    #[arg(long, value_name = "CURSOR", value_parser = super::recv::cursor, hide_short_help = true)]
+    pub(crate) cursor: Option<netchan::CursorName>,
     /// Load only records that match; docs/filters.md has the syntax
     ///
     /// A run with a new filter begins with the first record.

@@ -24,6 +24,7 @@ mod program;
 mod range;
 mod recv;
 mod repair;
+mod retire;
 mod send;
 mod serve;
 mod tls;
@@ -58,6 +59,7 @@ pub(crate) use self::program::{Completions, Config, Examples, Man};
 pub(crate) use self::range::check_range;
 pub(crate) use self::recv::{By, From, OnFailure, Recv, Start};
 pub(crate) use self::repair::Repair;
+pub(crate) use self::retire::Retire;
 pub(crate) use self::send::Send;
 pub(crate) use self::serve::Serve;
 pub(crate) use self::tls::Tls;
@@ -87,6 +89,7 @@ Exit codes:
   1  an error, described on stderr; also an invalid channel name or address
   2  an option, a NETCHAN_ variable or the configuration file is invalid
   3  recv, copy, bridge, load, work: done, but records had been deleted before they were read (a gap)
+     recv, copy, load --all: done, but a node has ended for good before it was read to its end
      recv --current --filter --no-follow: a channel has no value to check
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
   4  recv, copy, bridge, load: done, but the node no longer has records that you received earlier,
@@ -153,6 +156,7 @@ pub(crate) enum Command {
     Rm(Rm),
     Members(Members),
     Find(Find),
+    Retire(Retire),
     Cursor(Cursor),
     Create(Create),
     Set(Set),
@@ -285,7 +289,10 @@ mod tests {
             "netchan recv x --from -1",
             "netchan recv x --since soon",
             "netchan recv x --json -0",
-            "netchan recv x --cursor a --position f",
+            "netchan retire",
+            "netchan retire x",
+            "netchan retire x --cursor a --gone b",
+            "netchan copy x y --cursor a",
             "netchan recv x --commit-every 1s",
             "netchan recv x --cursor a/b",
             "netchan cursor",
@@ -334,7 +341,7 @@ mod tests {
             ("netchan recv x", "epoch", "json"),
             ("netchan recv x", "files", "output"),
             ("netchan recv x", "on-failure", "exec"),
-            ("netchan recv x", "commit-every", "cursor"),
+            ("netchan recv x", "commit-every", "cursor position"),
             ("netchan send x", "follow", "FILE"),
             ("netchan send x", "resume", "FILE"),
             ("netchan send x file", "from-start", "follow resume"),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Arg, Args, ValueEnum};
 use netchan::{DEFAULT_PORT, Remote, Settings};
+use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use super::grant::{Grant, grant};
 use super::peer_limits::PeerLimits;
@@ -64,13 +65,16 @@ pub(crate) struct Listen {
     /// ADDR is HOST:PORT, and leads to the port of --listen for TCP and UDP. See docs/membership.md.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_ADVERTISE", hide_short_help = true)]
     pub(crate) advertise: Option<Remote>,
+    /// Name of this node in its cluster [default: the host name]
+    #[arg(long, value_name = "NAME", env = "NETCHAN_NAME", value_parser = node_name, hide_short_help = true)]
+    pub(crate) name: Option<String>,
     /// Let other machines connect, and read --metrics, without a token
     #[arg(long, env = "NETCHAN_INSECURE")]
     pub(crate) insecure: bool,
     /// Refuse peers of other machines that do not use TLS (earlier builds)
     #[arg(long, env = "NETCHAN_REQUIRE_TLS")]
     pub(crate) require_tls: bool,
-    /// Serve Prometheus metrics at http://ADDR/metrics
+    /// Serve Prometheus metrics at http://ADDR/metrics, and /healthz and /ready
     ///
     /// Metrics are served without a token, so an address beyond loopback requires --insecure.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_METRICS", value_parser = address)]
@@ -92,6 +96,13 @@ impl Listen {
     /// The address of `--listen`, unless that is `none`.
     pub(crate) fn address(&self) -> Option<&str> {
         self.listen.as_deref().filter(|address| *address != "none")
+    }
+}
+
+fn node_name(text: &str) -> Result<String, String> {
+    match text.len() {
+        1..=MAX_MEMBER_NAME if !text.contains(char::is_control) => Ok(text.to_owned()),
+        _ => Err(format!("a name has 1 to {MAX_MEMBER_NAME} bytes, and no control characters")),
     }
 }
 

@@ -76,6 +76,7 @@ Examples:
 #[derive(Clone, Debug, Args)]
 // With --by event-time, --since selects records, and --from says where to start.
 #[command(long_about = RECV_ABOUT, after_long_help = RECV_HELP, mut_group("Start", |start| start.multiple(true)), mut_arg("join", looks_here_first))]
+#[command(group = clap::ArgGroup::new("saves").args(["cursor", "position"]).multiple(true))]
 pub(crate) struct Recv {
     /// Channel: NAME, HOST:PORT/NAME or @PLACE/NAME; a PATTERN such as 'logs/*' for several
     ///
@@ -181,11 +182,15 @@ pub(crate) struct Recv {
     pub(crate) position: Option<PathBuf>,
     /// Save the position on the channel's node under this name, and continue there
     ///
-    /// A crash repeats the records since the last commit. See docs/receiving.md.
-    #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor, conflicts_with = "position")]
+    /// A crash repeats the records since the last commit. Beside --position, the cursor only shows how far that file is, as
+    /// `netchan retire` needs it. See docs/receiving.md.
+    #[arg(long, help_heading = POSITION, value_name = "CURSOR", value_parser = cursor)]
     pub(crate) cursor: Option<CursorName>,
+    /// `cursor` is moved here if a position file decides where to continue.
+    #[arg(skip)]
+    pub(crate) trailing_cursor: Option<CursorName>,
     /// Commit the cursor at most this often, and at the end; 0s after each write
-    #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "cursor", default_value = "1s", hide_short_help = true)]
+    #[arg(long, help_heading = POSITION, value_name = "TIME", value_parser = duration_or_zero, requires = "saves", default_value = "1s", hide_short_help = true)]
     pub(crate) commit_every: Duration,
     /// Receive from all nodes of the cluster, as they come and go. See docs/cluster.md
     #[arg(long, help_heading = SEVERAL, conflicts_with_all = ["via", "files"])]

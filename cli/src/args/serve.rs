@@ -17,7 +17,7 @@ Examples:
   netchan serve --listen 0.0.0.0:4747 --token-file token --require-tls   # refuses peers without TLS
   netchan serve --listen 0.0.0.0:4747 --tls-ca ca.pem --tls-cert build7.pem --tls-key build7.key
   netchan serve --metrics 127.0.0.1:9747      # for Prometheus: http://127.0.0.1:9747/metrics
-  netchan serve --listen 0.0.0.0:4747 --join build7:4747 --token s3cret
+  netchan serve --listen 0.0.0.0:4747 --join build7:4747 --name web1 --token s3cret
   netchan serve --listen 0.0.0.0:9000 --advertise build7:4747 --token-file token  # in a container
   netchan serve --lan --token-file token      # joins the nodes of the local network
   NETCHAN_TOKEN=s3cret netchan serve --listen 0.0.0.0:4747

@@ -1,5 +1,7 @@
 //! `netchan copy`: copies a channel to another one, each record once, however often it is killed.
 
+mod push;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -37,13 +39,16 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
             args.from
         );
     }
+    if args.to.ends_with('/') {
+        return push::run(args, status).await;
+    }
     if let Some(pattern) = [&args.from, &args.to]
         .into_iter()
         .skip(usize::from(args.all))
         .find(|target| Pattern::is_meant(target))
     {
         bail!(
-            "copy takes one channel, not a pattern: run it for each channel that `netchan ls '{pattern}'` lists. With --all, FROM can be one"
+            "copy takes one channel, not a pattern: FROM can be one, such as {pattern}, if TO is a prefix that ends with /, or with --all"
         );
     }
     let (from, to): (Option<Target>, Target) =
@@ -182,6 +187,7 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
 async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -> Result<Exit> {
     let (mut from, mut exit) = (Selection::new(&args.from), Exit::Done);
     (from.follows, from.patience) = (args.follow, args.wait.filter(|wait| !wait.is_zero()));
+    from.trailing_cursor.clone_from(&args.cursor);
     let collector =
         Collector::open(&nodes.source, &from, &nodes.destination, to.clone(), args.keeping.settings())
             .await

@@ -21,6 +21,7 @@ pub(crate) mod recv;
 pub(crate) mod repair;
 pub(crate) mod restore;
 mod retention;
+pub(crate) mod retire;
 pub(crate) mod send;
 pub(crate) mod serve;
 pub(crate) mod token;

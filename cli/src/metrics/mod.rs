@@ -10,39 +10,48 @@ mod process;
 mod server;
 mod text;
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+
 use netchan::Node;
+use tokio::sync::SetOnce;
 use tokio::task::JoinHandle;
 
 use self::page::CachedPage;
-use self::server::Server;
+use self::server::{Served, Server};
 use self::text::Snapshot;
 use crate::args::Listen;
 use crate::terminal::status::Status;
 
-/// The running server. It stops when this is dropped.
+/// The server of `--metrics`, if there is one. It stops when this is dropped.
 #[derive(Debug)]
-pub(crate) struct MetricsServer(JoinHandle<()>);
+pub(crate) struct Endpoint(Option<Running>);
 
-/// The address for metrics, bound before the node is started: an error then leaves nothing behind.
 #[derive(Debug)]
-pub(crate) struct Endpoint(Option<Server>);
+struct Running {
+    task: JoinHandle<()>,
+    address: SocketAddr,
+    served: Arc<SetOnce<Served>>,
+}
 
 impl Endpoint {
-    /// Binds the address of `--metrics`, if there is one.
+    /// Listens before the node is started: an error then leaves nothing behind, and `/healthz` answers during a long start.
     ///
     /// # Errors
     /// The address is not allowed without `--insecure`, or it is in use.
     pub(crate) async fn bind(listen: &Listen) -> anyhow::Result<Endpoint> {
-        Ok(Endpoint(match &listen.metrics {
-            Some(address) => Some(Server::bind(address, listen.insecure).await?),
-            None => None,
-        }))
+        let Some(address) = &listen.metrics else { return Ok(Endpoint(None)) };
+        let (server, served) = (Server::bind(address, listen.insecure).await?, Arc::default());
+        Ok(Endpoint(Some(Running {
+            address: server.address(),
+            task: tokio::spawn(server.serve(Arc::clone(&served))),
+            served,
+        })))
     }
 
     /// Serves the metrics of `node`.
-    pub(crate) fn serve(self, node: &Node, status: Status) -> Option<MetricsServer> {
-        let server = self.0?;
-        status.tell(format_args!("metrics are at http://{}/metrics", server.address()));
+    pub(crate) fn serve(self, node: &Node, status: Status) -> Endpoint {
+        let Some(Running { address, served, .. }) = &self.0 else { return self };
         let (node, asked) = (node.clone(), node.clone());
         let page = CachedPage::new(move || {
             let node = node.clone();
@@ -53,12 +62,14 @@ impl Endpoint {
                 }
             }
         });
-        Some(MetricsServer(tokio::spawn(server.serve(page, asked))))
+        let _ = served.set(Served { page, node: asked }); // this is its only value
+        status.tell(format_args!("metrics are at http://{address}/metrics"));
+        self
     }
 }
 
-impl Drop for MetricsServer {
+impl Drop for Running {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
     }
 }

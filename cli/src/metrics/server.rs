@@ -1,4 +1,4 @@
-//! The HTTP server for the page of metrics, and for where channels are. It limits connections, bytes and time, since anybody may connect.
+//! The HTTP server for the page of metrics, for probes of health, and for where channels are. It limits connections, bytes and time, since anybody may connect.
 //!
 //! Each connection gets one response. A slow client is disconnected. Beyond the limit of connections the oldest one is closed:
 //! that is never the scraper's, which takes milliseconds.
@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -17,8 +18,10 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use netchan::{ChannelName, Node};
+use percent_encoding::percent_decode_str;
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::sync::SetOnce;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::format;
@@ -43,6 +46,13 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// The content type of Prometheus' older text format, which most other collectors read.
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// The node that the server tells of, once it has started.
+#[derive(Debug)]
+pub(super) struct Served {
+    pub(super) page: CachedPage,
+    pub(super) node: Node,
+}
 
 /// A listening server.
 #[derive(Debug)]
@@ -77,7 +87,7 @@ impl Server {
     }
 
     /// Answers requests until it is dropped.
-    pub(crate) async fn serve(self, page: CachedPage, node: Node) {
+    pub(super) async fn serve(self, served: Arc<SetOnce<Served>>) {
         let mut connections = JoinSet::new();
         let mut oldest_first: VecDeque<AbortHandle> = VecDeque::new();
         loop {
@@ -91,7 +101,7 @@ impl Server {
                             tracing::warn!("{MAX_CONNECTIONS} connections for metrics are open: closing the oldest");
                             oldest.abort();
                         }
-                        oldest_first.push_back(connections.spawn(connection(stream, page.clone(), node.clone())));
+                        oldest_first.push_back(connections.spawn(connection(stream, Arc::clone(&served))));
                     }
                     Err(error) => {
                         tracing::warn!(%error, "accepting a connection for metrics failed");
@@ -104,8 +114,8 @@ impl Server {
     }
 }
 
-async fn connection(stream: TcpStream, page: CachedPage, node: Node) {
-    let service = service_fn(move |request| respond(request, page.clone(), node.clone()));
+async fn connection(stream: TcpStream, served: Arc<SetOnce<Served>>) {
+    let service = service_fn(move |request| respond(request, Arc::clone(&served)));
     let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .keep_alive(false)
@@ -124,17 +134,24 @@ async fn connection(stream: TcpStream, page: CachedPage, node: Node) {
 /// The response to a request, whose body is never read.
 async fn respond<B>(
     request: Request<B>,
-    page: CachedPage,
-    node: Node,
+    served: Arc<SetOnce<Served>>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let is_read = matches!(request.method(), &Method::GET | &Method::HEAD);
-    Ok(match request.uri().path() {
-        "/metrics" | "/" if !is_read => {
+    Ok(match &*percent_decode_str(request.uri().path()).decode_utf8_lossy() {
+        "/metrics" | "/healthz" | "/ready" | "/" if !is_read => {
             let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported\n");
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             response
         }
-        "/metrics" => match page.get().await {
+        "/healthz" => plain(StatusCode::OK, "ok\n"),
+        "/ready" => match served
+            .get()
+            .map_or(Err("the node is starting".to_owned()), |served| readiness(&served.node))
+        {
+            Ok(()) => plain(StatusCode::OK, "ready\n"),
+            Err(why) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+        },
+        "/metrics" => match served.wait().await.page.get().await {
             Ok(text) if format::wants_openmetrics(request.headers()) => {
                 typed(StatusCode::OK, OPENMETRICS, text)
             }
@@ -149,10 +166,20 @@ async fn respond<B>(
         },
         "/" => plain(StatusCode::OK, "a netchan node; its metrics are at /metrics\n"),
         path => match path.strip_prefix("/channels/") {
-            Some(name) if is_read => channel(&node, name).await,
+            Some(name) if is_read => channel(&served.wait().await.node, name).await,
             _ => plain(StatusCode::NOT_FOUND, "not found; the metrics are at /metrics\n"),
         },
     })
+}
+
+/// Fails unless clients get channels from this node, be it through the program that has the data directory open.
+fn readiness(node: &Node) -> Result<(), String> {
+    match node.own_bucket_status() {
+        _ if node.is_holder() => Ok(()),
+        Some(bucket) => Err(format!("the node's role in its bucket is: {}", bucket.role)),
+        None if node.local_addr().is_some() => Ok(()),
+        None => Err("the node neither has its data directory nor listens".to_owned()),
+    }
 }
 
 /// The nodes of the cluster that have a channel, as a JSON array.

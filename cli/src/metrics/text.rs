@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fmt;
 
-use netchan::{ChannelName, CursorInfo, Error, GroupInfo, LogInfo, Node, Timestamp};
+use netchan::{ChannelName, CursorInfo, Error, GroupInfo, LogInfo, MemberInfo, Node, Timestamp};
 use netchan_proto::wire::{Counter, CounterKind, CounterUnit, NodeStatus, ReaderKind, ReadersReply};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue, EncodeMetric, NoLabelSet, text};
@@ -17,6 +17,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::gauge::{encode_gauge, unix_seconds};
 use super::process::Process;
+use crate::connect::members::state;
 
 /// Channels, cursors and groups of workers with metrics of their own. With more, the page would have megabytes.
 const MAX_CHANNELS: usize = 4096;
@@ -29,6 +30,8 @@ pub(super) struct Snapshot {
     /// The number of other channels.
     omitted: usize,
     groups: Vec<GroupInfo>,
+    /// Empty if the node is no member.
+    members: Vec<MemberInfo>,
 }
 
 #[derive(Debug)]
@@ -72,7 +75,10 @@ impl Snapshot {
             let cursors = by_channel.remove(&info.name).unwrap_or_default();
             Channel { info, readers, cursors }
         });
-        Ok(Snapshot { status, channels: channels.collect(), omitted, groups })
+        let channels = channels.collect();
+        let members =
+            if node.members().is_ok() { node.list_members("").await.unwrap_or_default() } else { Vec::new() };
+        Ok(Snapshot { status, channels, omitted, groups, members })
     }
 
     pub(super) fn text(self) -> Result<String, fmt::Error> {
@@ -206,6 +212,19 @@ impl Snapshot {
         Ok(())
     }
 
+    fn members(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let help = "Nodes of the cluster by their state, including this one.";
+        let mut family = encoder.encode_descriptor("members", help, None, MetricType::Gauge)?;
+        for word in ["member", "failed", "left"].into_iter().filter(|_| !self.members.is_empty()) {
+            let count = self.members.iter().filter(|member| state(member.state) == word).count();
+            ConstGauge::new(count as u64).encode(family.encode_family(&[("state", word)])?)?;
+        }
+        let help = "Members whose datagrams go over TCP, because UDP does not pass.";
+        let carried =
+            self.members.iter().filter(|member| member.state.is_running() && member.is_carried).count();
+        encode_gauge(encoder, "members_without_udp", help, None, carried as u64)
+    }
+
     /// Writes a metric for every group of workers that has a value.
     fn each_group<M: EncodeMetric>(
         &self,
@@ -254,7 +273,8 @@ impl Collector for Snapshot {
         encode_gauge(encoder, "channels_omitted", help, None, self.omitted as u64)?;
         self.channels(encoder)?;
         self.cursors(encoder)?;
-        self.groups(encoder)
+        self.groups(encoder)?;
+        self.members(encoder)
     }
 }
 

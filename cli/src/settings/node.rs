@@ -6,13 +6,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
 use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, Target};
+use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
 use crate::settings::tokens::accepted;
-
-/// Characters of the host's name that other members are told.
-const MAX_NAME: usize = 16;
 
 impl Home {
     /// The directory of this machine's channels.
@@ -109,9 +107,8 @@ pub(crate) async fn start_with(
     // A node that joins none is a member too if others can reach it, so that they can join it.
     let is_member = cluster.is_given() || listen.address().is_some() && !listen.is_shared;
     let builder = if is_member {
-        let host =
-            rustix::system::uname().nodename().to_string_lossy().chars().take(MAX_NAME).collect::<String>();
-        builder.name(host).join(cluster.join.iter().map(Remote::to_string)).lan(cluster.lan)
+        let name = listen.name.clone().unwrap_or_else(host_name);
+        builder.name(name).join(cluster.join.iter().map(Remote::to_string)).lan(cluster.lan)
     } else {
         builder
     };
@@ -119,6 +116,15 @@ pub(crate) async fn start_with(
         listen.advertise.iter().fold(builder, |builder, address| builder.advertise(address.to_string()));
     // Others could not reach a node that only goes through another program's, and leaving takes time.
     builder.join_as_holder(true).start().await.map_err(listen_error)
+}
+
+/// As much of the host's name as members can be told. On Linux that is all of it.
+fn host_name() -> String {
+    let mut name = rustix::system::uname().nodename().to_string_lossy().replace(char::is_control, "");
+    while name.len() > MAX_MEMBER_NAME {
+        name.pop();
+    }
+    name
 }
 
 /// Where a node listens that joins others, which must reach it: for IPv6 too if they may have nothing else.

@@ -57,6 +57,7 @@ pub(crate) fn print(event: &Event, target: &str, status: Status) {
             status.warn_often("holder", format_args!("{target}: {holder}: {why}; retrying, while the others go on"));
         }
         Event::HolderBack { holder, .. } => status.tell_often("back", format_args!("{target}: {holder} is back")),
+        Event::HolderRetired { holder, .. } => status.tell_often("retired", format_args!("{target}: {holder} has retired")),
         Event::Left { channel, is_deleted: true } => {
             status.warn_often(
                 "deleted",
@@ -109,6 +110,11 @@ pub(crate) fn reason(why: &Error, target: &str) -> String {
 pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Result<Exit, Error> {
     let (kind, exit) = match error.kind() {
         ErrorKind::Gap { .. } => ("gap", Exit::Gap),
+        // It is the only trace of these records, so none is left out.
+        ErrorKind::Retired => {
+            status.warn(error);
+            return Ok(Exit::Gap);
+        }
         ErrorKind::Truncated { .. } => ("truncated", Exit::Truncated),
         _ => return Err(error),
     };

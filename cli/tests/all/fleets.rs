@@ -62,7 +62,7 @@ fn a_cloned_data_directory_is_named_until_it_has_a_new_id() {
     let (_seed, seed) = serve(&dir, "seed", "");
     let join = format!("--join {seed}");
     let [(mut one, at_one), (mut two, at_two)] = ["one", "two"].map(|data| serve(&dir, data, &join));
-    let host: String = shell(&dir, "uname -n")[0].chars().take(16).collect();
+    let host = &shell(&dir, "uname -n")[0];
     for (node, data, other) in [(&mut one, "one", &at_two), (&mut two, "two", &at_one)] {
         let named = [&*format!("{host} at {other}"), "same id", "repair --new-id"];
         node.wait_for_line_with(&named);
@@ -178,4 +178,20 @@ fn nodes_of_a_local_network_find_each_other_with_ipv6_alone() {
 #[test]
 fn nodes_of_a_local_network_find_each_other_with_link_local_addresses_alone() {
     find_each_other(["fe80::1/64", "fe80::2/64"]);
+}
+
+#[test]
+fn a_long_host_name_is_not_cut() {
+    let (dir, name) = (TestDir::new(), "checkout-service-7d4b9c8f6d-x2x9k");
+    let named = |command: &str| {
+        let script = format!("exec unshare -ru sh -c 'hostname {name} && exec {command}'");
+        dir.spawn_command(dir.shell(&script))
+    };
+    if !named("true").wait().status.success() {
+        return netchan_suite::skip("namespaces for host names");
+    }
+    shell(&dir, "echo a | netchan send app");
+    let mut node = named("netchan serve --listen 127.0.0.1:0");
+    node.wait_for_line("serving");
+    assert_eq!(dir.run("recv app --all --from earliest --no-follow --format %n").success().lines(), [name]);
 }

@@ -17,4 +17,4 @@ mod source;
 pub use self::by::By;
 pub use self::error::Error;
 pub use self::selection::Selection;
-pub use self::source::Source;
+pub use self::source::{Source, trail};

@@ -33,6 +33,9 @@ pub struct Selection {
     pub filter: Option<Filter>,
     /// Begins at this cursor, which [`Source::commit`](crate::Source::commit) moves.
     pub cursor: Option<CursorName>,
+    /// In place of `cursor`: a [trailing cursor](netchan::ReceiverBuilder::trailing_cursor), which exports and collectors move once a second
+    /// to what they have stored.
+    pub trailing_cursor: Option<CursorName>,
     /// The partitions of a pattern such as `orders@*`. All if it is empty.
     pub partitions: Vec<u16>,
     /// Orders the records of a pattern by time, and waits so long for a channel without any.
@@ -54,6 +57,7 @@ impl Selection {
             waits: None,
             filter: None,
             cursor: None,
+            trailing_cursor: None,
             partitions: Vec::new(),
             merge: None,
             connect: None,
@@ -101,6 +105,9 @@ impl Selection {
         if let Some(cursor) = &self.cursor {
             builder = builder.cursor(cursor.as_str());
         }
+        if let Some(cursor) = &self.trailing_cursor {
+            builder = builder.trailing_cursor(cursor.as_str());
+        }
         if let Some(connect) = self.connect.clone() {
             builder = builder.connect_with(move || connect());
         }
@@ -134,6 +141,9 @@ impl Selection {
         }
         if let Some(cursor) = &self.cursor {
             builder = builder.cursor(cursor.as_str());
+        }
+        if let Some(cursor) = &self.trailing_cursor {
+            builder = builder.trailing_cursor(cursor.as_str());
         }
         if let Some(connect) = self.connect.clone() {
             builder = builder.connect_with(move || connect());

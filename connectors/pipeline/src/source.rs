@@ -2,10 +2,11 @@
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use netchan::{
-    ChannelName, ChannelPositions, Epoch, Error, Event, Holder, LogId, Node, Offset, PatternReceiver,
-    Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio,
+    ChannelName, ChannelPositions, Epoch, Error, ErrorKind, Event, Holder, LogId, Node, Offset,
+    PatternReceiver, Position, Received, Receiver, Record, RecordBatch, Start, Target, Tokio,
 };
 
 use crate::selection::Selection;
@@ -14,9 +15,17 @@ use crate::selection::Selection;
 pub(crate) const BEFORE_FIRST: Position =
     Position { log: LogId::NONE, epoch: Epoch(0), offset: Offset::ZERO };
 
+/// The time between two moves of a trailing cursor.
+pub(crate) const TRAIL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that such a move may hold up receiving.
+const TRAIL_TIME: Duration = Duration::from_secs(10);
+
 /// The open receiver of a [`Selection`].
 #[derive(Debug)]
-pub struct Source(Kind);
+pub struct Source {
+    kind: Kind,
+    pub(crate) has_trailing_cursor: bool,
+}
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "sources are few, and are not moved often")]
@@ -41,18 +50,19 @@ impl Source {
         selection: &Selection,
         saved: Option<ChannelPositions>,
     ) -> Result<Source, Error> {
+        let has_trailing_cursor = selection.trailing_cursor.is_some();
         if selection.is_of_many() {
-            return Ok(Source(Kind::Pattern {
-                receiver: selection.open_pattern(node, saved).await?,
-                channel: None,
-                holder: None,
-            }));
+            let receiver = selection.open_pattern(node, saved).await?;
+            return Ok(Source {
+                kind: Kind::Pattern { receiver, channel: None, holder: None },
+                has_trailing_cursor,
+            });
         }
         let target: Target = selection.target.parse()?;
         let saved = saved.and_then(|saved| saved.get(&target.name));
         let start = saved.map(|at| if at == BEFORE_FIRST { Start::ZERO } else { Start::Resume(at) });
         let receiver = selection.open_channel(node, start).await?;
-        Ok(Source(Kind::Channel { receiver, target, is_absent: false }))
+        Ok(Source { kind: Kind::Channel { receiver, target, is_absent: false }, has_trailing_cursor })
     }
 
     /// Waits for the next record. `None` at the end. Cancel safe.
@@ -66,7 +76,7 @@ impl Source {
     /// Polls for the result of [`recv`](Self::recv).
     #[inline]
     pub fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Record>, Error>> {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Channel { receiver, .. } => receiver.poll_recv(cx),
             Kind::Pattern { receiver, channel, holder } => receiver.poll_recv(cx).map_ok(|received| {
                 let Received { channel: name, record } = received?;
@@ -83,7 +93,7 @@ impl Source {
         cx: &mut Context<'_>,
         most: usize,
     ) -> Poll<Result<Option<RecordBatch>, Error>> {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Channel { receiver, .. } => receiver.poll_recv_borrowed(cx, most),
             Kind::Pattern { receiver, channel, holder } => {
                 receiver.poll_recv_borrowed(cx, most).map_ok(|batch| {
@@ -99,7 +109,7 @@ impl Source {
     /// The channel of the last record. `None` if there was none yet.
     #[inline]
     pub fn channel(&self) -> Option<&ChannelName> {
-        match &self.0 {
+        match &self.kind {
             Kind::Channel { target, .. } => Some(&target.name),
             Kind::Pattern { channel, .. } => channel.as_ref(),
         }
@@ -108,7 +118,7 @@ impl Source {
     /// The name of that channel in messages.
     #[doc(hidden)]
     pub fn label(&self) -> String {
-        match &self.0 {
+        match &self.kind {
             Kind::Channel { target, .. } => target.to_string(),
             Kind::Pattern { channel: Some(channel), holder: Some(holder), .. } => {
                 format!("{holder}: {channel}")
@@ -119,7 +129,7 @@ impl Source {
 
     /// The next event of the connection.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Channel { receiver, .. } => receiver.poll_event(cx),
             Kind::Pattern { receiver, .. } => receiver.poll_event(cx),
         }
@@ -128,14 +138,14 @@ impl Source {
     /// Notes that the channel does not exist. Until it does, the position is before its first record.
     #[doc(hidden)]
     pub fn set_absent(&mut self) {
-        if let Kind::Channel { is_absent, .. } = &mut self.0 {
+        if let Kind::Channel { is_absent, .. } = &mut self.kind {
             *is_absent = true;
         }
     }
 
     /// The positions after the last records, in all channels.
     pub fn positions(&self) -> ChannelPositions {
-        match &self.0 {
+        match &self.kind {
             Kind::Channel { receiver, target, is_absent } => {
                 let position = receiver.position().or(is_absent.then_some(BEFORE_FIRST));
                 position.map(|position| (target.name.clone(), position)).into_iter().collect()
@@ -146,7 +156,7 @@ impl Source {
 
     /// The position of the last record, which has this offset: a receiver that starts there gets it again.
     pub fn position_at(&self, offset: Offset) -> Option<Position> {
-        let after = match &self.0 {
+        let after = match &self.kind {
             Kind::Channel { receiver, .. } => receiver.position(),
             Kind::Pattern { receiver, channel, holder } => {
                 receiver.position_on(holder.as_ref(), channel.as_ref()?)
@@ -174,7 +184,7 @@ impl Source {
     /// channels, each of which has its own.
     #[doc(hidden)]
     pub fn offset_to_continue(&self, unfinished: Option<Offset>) -> Option<Offset> {
-        match &self.0 {
+        match &self.kind {
             Kind::Channel { receiver, .. } => {
                 unfinished.or_else(|| receiver.position().map(|position| position.offset))
             }
@@ -186,17 +196,35 @@ impl Source {
     /// of others may follow.
     #[doc(hidden)]
     pub fn continues_after_errors(&self) -> bool {
-        matches!(&self.0, Kind::Pattern { receiver, .. } if !receiver.is_closed())
+        matches!(&self.kind, Kind::Pattern { receiver, .. } if !receiver.is_closed())
+    }
+
+    /// Moves the trailing cursors, if there are any, to positions whose records are stored.
+    pub(crate) async fn trail(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
+        if self.has_trailing_cursor { trail(self.commit(positions)).await } else { Ok(()) }
     }
 
     /// Commits the positions to the cursors of their channels.
     pub async fn commit(&mut self, positions: &ChannelPositions) -> Result<(), Error> {
-        match &mut self.0 {
+        match &mut self.kind {
             Kind::Channel { receiver, target, .. } => match positions.get(&target.name) {
                 None | Some(BEFORE_FIRST) => Ok(()),
                 Some(position) => receiver.commit(position).await,
             },
             Kind::Pattern { receiver, .. } => receiver.commit_all(positions).await,
         }
+    }
+}
+
+/// Waits for the commit of trailing cursors. One that stays behind loses nothing, so that is no error if receiving reports the cause too.
+#[doc(hidden)]
+pub async fn trail(commit: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+    let is_reported = |error: &Error| {
+        error.is_retryable()
+            || matches!(error.kind(), ErrorKind::BeyondEnd | ErrorKind::OtherLog | ErrorKind::NoChannel)
+    };
+    match tokio::time::timeout(TRAIL_TIME, commit).await {
+        Ok(Err(error)) if !is_reported(&error) => Err(error),
+        _ => Ok(()),
     }
 }

@@ -27,6 +27,9 @@ macro_rules! common_handles {
         /// Settings of a [`Worker`].
         pub type WorkerBuilder = $crate::api::WorkerBuilder<$runtime>;
 
+        /// Settings of a push. Made by [`Node::push`].
+        pub type PushBuilder = $crate::api::PushBuilder<$runtime>;
+
         /// A job that a [`Worker`] has.
         pub type Job = $crate::api::Job<$runtime>;
 

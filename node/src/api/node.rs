@@ -1,6 +1,7 @@
 //! The node: its channels, and requests about those of other nodes.
 
 mod bucket;
+mod fleet;
 mod locate;
 
 use std::fmt;

@@ -50,6 +50,9 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// A node that is down does not hold up the others. That is [`Event::HolderLost`]; with [`follow(false)`](Self::follow), or after
     /// [`give_up_after`](Self::give_up_after), `recv` returns [`ErrorKind::Unreachable`] for it once. So does a commit that cannot move
     /// its cursors, after it has moved the others.
+    ///
+    /// A node that has [retired](crate::Node::retire) and stopped is forgotten, with its positions. If records of it were not received,
+    /// `recv` returns [`ErrorKind::Retired`] once.
     pub fn all(self) -> PatternBuilder<Rt> {
         PatternBuilder { is_of_all: true, ..self }
     }
@@ -122,12 +125,24 @@ impl<Rt: Runtime> PatternBuilder<Rt> {
     /// If another receiver takes the cursor of one channel, this receiver ends with
     /// [`ErrorKind::CursorTaken`] at its next commit there. When a channel was deleted and created again, its
     /// cursor moves to the new channel's first record.
-    pub fn cursor(self, name: impl AsRef<str>) -> PatternBuilder<Rt> {
+    pub fn cursor(mut self, name: impl AsRef<str>) -> PatternBuilder<Rt> {
+        self.source.trails = false;
         let source = self.source.try_set(|options| {
             options.cursor = Some(CursorName::new(name.as_ref())?);
             Ok(())
         });
         PatternBuilder { source, ..self }
+    }
+
+    /// Like [`ReceiverBuilder::trailing_cursor`](crate::ReceiverBuilder::trailing_cursor), for a program that
+    /// [resumes](Self::resume) at positions of its own.
+    ///
+    /// With [`all`](Self::all), a node that returns after it has [retired](crate::Node::retire) is read from these cursors on, since its
+    /// positions were dropped.
+    pub fn trailing_cursor(self, name: impl AsRef<str>) -> PatternBuilder<Rt> {
+        let mut builder = self.cursor(name);
+        builder.source.trails = true;
+        builder
     }
 
     /// Returns the records of all channels ordered by [`Record::timestamp`], the time at which the log
@@ -187,16 +202,18 @@ impl<Rt: Handles> PatternBuilder<Rt> {
     }
 
     pub(crate) async fn opened(self) -> Result<PatternReceiver<Rt>, Error> {
-        let (options, destination) = self.source.resolve()?;
+        let trails = self.source.trails;
+        let (mut options, destination) = self.source.resolve()?;
+        let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let driver = if self.is_of_all {
-            let roster = destination.roster().await?;
-            let core = HoldersCore::new(&runtime.node(), options);
+            let roster = destination.roster(options.resume.is_some()).await?;
+            let core = HoldersCore::new(&runtime.node(), options).trailing(trailing);
             PatternDriver::All(Box::new(HoldersDriver::new(core, runtime, roster)))
         } else {
             let wish = partitioned_channel(&options).map_or(Wish::Node, Wish::Receive);
             let connector = destination.route(wish).await?.connector()?;
-            let core = PatternCore::new(&runtime.node(), options);
+            let core = PatternCore::new(&runtime.node(), options).trailing(trailing);
             PatternDriver::One(ClientDriver::new(core, runtime, connector))
         };
         Ok(PatternReceiver::settled(driver).await)

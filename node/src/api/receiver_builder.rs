@@ -94,11 +94,23 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
     /// cursors have passed them, up to a size.
     ///
     /// A name has 1 to 64 ASCII letters, digits and `. _ -`. Each channel has its own cursors.
-    pub fn cursor(self, name: impl AsRef<str>) -> ReceiverBuilder<Rt> {
+    pub fn cursor(mut self, name: impl AsRef<str>) -> ReceiverBuilder<Rt> {
+        self.0.trails = false;
         ReceiverBuilder(self.0.try_set(|options| {
             options.cursor = Some(CursorName::new(name.as_ref())?);
             Ok(())
         }))
+    }
+
+    /// Has [commits](Receiver::commit) set the cursor of this name, for a program that stores its own position. The channel's node then
+    /// knows how far the program is, for metrics, retention and [`Node::retire`](crate::Node::retire).
+    ///
+    /// This replaces [`cursor`](Self::cursor). Reading begins at [`from`](Self::from), wherever the cursor is, and a commit may move it
+    /// back. Other receivers are not kept from it, so give each program a name of its own.
+    pub fn trailing_cursor(self, name: impl AsRef<str>) -> ReceiverBuilder<Rt> {
+        let mut builder = self.cursor(name);
+        builder.0.trails = true;
+        builder
     }
 
     /// Receives over one existing connection. `side` is this program's side of the handshake. The target's
@@ -143,7 +155,9 @@ impl<Rt: Handles> ReceiverBuilder<Rt> {
 
 impl<Rt: Runtime> ReceiverBuilder<Rt> {
     pub(crate) async fn opened(self) -> Result<Receiver<Rt>, Error> {
-        let (options, destination) = self.0.resolve()?;
+        let trails = self.0.trails;
+        let (mut options, destination) = self.0.resolve()?;
+        let trailing = options.cursor.take_if(|_| trails);
         let runtime = Arc::clone(&destination.runtime);
         let events = Events::new(&options.name, event::Source::Receiver);
         let log = match options.start {
@@ -164,7 +178,8 @@ impl<Rt: Runtime> ReceiverBuilder<Rt> {
         };
         let route = destination.route(Wish::Receive(wanted)).await?;
         let connector = route.connector()?;
-        let core = ReceiverCore::keeping_to(route.chosen, events, &runtime.node(), options);
+        let core =
+            ReceiverCore::keeping_to(route.chosen, events, &runtime.node(), options).trailing(trailing);
         let receiver = Receiver::settled(runtime, core, connector).await;
         match receiver.unreported_failure() {
             Some(error) if error.kind() == ErrorKind::Content => Err(error),

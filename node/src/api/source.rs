@@ -19,6 +19,8 @@ pub(crate) struct Source<Rt: Runtime, O> {
     what: Result<(Option<Remote>, O), Error>,
     /// How to connect, if not to the address in the target.
     streams: Option<SharedConnector<Rt>>,
+    /// The cursor in the options only trails.
+    pub(crate) trails: bool,
 }
 
 impl<Rt: Runtime, O> Source<Rt, O> {
@@ -28,7 +30,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
         text: &str,
         what: Result<(Option<Remote>, O), Error>,
     ) -> Source<Rt, O> {
-        Source { runtime, text: text.into(), what, streams: None }
+        Source { runtime, text: text.into(), what, streams: None, trails: false }
     }
 
     pub(crate) fn set(self, set: impl FnOnce(&mut O)) -> Source<Rt, O> {
@@ -88,7 +90,7 @@ impl<Rt: Runtime, O> Source<Rt, O> {
     /// # Errors
     /// The target or an option is not valid.
     pub(crate) fn resolve(self) -> Result<(O, Destination<Rt>), Error> {
-        let Source { runtime, text, what, streams } = self;
+        let Source { runtime, text, what, streams, .. } = self;
         let (remote, options) = what?;
         Ok((options, Destination { runtime, text, remote, streams }))
     }

@@ -2,6 +2,7 @@
 //! a channel.
 
 mod remembered;
+mod returns;
 mod upload;
 
 use std::collections::BTreeSet;
@@ -178,6 +179,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             ));
         }
         if self.local_addr().is_some() {
+            self.spawn_until_shutdown(returns::note_returns(Arc::downgrade(self), cluster.clone()));
             self.spawn_until_shutdown(answer(Arc::downgrade(self), cluster));
         }
         Ok(())

@@ -16,7 +16,7 @@ use crate::target::Remote;
 use crate::wake::lock;
 
 /// How long members get to answer that they have a channel, after the first question. Those that do not have it say nothing.
-const ANSWER_TIME: Duration = Duration::from_millis(300);
+pub(super) const ANSWER_TIME: Duration = Duration::from_millis(300);
 /// The first pause between two looks at their answers.
 const ANSWER_PAUSE: Duration = Duration::from_millis(20);
 /// How long further nodes get to reply once one has: one that is off would take up the time of a handshake.

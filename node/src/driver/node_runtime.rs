@@ -222,7 +222,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Ok(())
     }
 
-    pub(super) async fn pause(&self, time: Duration) {
+    pub(crate) async fn pause(&self, time: Duration) {
         pause(self.runtime.timer(), time).await;
     }
 

@@ -39,8 +39,10 @@ impl<Rt: Runtime> HoldersDriver<Rt> {
     /// One step of every connection, so that a busy node does not keep the others waiting.
     fn poll_step(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.now = self.timer.now();
-        let looked =
-            self.roster.poll_next(cx).map(|(nodes, error)| self.machine.set_nodes(&nodes, error, self.now));
+        let looked = self.roster.poll_next(cx).map(|(nodes, error)| {
+            self.machine.set_retirements(self.roster.retirements());
+            self.machine.set_nodes(&nodes, error, self.now);
+        });
         let (mut has_moved, mut count) = (looked.is_ready(), 0);
         for (node, core) in self.machine.machines() {
             let link = || ClientLink::new(Arc::clone(&self.runtime), self.roster.connector(node));

@@ -14,6 +14,7 @@ mod pair;
 mod partitions;
 mod pattern;
 mod peer_faults;
+mod retirement;
 mod spec;
 mod subscription;
 mod transport;

@@ -15,8 +15,8 @@ use netchan::{
     Error, ErrorKind, Event, Node, Pattern, PatternBuilder, PatternReceiver, Received, Start, Tokio,
     parse_pattern,
 };
-use netchan_pipeline::Error as LoadError;
 use netchan_pipeline::sqlite::{Loader, Options, Resumed, may_repeat};
+use netchan_pipeline::{Error as LoadError, trail};
 use netchan_store::Standby;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
@@ -192,7 +192,14 @@ impl Loading<'_> {
             .local(self.is_local)
             .of_pattern();
         let start = self.loader.start();
-        let mut builder = node.receiver_of(&self.channels).from(Start::ZERO).resume(start).follow(follows);
+        let mut builder = node.receiver_of(&self.channels).from(Start::ZERO).follow(follows);
+        // A new table is to get all records, also of a node that has returned.
+        if !start.is_empty() {
+            builder = builder.resume(start);
+        }
+        if let Some(cursor) = &self.args.cursor {
+            builder = builder.trailing_cursor(cursor.as_str());
+        }
         if self.args.all {
             builder = wait
                 .filter(|wait| !wait.is_zero())
@@ -283,6 +290,13 @@ impl Loading<'_> {
             } else {
                 let loaded = self.unlocked(|loader| loader.load(&records, &after)).await?;
                 self.report.loaded(&records, loaded);
+            }
+            if self.args.cursor.is_some() && (is_tick || ended.is_some()) {
+                tokio::select! {
+                    moved = trail(receiver.commit_all(self.loader.stored())) => moved?,
+                    exit = self.stop.wait() => bail!(Stopped(exit)),
+                }
+                ticks.reset();
             }
             if let Some(ended) = ended {
                 return Ok(ended);

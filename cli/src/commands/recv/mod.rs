@@ -63,6 +63,7 @@ pub(crate) async fn run(mut args: args::Recv, status: Status) -> Result<Exit> {
         return Ok(Exit::Usage);
     }
     args.start.last = args.start.last.or(args.current.then_some(1));
+    args.trailing_cursor = args.cursor.take_if(|_| args.position.is_some());
     let is_here = is_named_alone(&args).unwrap_or(false);
     let args = args::Recv { wanted_from: notices::wanted_from(&args), is_here, ..args };
     let filtered = args::filter::all_of(&args.filters).map(|filter| args::Recv { filter, ..args });

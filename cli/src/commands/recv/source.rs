@@ -212,6 +212,7 @@ pub(super) fn selection(args: &args::Recv) -> Selection {
     selection.patience = args.wait.filter(|wait| !wait.is_zero());
     selection.filter = args.filter.clone();
     selection.cursor = args.cursor.clone();
+    selection.trailing_cursor = args.trailing_cursor.clone();
     selection.partitions = args.partitions.clone();
     // The last records of all channels are ordered by time; later ones do not wait for others.
     selection.merge = args.merge.or(args.start.last.map(|_| Duration::ZERO));

@@ -22,7 +22,7 @@ impl Recipe {
         let address = format!("127.0.0.1:{}", free_port());
         let mut text = read_page(page).replace("\\\n", "").replace("/var/log/", "log/");
         text = text.replace("serve --join", "serve --listen 0.0.0.0:4747 --join");
-        for host in ["0.0.0.0:4747", "build7:4747", "pi4:4747"] {
+        for host in ["0.0.0.0:4747", "build7:4747", "pi4:4747", "hub:4747"] {
             text = text.replace(host, &address);
         }
         let blocks = text.split("```sh\n").skip(1);
@@ -187,4 +187,33 @@ fn a_fleet_is_collected_as_the_readme_and_its_page_say() {
     page.run("copy");
     assert_eq!(page.dir.run("recv archive --from earliest --no-follow").lines(), ["{\"id\":1}"]);
     page.run("load");
+}
+
+#[test]
+fn a_device_pushes_and_a_pod_retires_as_the_page_on_fleets_says() {
+    let mut page = Recipe::new("docs/fleets.md");
+    page.write("token", "main");
+    page.write("web1.token", "device");
+    page.write("log/app.log", "first\n");
+    page.start("serve").wait_for_line("serving");
+    page.start("send");
+    page.start("copy");
+    page.dir.run("recv hosts/web1/logs/app --data-dir hub --from earliest -n 1").success();
+    page.services.truncate(1);
+    fs::remove_dir_all(page.dir.path("data")).unwrap();
+
+    let collector = page.script("recv");
+    page.services.push(page.spawn(&format!("export NETCHAN_DATA_DIR=collector\n{collector}")));
+    let serve = page.script("serve").replace("0.0.0.0:9747", "127.0.0.1:0 --listen 127.0.0.1:0");
+    let mut node = page.spawn(&serve);
+    node.wait_for_line("serving");
+    let send = page.script("send");
+    let sender = page.spawn(&send);
+    page.dir.run("recv logs/app --from earliest -n 1").success();
+    let mut log = fs::File::options().append(true).open(page.dir.path("log/app.log")).unwrap();
+    std::io::Write::write_all(&mut log, b"last\n").unwrap();
+    sender.signal("TERM");
+    page.run("retire");
+    assert_eq!(page.wait_for_file("all.log"), ["first", "last"]);
+    page.finish();
 }

@@ -16,6 +16,7 @@ use crate::sigkill::free_port;
 pub(crate) const ENDLESS: &[(&str, &str)] = &[
     ("tail -f", "sending to"),
     ("netchan copy app build7", "connected"),
+    ("hosts/web1/ --follow", "connected"),
     ("--table users --follow", "receiving from"),
     ("--follow", "sending to"),
     ("netchan bridge", "bridging"),
@@ -131,6 +132,19 @@ impl ExampleHost {
             node.wait_for_line("serving");
             node.signal("TERM");
             node.wait().success();
+        }
+        if example.contains("netchan retire --gone") {
+            let join = format!("--join {}", self.node(example));
+            let web1 =
+                self.dir.spawn(&format!("serve --data-dir web1 --name web1 --listen 127.0.0.1:0 {join}"));
+            let listed = || {
+                self.dir.run(&format!("members {join}")).lines().into_iter().find(|it| it.starts_with("web1"))
+            };
+            wait_until("web1 to join", listed);
+            web1.signal("TERM");
+            wait_until("web1 to leave", || listed().filter(|line| !line.contains("member")));
+        } else if example.contains("netchan retire") {
+            self.dir.run("cursor set logs/web archive --from latest").success();
         }
         if example.contains("netchan call") {
             // In the directory of the node that the example names.

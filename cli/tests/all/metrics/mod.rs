@@ -15,8 +15,7 @@ const GET: &[u8] = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n";
 /// Starts a node, and returns the address of its metrics.
 fn node(dir: &TestDir, words: &str) -> (Process, String) {
     let mut node = dir.spawn(&format!("{words} --listen none --metrics 127.0.0.1:0"));
-    let line = node.wait_for_line("metrics are at http://");
-    let address = line.split_once("http://").unwrap().1.strip_suffix("/metrics").unwrap().to_owned();
+    let address = metrics_address(&mut node);
     node.wait_for_line("serving");
     (node, address)
 }
@@ -334,4 +333,56 @@ fn with_insecure_metrics_are_served_beyond_loopback() {
     let dir = TestDir::new();
     let _node = dir.spawn("serve --metrics 0.0.0.0:9100 --insecure");
     wait_until("the port of the metrics", || std::net::TcpStream::connect("127.0.0.2:9100").ok());
+}
+
+fn get(address: &str, path: &str) -> (u16, String) {
+    let response = ask(address, format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes());
+    (response.code, response.body)
+}
+
+fn metrics_address(node: &mut Process) -> String {
+    let line = node.wait_for_line("metrics are at http://");
+    line.split_once("http://").unwrap().1.strip_suffix("/metrics").unwrap().to_owned()
+}
+
+#[test]
+fn a_follower_is_healthy_and_ready_only_once_it_has_taken_over() {
+    let dir = TestDir::new();
+    let serve = format!(
+        "serve --bucket file://{} --bucket-mode safe --takeover-after 1h",
+        dir.path("bucket").display()
+    );
+    let (owner, at_owner) = node(&dir, &serve);
+    let mut follower =
+        dir.spawn(&format!("{serve} --data-dir second --listen 127.0.0.1:0 --metrics 127.0.0.1:0"));
+    let at_follower = metrics_address(&mut follower);
+    follower.wait_for_line("follower of");
+    let probes = |address: &str| ["/healthz", "/ready"].map(|path| get(address, path).0);
+    assert_eq!((probes(&at_owner), probes(&at_follower)), ([200, 200], [200, 503]));
+    assert!(get(&at_follower, "/ready").1.contains("follower"));
+    owner.signal("TERM");
+    wait_until("the takeover", || (probes(&at_follower) == [200, 200]).then_some(()));
+}
+
+#[test]
+fn members_are_counted_and_their_channels_are_found_by_encoded_names() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send logs/é --listen none", b"a\n").success();
+    let serve = format!("serve --listen 127.0.0.1:0 --token {}", dir.path("").display());
+    let name = "n".repeat(64);
+    dir.run(&format!("{serve} --name {name}n")).code(2);
+    let mut first = dir.spawn(&format!("{serve} --name {name} --metrics 127.0.0.1:0"));
+    let address = metrics_address(&mut first);
+    let seed = first.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
+    let (code, found) = get(&address, "/channels/logs%2F%C3%A9");
+    assert!(code == 200 && found.contains(&name), "{found}");
+    assert_eq!(get(&address, "/channels/a%0Ab").0, 400);
+
+    let second = dir.spawn(&format!("{serve} --data-dir second --join {seed}"));
+    let count = |metrics: &Metrics, state| metrics.of("netchan_members", ("state", state)).unwrap();
+    scrape_until(&address, "two members", |metrics| count(metrics, "member") == 2.0);
+    drop(second);
+    scrape_until(&address, "a failure", |metrics| {
+        (count(metrics, "member"), count(metrics, "failed")) == (1.0, 1.0)
+    });
 }

@@ -1,23 +1,25 @@
 //! Copies the logs of a whole cluster into one channel.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::Poll;
 
 use netchan::{
     AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, Position, ProducerId,
     Record, Sender, Settings, Start, Target,
 };
+use netchan_proto::copy::producer_id;
 use sha2::{Digest, Sha256};
+use tokio::time::{Instant, sleep};
 
-use super::checkpoint::producer_id;
 use super::lane::Lane;
 use super::{Event, content, has_records};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::Source;
+use crate::source::{Source, TRAIL_INTERVAL};
 
-/// The most logs of one run. Each has a producer in the destination, and a connection to it.
+/// The most logs at a time. Each has a producer in the destination, and a connection to it.
 const MAX_LOGS: usize = 1024;
 /// Lanes that connect at the same time. A node limits its unfinished handshakes.
 const MAX_OPENING: usize = 32;
@@ -42,12 +44,18 @@ pub struct Collector<'a> {
     /// A source that is empty may have no content yet, so the first record has it declared.
     is_declared: bool,
     lanes: BTreeMap<LogId, (Option<Holder>, ChannelName, Lane)>,
+    /// The destination was checked for other records.
+    is_checked: bool,
+    /// Logs whose producers the destination has forgotten. They cannot be copied without repeats.
+    forgotten: BTreeSet<LogId>,
+    /// The records of lanes that are closed.
+    copied: u64,
     #[debug(skip)]
     on_event: Box<dyn FnMut(Event) + Send + 'a>,
 }
 
 impl<'a> Collector<'a> {
-    /// Opens the destination through one node, to read through the other. Of `from`, only the target, `follows` and `patience` count. `settings`
+    /// Opens the destination through one node, to read through the other. Of `from`, only the target, `follows`, `patience` and `trailing_cursor` count. `settings`
     /// are those of a destination that is created.
     ///
     /// # Errors
@@ -61,6 +69,7 @@ impl<'a> Collector<'a> {
     ) -> Result<Collector<'a>> {
         let mut all = Selection::new(&from.target).from(Start::Earliest);
         (all.is_of_all, all.follows, all.patience) = (true, from.follows, from.patience);
+        all.trailing_cursor.clone_from(&from.trailing_cursor);
         // It sends nothing. The same copy, started again, supersedes it.
         let digest = Sha256::digest(format!("netchan collect\0{}\0{}", source.id(), from.target));
         let builder = destination.sender(to.to_string()).settings(settings);
@@ -74,6 +83,9 @@ impl<'a> Collector<'a> {
             appends: false,
             is_declared: false,
             lanes: BTreeMap::new(),
+            is_checked: false,
+            forgotten: BTreeSet::new(),
+            copied: 0,
             on_event: Box::new(drop),
         })
     }
@@ -98,7 +110,7 @@ impl<'a> Collector<'a> {
     /// Copies records until the sources end and all are durable. Returns how many.
     ///
     /// # Errors
-    /// The destination has other records or fails, the cluster cannot be asked, or there are more than 1,024 logs.
+    /// The destination has other records or fails, the cluster cannot be asked, or there are more than 1,024 logs at a time.
     ///
     /// # Cancel safety
     /// The next collector continues after the records that have reached the destination.
@@ -111,17 +123,14 @@ impl<'a> Collector<'a> {
             info => info?.id,
         };
         while !self.copy(own).await? {}
-        for (_, _, lane) in self.lanes.values() {
-            lane.sender.flush().await?;
-        }
-        Ok(self.lanes.values().map(|(_, _, lane)| lane.copied()).sum())
+        Ok(self.copied + self.lanes.values().map(|(_, _, lane)| lane.progress.copied()).sum::<u64>())
     }
 
     /// Copies from where the lanes are. Returns false if a log turns up that an earlier run has begun: receiving has to begin again, there.
     async fn copy(&mut self, own: LogId) -> Result<bool> {
         let mut copied = ChannelPositions::default();
         for (holder, channel, lane) in self.lanes.values() {
-            if let Some(position) = lane.position() {
+            if let Some(position) = lane.progress.position() {
                 copied.set_on(holder.clone(), channel.clone(), position);
             }
         }
@@ -132,6 +141,7 @@ impl<'a> Collector<'a> {
         }
         let mut source =
             Source::open(self.source, &self.from, Some(copied).filter(|copied| !copied.is_empty())).await?;
+        let mut is_due = pin!(sleep(TRAIL_INTERVAL));
         loop {
             let next = poll_fn(|cx| match source.poll_recv(cx) {
                 Poll::Pending => {
@@ -142,10 +152,23 @@ impl<'a> Collector<'a> {
                 }
                 next => next,
             });
-            let record = match next.await {
+            let next = tokio::select! {
+                biased;
+                () = &mut is_due => {
+                    self.settle(&mut source, false).await?;
+                    is_due.as_mut().reset(Instant::now() + TRAIL_INTERVAL);
+                    continue;
+                }
+                next = next => next,
+            };
+            let record = match next {
                 Ok(Some(record)) => record,
-                Ok(None) => return Ok(true),
+                Ok(None) => return self.settle(&mut source, true).await.map(|()| true),
                 Err(error) if !source.continues_after_errors() => return Err(error.into()),
+                Err(error) if error.kind() == ErrorKind::Retired => {
+                    (self.on_event)(Event::Missing(error));
+                    continue;
+                }
                 // The gap may be before what was copied.
                 Err(_) if self.add_lanes(&source, own).await? => return Ok(false),
                 Err(error) => {
@@ -155,7 +178,7 @@ impl<'a> Collector<'a> {
                 }
             };
             let Some(at) = source.position_at(record.offset).filter(|at| at.log != own) else { continue };
-            if !self.lanes.contains_key(&at.log) && self.add_lanes(&source, own).await? {
+            if self.is_new(at.log) && self.add_lanes(&source, own).await? {
                 return Ok(false);
             }
             if !std::mem::replace(&mut self.is_declared, true) {
@@ -163,19 +186,54 @@ impl<'a> Collector<'a> {
                 content::declare(self.destination, &self.to, &self.sender, content).await?;
             }
             let Some((_, channel, lane)) = self.lanes.get_mut(&at.log) else { continue };
-            match record.headers().get(FROM_NODE) {
+            let sent = match record.headers().get(FROM_NODE) {
                 // Two collectors would copy each other's copies for ever.
-                Some(_) if *channel == self.to.name => {}
-                Some(_) => lane.send(&record, at).await?,
-                None => lane.send(&labelled(&record, channel), at).await?,
+                Some(_) if *channel == self.to.name => Ok(()),
+                Some(_) => lane.send(&record, at).await,
+                None => lane.send(&labelled(&record, channel), at).await,
+            };
+            sent.or_else(|error| self.on_failed(at.log, error))?;
+        }
+    }
+
+    fn is_new(&self, log: LogId) -> bool {
+        !self.lanes.contains_key(&log) && !self.forgotten.contains(&log)
+    }
+
+    /// Closes the lanes of logs that are deleted or retired, and moves the trailing cursors. At the end, all records become durable.
+    async fn settle(&mut self, source: &mut Source, is_end: bool) -> Result<()> {
+        let mut positions = source.positions();
+        let read: BTreeSet<LogId> = positions.iter().map(|(_, position)| position.log).collect();
+        let needs_all = is_end || self.from.trailing_cursor.is_some();
+        let due = self.lanes.iter().filter(|(log, _)| needs_all || !read.contains(log));
+        let flushes: Vec<_> = due.map(|(log, (_, _, lane))| (*log, lane.sender.flush())).collect();
+        for (log, flush) in flushes {
+            flush.await.or_else(|error| self.on_failed(log, error))?;
+            if !read.contains(&log) {
+                self.copied += self.lanes.remove(&log).map_or(0, |(_, _, lane)| lane.progress.copied());
             }
         }
+        positions.retain(|_, _, position| self.lanes.contains_key(&position.log));
+        Ok(source.trail(&positions).await?)
+    }
+
+    /// Ends the lane of a producer that the destination has forgotten. Returns any other error, which all lanes would meet.
+    fn on_failed(&mut self, log: LogId, error: netchan::Error) -> Result<()> {
+        let (ErrorKind::Forgotten, Some((holder, channel, _))) = (error.kind(), self.lanes.remove(&log))
+        else {
+            return Err(error.into());
+        };
+        self.forgotten.insert(log);
+        let holder = holder.map(|holder| format!("{holder}: ")).unwrap_or_default();
+        let text = format!("{holder}{channel} is not copied: {error}");
+        (self.on_event)(Event::Failed(netchan::Error::new(ErrorKind::Forgotten, text)));
+        Ok(())
     }
 
     /// Opens a lane for each log of the source that has none. Returns whether an earlier run has begun one of them.
     async fn add_lanes(&mut self, source: &Source, own: LogId) -> Result<bool> {
-        let (is_first, mut was_begun, positions) = (self.lanes.is_empty(), false, source.positions());
-        let is_new = |log: &LogId| *log != own && !self.lanes.contains_key(log);
+        let (mut was_begun, positions) = (false, source.positions());
+        let is_new = |log: &LogId| *log != own && self.is_new(*log);
         let new: BTreeMap<_, _> = positions
             .entries()
             .filter(|(.., position)| is_new(&position.log))
@@ -197,12 +255,12 @@ impl<'a> Collector<'a> {
             }
             for (sender, (log, (holder, channel))) in senders.into_iter().zip(logs) {
                 let lane = Lane::resume(sender, *log).await?;
-                was_begun |= lane.position().is_some();
+                was_begun |= lane.progress.position().is_some();
                 self.lanes.insert(*log, (holder.clone(), channel.clone(), lane));
             }
         }
-        if is_first
-            && !self.lanes.is_empty()
+        if !self.lanes.is_empty()
+            && !std::mem::replace(&mut self.is_checked, true)
             && !was_begun
             && !self.appends
             && has_records(&self.sender).await?

@@ -1,7 +1,7 @@
 //! Copies a channel into another one, each record once, however often it is killed.
 //!
 //! The destination stores how far the copy is, so a later run needs nothing else to continue. Of a channel with partitions, copy each one.
-//! A [`Collector`] copies the logs of all nodes of a cluster into one channel.
+//! A [`Collector`] copies the logs of all nodes of a cluster into one channel, and [`Node::push`] all channels of a pattern to a hub.
 //!
 //! ```
 //! use netchan_pipeline::copy::{Copier, Options};
@@ -24,7 +24,6 @@
 //! # }
 //! ```
 
-mod checkpoint;
 mod collector;
 mod content;
 mod lane;
@@ -36,8 +35,8 @@ use netchan::{
     Epoch, ErrorKind, LogId, Node, Offset, Position, Receiver, Record, RecordBatch, Sender, Settings, Start,
     Target,
 };
+use netchan_proto::copy::producer_id;
 
-use self::checkpoint::producer_id;
 pub use self::collector::Collector;
 use self::lane::Lane;
 use crate::error::{Error, Result};
@@ -167,7 +166,7 @@ impl<'a> Copier<'a> {
     /// The next copier continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<Copied> {
         let mut lane = Lane::resume(self.sender.clone(), self.log).await?;
-        if let Some(position) = lane.position() {
+        if let Some(position) = lane.progress.position() {
             self.receiver.seek(Start::Resume(position));
             self.first = None;
         } else if !self.options.appends && has_records(&self.sender).await? {
@@ -193,12 +192,12 @@ impl<'a> Copier<'a> {
                         lane.send(&record, Position { log: self.log, epoch, offset: record.offset }).await?;
                     }
                 }
-                Err(error) => self.report(error, lane.position().map(|at| at.offset)).await?,
+                Err(error) => self.report(error, lane.progress.position().map(|at| at.offset)).await?,
             }
         }
         self.sender.flush().await?;
         let end = self.receiver.position().map_or(Offset::ZERO, |position| position.offset);
-        Ok(Copied { records: lane.copied(), end })
+        Ok(Copied { records: lane.progress.copied(), end })
     }
 
     /// Reports a gap or a roll-back of a source that is `copied` up to this offset. Returns any other error.

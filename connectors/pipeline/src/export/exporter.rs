@@ -21,7 +21,7 @@ use super::position::{PositionFile, Saved, Scope};
 use super::sink::{Opening, Sink};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::Source;
+use crate::source::{Source, TRAIL_INTERVAL};
 
 /// How often a position is saved that belongs to output files: they are synced each time.
 const SAVE_INTERVAL: Duration = Duration::from_millis(200);
@@ -117,11 +117,16 @@ impl Exporter {
     pub async fn run(&mut self, source: &mut Source) -> Result<()> {
         // Until the node has answered, an empty list of positions would say that it has no channels, and that all later ones are new.
         let mut is_reached = false;
+        let mut trail_due = Instant::now() + TRAIL_INTERVAL;
         loop {
             let next = match poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, usize::MAX))).await {
                 Poll::Ready(next) => Next::Records(next),
                 Poll::Pending => {
                     self.flush(source.positions(), is_reached)?;
+                    if source.has_trailing_cursor && Instant::now() >= trail_due {
+                        self.trail(source).await?;
+                        trail_due = Instant::now() + TRAIL_INTERVAL;
+                    }
                     let due = self.save_due().unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
                     let Ok(next) = timeout_at(due, next(source)).await else { continue };
                     next
@@ -147,10 +152,18 @@ impl Exporter {
                     }
                     self.flush(source.positions(), is_reached)?;
                     self.close()?;
-                    return Ok(end.map(drop)?);
+                    end?;
+                    return if source.has_trailing_cursor { self.trail(source).await } else { Ok(()) };
                 }
             }
         }
+    }
+
+    /// Moves the trailing cursors past all that was taken from the source, which must be written.
+    async fn trail(&mut self, source: &mut Source) -> Result<()> {
+        self.save_now()?;
+        self.sync()?;
+        Ok(source.trail(&source.positions()).await?)
     }
 
     fn flush(&mut self, positions: ChannelPositions, is_reached: bool) -> Result<()> {

@@ -174,6 +174,11 @@ impl Loader {
         if self.is_from_start { ChannelPositions::default() } else { self.saved.start.clone() }
     }
 
+    /// Returns the positions that the database has, for a [trailing cursor](netchan::PatternBuilder::trailing_cursor).
+    pub fn stored(&self) -> &ChannelPositions {
+        &self.saved.own
+    }
+
     /// Returns how many records a transaction should have at most.
     pub fn batch_len(&self) -> usize {
         if self.table.schema.borrow().may_roll_back { SMALL_BATCH } else { BATCH }

@@ -69,6 +69,10 @@ impl Saved {
     /// Returns whether saving `positions` would change nothing.
     pub(crate) fn has(&self, positions: &ChannelPositions) -> bool {
         positions.iter().all(|(channel, position)| self.own.get_in(channel, position.log) == Some(*position))
+            && self
+                .own
+                .entries()
+                .all(|(holder, channel, _)| holder.is_none() || positions.get_on(holder, channel).is_some())
     }
 }
 

@@ -209,7 +209,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let WorkerChoices { selection, follow, events, .. } = choices;
         let group = group.map_or_else(|| CursorName::new(DEFAULT_GROUP), Ok)?;
         let reach = match (self.1, &selection) {
-            (Nodes::All, _) => Reach::All(destination.roster().await?),
+            (Nodes::All, _) => Reach::All(destination.roster(false).await?),
             (Nodes::One, Selection::Pattern(_)) => {
                 Reach::One(SharedConnector::new(destination.route(Wish::Node).await?.connector()?), None)
             }

@@ -23,6 +23,10 @@ pub(super) struct Commit {
 }
 
 impl HoldersCore {
+    pub(super) fn has_cursor(&self) -> bool {
+        self.options.cursor.is_some() || self.trailing_cursor.is_some()
+    }
+
     /// Moves the cursors of these logs; [`take_outcome`](Self::take_outcome) says when that is done. A node that is down gets its commit
     /// when it is back.
     pub fn commit(&mut self, positions: &ChannelPositions, now: Instant) {
@@ -53,7 +57,7 @@ impl HoldersCore {
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
     pub fn take_outcome(&mut self) -> Option<Result<(), Error>> {
-        if self.options.cursor.is_none() {
+        if !self.has_cursor() {
             let error = Error::new(ErrorKind::Config, "this receiver has no cursor to commit to");
             return Some(Err(error.about(&self.options.pattern)));
         }

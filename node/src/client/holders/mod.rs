@@ -8,16 +8,19 @@
 //! | `nodes` | nodes that come, fail and return |
 //! | `records` | the turns of the nodes, and merging by time |
 //! | `commits` | cursors on several nodes |
+//! | `retired` | nodes that have ended for good |
 
 mod commits;
 mod nodes;
 mod records;
+mod retired;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::task::Waker;
 
-use netchan_proto::{ChannelName, Holder, Instant, NodeId, Pattern, Position, Start};
+use netchan_proto::retirement::Retirements;
+use netchan_proto::{ChannelName, CursorName, Holder, Instant, NodeId, Pattern, Position, Start};
 
 use self::commits::Commit;
 pub use self::nodes::Listed;
@@ -38,6 +41,12 @@ use crate::wake::lock;
 pub struct HoldersCore {
     node: NodeCore,
     options: PatternOptions,
+    trailing_cursor: Option<CursorName>,
+    /// It continues at the positions of an earlier run.
+    resumes: bool,
+    retirements: Arc<Retirements>,
+    /// Nodes that have retired and stopped, and still have a part or positions.
+    to_forget: BTreeMap<NodeId, Holder>,
     events: Events,
     logs: Arc<Mutex<Logs>>,
     /// The size of the table of logs at which deleted ones are removed.
@@ -79,6 +88,10 @@ impl HoldersCore {
         }
         HoldersCore {
             node: node.clone(),
+            trailing_cursor: None,
+            resumes: saved.is_some(),
+            retirements: Arc::default(),
+            to_forget: BTreeMap::new(),
             events: Events::new(&options.pattern, Source::Receiver),
             logs: Arc::new(Mutex::new(Logs { saved: saved.unwrap_or_default(), ..Logs::default() })),
             sweep_at: 0,
@@ -99,6 +112,11 @@ impl HoldersCore {
             now: Instant(0),
             options,
         }
+    }
+
+    /// Sets the cursor that commits move, and that does not decide where reading begins.
+    pub(crate) fn trailing(self, trailing_cursor: Option<CursorName>) -> HoldersCore {
+        HoldersCore { trailing_cursor, ..self }
     }
 
     /// The machines to drive, each with its node. Close the byte stream of one that is no longer among them.

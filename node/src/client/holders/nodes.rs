@@ -95,7 +95,7 @@ impl Part {
     }
 
     /// Whether records may be missed without this node.
-    fn matters(&self) -> bool {
+    pub(super) fn matters(&self) -> bool {
         self.core.as_ref().is_some_and(|core| match self.node().is_temporary() || self.was_follower {
             true => core.logs().next().is_some(),
             false => !core.has_no_channels(),
@@ -128,7 +128,6 @@ impl HoldersCore {
             let node = nodes.first().map_or(NodeId::NONE, |listed| listed.holder.node());
             self.events.forward(Event::Connected { node });
         }
-        self.began.get_or_insert(now);
         for listed in nodes {
             match self.parts.iter_mut().find(|part| part.node() == listed.holder.node()) {
                 Some(part) if part.listed == *listed => {}
@@ -140,13 +139,16 @@ impl HoldersCore {
                 None => self.parts.push(Part::new(listed.clone(), self.core_for(listed), is_first)),
             }
         }
+        self.began.get_or_insert(now);
+        self.find_retired(nodes);
         for index in (0..self.parts.len()).rev() {
             let part = &self.parts[index];
             if !self.is_closing
+                && !self.to_forget.contains_key(&part.node())
                 && !part.is_connected()
                 && nodes.iter().all(|listed| listed.holder.node() != part.node())
             {
-                self.retire(index, now);
+                self.drop_receiver(index, now);
                 self.parts.remove(index);
             }
         }
@@ -185,7 +187,11 @@ impl HoldersCore {
             .filter(|_| !listed.holder.node().is_temporary());
         let give_up = after.or(default).map(|after| GiveUp { after, since: self.now });
         let options = PatternOptions { give_up, ..self.options.clone() };
-        Box::new(PatternCore::of_holder(&self.node, options, listed.holder.clone(), Arc::clone(&self.logs)))
+        let (holder, logs) = (listed.holder.clone(), Arc::clone(&self.logs));
+        let was_forgotten =
+            (self.resumes || self.began.is_some()) && self.retirements.get(holder.node()).is_some();
+        let core = PatternCore::of_holder(&self.node, options, holder, logs, was_forgotten);
+        Box::new(core.trailing(self.trailing_cursor.clone()))
     }
 
     /// Acts on what has happened to the connections.
@@ -228,7 +234,7 @@ impl HoldersCore {
                 // It may have been replaced while its logs were read.
                 Some(why) => self.on_failed(index, why, now),
                 None if self.is_closing => return,
-                None => self.retire(index, now),
+                None => self.drop_receiver(index, now),
             }
             self.parts[index].retry_at = Some(now.plus(FOLLOWER_PAUSE));
         } else if part.is_connected() {
@@ -259,11 +265,11 @@ impl HoldersCore {
             self.may_have_matched = true;
             self.errors.push_back(error);
         }
-        self.retire(index, now);
+        self.drop_receiver(index, now);
     }
 
     /// Drops the receiver of a node, and keeps its positions for whichever node announces its logs next.
-    fn retire(&mut self, index: usize, now: Instant) {
+    pub(super) fn drop_receiver(&mut self, index: usize, now: Instant) {
         let part = &mut self.parts[index];
         let node = part.node();
         if part
@@ -294,7 +300,7 @@ impl HoldersCore {
             (self.parts[first].losses > 0 && self.parts[second].is_connected()).then_some(first)
         });
         if let Some(index) = lost.filter(|_| !self.is_closing) {
-            self.retire(index, now);
+            self.drop_receiver(index, now);
         }
     }
 
@@ -338,7 +344,8 @@ impl HoldersCore {
 
     /// An error for each node with a saved position that the cluster does not list.
     fn report_unlisted(&mut self) {
-        let mut seen: Vec<NodeId> = self.parts.iter().map(Part::node).collect();
+        let mut seen: Vec<NodeId> =
+            self.parts.iter().map(Part::node).chain(self.to_forget.keys().copied()).collect();
         for (holder, channel, _) in lock(&self.logs).saved.entries() {
             if let Some(holder) =
                 holder.filter(|holder| !holder.node().is_temporary() && !seen.contains(&holder.node()))
@@ -346,7 +353,8 @@ impl HoldersCore {
                 seen.push(holder.node());
                 self.may_have_matched = true;
                 let text = format!(
-                    "{holder}: a position in its channel {channel} is saved, but it is not in the cluster"
+                    "{holder}: a position in its channel {channel} is saved, but it is not in the cluster; its id is {}",
+                    holder.node()
                 );
                 self.errors.push_back(Error::new(ErrorKind::Unreachable, text));
             }

@@ -39,6 +39,9 @@ impl HoldersCore {
             }
             if !std::mem::replace(&mut is_tended, true) {
                 self.tend(now);
+                if let Some(error) = self.forget_retired(now) {
+                    return Next::Error(error);
+                }
             } else if self.errors.is_empty() && self.failure.is_none() && !self.end_if_done() {
                 return Next::Idle;
             }
@@ -127,7 +130,7 @@ impl HoldersCore {
         if !(self.is_closing && self.began.is_some() && self.parts.iter().all(Part::has_ended)) {
             return false;
         }
-        if self.may_have_matched {
+        if self.may_have_matched || self.may_have_matched_retired() {
             self.has_ended = true;
         } else {
             let text = format!("no channel of the cluster matches {}", self.options.pattern);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::limits::SLOT_TIME;
 use netchan_proto::wire::{CursorKey, CursorTake, Cursors, Reply, Request, StreamId};
-use netchan_proto::{ChannelName, Instant, LogId, Position, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, LogId, Position, Start};
 
 use super::state::{ActiveChannel, ChannelState, MatchingChannel};
 use super::{ChannelPositions, PatternCore, Phase};
@@ -88,6 +88,12 @@ impl CursorCommits {
 }
 
 impl PatternCore {
+    /// Sets the cursor that commits move, and that does not decide where reading begins.
+    pub(crate) fn trailing(mut self, cursor: Option<CursorName>) -> PatternCore {
+        self.trailing_cursor = cursor;
+        self
+    }
+
     /// Moves the cursors of these channels; [`take_outcome`](Self::take_outcome) says when that is done. Channels that were deleted
     /// are left out, and so are those whose cursor is there already. If that leaves none, one of them is committed again, which finds
     /// out whether the cursor is still this receiver's. Replaces a commit that has no outcome yet. The receiver must be driven for
@@ -123,7 +129,7 @@ impl PatternCore {
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
     pub fn take_outcome(&mut self) -> Option<Result<(), Error>> {
-        if self.options.cursor.is_none() {
+        if !self.stays_connected() {
             let error = Error::new(ErrorKind::Config, "this receiver has no cursor to commit to");
             return Some(Err(error.about(&self.options.pattern)));
         }

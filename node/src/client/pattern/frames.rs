@@ -115,7 +115,7 @@ impl PatternCore {
         let Some(active) = &mut self.slots[slot] else { return };
         let Some(channel) = self.channels.get_mut(&active.name) else { return };
         channel.is_unavailable = false;
-        let has_cursor = active.subscription.has_cursor();
+        let has_cursor = active.subscription.begins_at_cursor();
         if had_position && !has_cursor {
             return;
         }

@@ -38,7 +38,7 @@ use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::Connection;
 use netchan_proto::limits::{MAX_CONTROL_RATE, MAX_SLOTS, SLOT_TURN};
 use netchan_proto::wire::{Roles, StreamId};
-use netchan_proto::{ChannelName, Instant, Partitions, Pattern, Position, Side, Start};
+use netchan_proto::{ChannelName, CursorName, Instant, Partitions, Pattern, Position, Side, Start};
 
 use self::cursors::CursorCommits;
 use self::index::Index;
@@ -129,6 +129,7 @@ pub struct PatternCore {
     /// It was reported that more channels match than can be received.
     has_reported_overflow: bool,
     commits: CursorCommits,
+    trailing_cursor: Option<CursorName>,
     /// To be given out before anything else.
     pending: VecDeque<Next<Received>>,
     phase: Phase,
@@ -170,6 +171,7 @@ impl PatternCore {
             can_merge: false,
             has_reported_overflow: false,
             commits: CursorCommits::default(),
+            trailing_cursor: None,
             pending: VecDeque::new(),
             phase: Phase::Reading,
             is_settled: false,
@@ -449,7 +451,7 @@ impl PatternCore {
 
     /// Whether the connection is still needed after the end, for commits.
     pub fn stays_connected(&self) -> bool {
-        self.options.cursor.is_some()
+        self.options.cursor.is_some() || self.trailing_cursor.is_some()
     }
 
     /// Whether [`next`](Self::next) has given the end, or the error that ended it.

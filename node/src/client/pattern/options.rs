@@ -76,7 +76,7 @@ impl PatternOptions {
     }
 
     /// Whether a channel that matches is one of the selected partitions.
-    pub(super) fn selects(&self, name: &ChannelName) -> bool {
+    pub(crate) fn selects(&self, name: &ChannelName) -> bool {
         let is_one = |numbers: &Vec<u16>| name.partition().is_some_and(|number| numbers.contains(&number));
         self.partitions.as_ref().is_none_or(is_one)
     }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Start};
+use netchan_proto::{ChannelName, Holder, Instant, LogId, NodeId, Pattern, Start, retirement};
 
 use super::{ChannelPositions, PatternCore, PatternOptions};
 use crate::core::node::NodeCore;
@@ -31,6 +31,8 @@ pub(super) struct Share {
     logs: Arc<Mutex<Logs>>,
     /// It does not list channels yet: where reading begins depends on the cursors of other nodes.
     pub(super) is_held: bool,
+    /// The node had retired, so its positions may have been dropped. A trailing cursor then takes their place.
+    pub(super) was_forgotten: bool,
 }
 
 impl PatternCore {
@@ -40,10 +42,11 @@ impl PatternCore {
         options: PatternOptions,
         holder: Holder,
         logs: Arc<Mutex<Logs>>,
+        was_forgotten: bool,
     ) -> PatternCore {
         let mut core = PatternCore::new(node, options);
         core.reconnect.only_to(holder.node());
-        core.share = Some(Share { holder, logs, is_held: true });
+        core.share = Some(Share { holder, logs, is_held: true, was_forgotten });
         core
     }
 
@@ -115,7 +118,7 @@ impl PatternCore {
     /// Whether an announced log is this receiver's to read. It stays so from then on.
     pub(super) fn claim(&self, channel: &ChannelName, log: LogId) -> bool {
         let Some(share) = &self.share else { return true };
-        if self.means(channel) == Some(false) {
+        if !self.means(channel).unwrap_or(channel.as_str() != retirement::CHANNEL) {
             return false;
         }
         let (node, mut logs) = (share.holder.node(), lock(&share.logs));

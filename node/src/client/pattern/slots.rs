@@ -112,12 +112,17 @@ impl PatternCore {
             false => SMALL_WINDOW.max(MAX_DATA as u64),
         };
         let mut subscription = subscribe(&self.options, name, *start, window);
+        if let Some(cursor) = self.trailing_cursor.clone() {
+            let was_forgotten = self.share.as_ref().is_some_and(|share| share.was_forgotten);
+            subscription
+                .trail(cursor, (was_forgotten && !matches!(start, Start::Resume(_))).then_some(*start));
+        }
         let is_reported = self.commits.deleted.remove(name);
         subscription.expect_log(channel.log, (!is_reported).then(|| self.events.clone()));
         subscription.pause(&mut self.reconnect);
         // A log that was read through another member goes on after its last record, which may not be committed.
         let is_handed_over = self.share.is_some() && matches!(start, Start::Resume(_));
-        if (self.commits.has_sought || is_handed_over) && subscription.has_cursor() {
+        if (self.commits.has_sought || is_handed_over) && subscription.begins_at_cursor() {
             subscription.seek(*start, &mut self.reconnect);
         }
         channel.paused = Some(Box::new(subscription));

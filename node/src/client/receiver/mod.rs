@@ -12,7 +12,7 @@ use std::task::Waker;
 use netchan_proto::batch::{RecordBatch, RecordView};
 use netchan_proto::conn::{Connection, ConnectionError, Event as Frame};
 use netchan_proto::wire::Roles;
-use netchan_proto::{ChannelName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
+use netchan_proto::{ChannelName, CursorName, ErrorCode, Instant, Offset, Position, Positions, Side, Start};
 
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
@@ -59,6 +59,12 @@ impl ReceiverCore {
             subscription: ChannelSubscription::new(options, events.clone()),
             events,
         }
+    }
+
+    /// Sets the cursor that commits move, and that does not decide where reading begins.
+    pub(crate) fn trailing(mut self, cursor: Option<CursorName>) -> ReceiverCore {
+        cursor.into_iter().for_each(|cursor| self.subscription.trail(cursor, None));
+        self
     }
 
     /// The next record, or what comes in its place. Never blocks; neither allocates nor locks for a plain record.

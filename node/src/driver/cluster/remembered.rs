@@ -12,11 +12,24 @@ use netchan_proto::members::Members;
 use netchan_store::ClusterFile;
 
 use crate::core::cluster::Cluster;
-use crate::driver::{Runtime, Timer};
+use crate::driver::{NodeRuntime, Runtime, Timer};
+use crate::error::Error;
 use crate::target::Remote;
 
 /// The least time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
+
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    /// The seeds of the settings, or else those with which this machine's member has run last.
+    pub(in crate::driver) async fn named_seeds(&self) -> Result<Vec<Remote>, Error> {
+        let seeds = &self.settings.joining.seeds;
+        let Some(dir) = self.settings.data_dir.clone().filter(|_| seeds.is_empty()) else {
+            return Ok(seeds.clone());
+        };
+        let text = Rt::spawn_blocking(move || ClusterFile::Members.read(&dir)).await?;
+        Ok(text.lines().filter_map(|line| line.strip_prefix("seed ")?.parse().ok()).collect())
+    }
+}
 
 /// Recalls the members of the earlier run, and keeps the file up to date until this node leaves. `seeds` are those of the settings.
 pub(super) async fn remember_members<Rt: Runtime>(
@@ -75,7 +88,11 @@ pub(super) async fn report_clones<Rt: Runtime>(cluster: Cluster, dir: PathBuf) {
 }
 
 /// Waits until `look` finds something other than `known`. Returns `None` once this node leaves.
-async fn next_change<T: PartialEq>(cluster: &Cluster, known: &T, look: impl Fn(&Members) -> T) -> Option<T> {
+pub(super) async fn next_change<T: PartialEq>(
+    cluster: &Cluster,
+    known: &T,
+    look: impl Fn(&Members) -> T,
+) -> Option<T> {
     let changed = |members: &mut Members| match cluster.has_left() {
         true => Some(None),
         false => Some(look(members)).filter(|found| found != known).map(Some),

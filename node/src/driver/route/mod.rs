@@ -79,17 +79,18 @@ impl<Rt: Runtime> Destination<Rt> {
         Ok(Route { runtime, way, chosen })
     }
 
-    /// The nodes of the cluster: of the node in the target, if that has an address.
+    /// The nodes of the cluster: of the node in the target, if that has an address. A client that `resumes` may have positions on nodes that
+    /// are not listed.
     ///
     /// # Errors
     /// The address has no port, there is no cluster, or the program makes the connections itself.
-    pub(crate) async fn roster(self) -> Result<Roster<Rt>, Error> {
+    pub(crate) async fn roster(self, resumes: bool) -> Result<Roster<Rt>, Error> {
         if self.streams.is_some() {
             let text = "all holders cannot be reached over one connection";
             return Err(Error::new(ErrorKind::Config, text).about(&self.text));
         }
         self.runtime.require_port(&self.text).await?;
-        Roster::new(&self.runtime, self.remote)
+        Roster::new(&self.runtime, self.remote, resumes)
     }
 
     /// See [`Node::locate`](crate::Node::locate).

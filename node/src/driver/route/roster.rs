@@ -1,7 +1,10 @@
 //! The nodes of a cluster, for clients that connect to all of them.
 //!
 //! Asks for them again and again: first as [`list_members`](NodeRuntime::list_members) does, and if that fails, the nodes that it has
-//! learned of. A node that a reply leaves out is remembered, since the replying one may just have started.
+//! learned of. A node that a reply leaves out is remembered, since the replying one may just have started. [`retired`] leaves out those that
+//! have ended for good.
+
+mod retired;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,10 +14,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use netchan_proto::limits::{MAX_MEMBERS, MEMBER_MEMORY};
+use netchan_proto::retirement::Retirements;
 use netchan_proto::wire::{MemberInfo, MemberState, Reply, Request};
 use netchan_proto::{Holder, Instant, NodeId, Timestamp};
 use netchan_store::ClusterFile;
 
+use self::retired::Reading;
 use crate::client::holders::Listed;
 use crate::driver::waiting::within;
 use crate::driver::{BoxFuture, Connector, NodeRuntime, Runtime};
@@ -30,6 +35,9 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const REPLY_TIME: Duration = Duration::from_secs(2);
 /// How long the first look waits for nodes of the local network.
 const LAN_TIME: Duration = Duration::from_secs(3);
+/// Dials of a node that has stopped, after which it gets one in each [`STOPPED_PAUSE`].
+const STOPPED_DIALS: u32 = 8;
+const STOPPED_PAUSE: Duration = Duration::from_secs(60);
 
 /// Each node, and when it was last listed.
 type Nodes = Arc<Mutex<BTreeMap<NodeId, (Listed, Instant)>>>;
@@ -38,6 +46,7 @@ type Nodes = Arc<Mutex<BTreeMap<NodeId, (Listed, Instant)>>>;
 pub(crate) struct Roster<Rt: Runtime> {
     runtime: Arc<NodeRuntime<Rt>>,
     nodes: Nodes,
+    retirements: Arc<Retirements>,
     looking: BoxFuture<(Search<Rt>, Option<Error>)>,
 }
 
@@ -46,7 +55,11 @@ impl<Rt: Runtime> Roster<Rt> {
     ///
     /// # Errors
     /// The node has neither a data directory nor a cluster.
-    pub(super) fn new(runtime: &Arc<NodeRuntime<Rt>>, remote: Option<Remote>) -> Result<Roster<Rt>, Error> {
+    pub(super) fn new(
+        runtime: &Arc<NodeRuntime<Rt>>,
+        remote: Option<Remote>,
+        resumes: bool,
+    ) -> Result<Roster<Rt>, Error> {
         let joining = &runtime.settings.joining;
         let has_cluster = remote.is_some() || joining.is_member || joining.lan || !joining.seeds.is_empty();
         if !has_cluster && !runtime.has_storage() {
@@ -60,6 +73,7 @@ impl<Rt: Runtime> Roster<Rt> {
             remote,
             here: None,
             informant: None,
+            reading: Reading::new(resumes),
         };
         let until = runtime.now().plus(if joining.lan { LAN_TIME } else { Duration::ZERO });
         let looking = Box::pin(async move {
@@ -69,12 +83,13 @@ impl<Rt: Runtime> Roster<Rt> {
             let error = search.look(true).await.err();
             (search, error)
         });
-        Ok(Roster { runtime: Arc::clone(runtime), nodes, looking })
+        Ok(Roster { runtime: Arc::clone(runtime), nodes, retirements: Arc::default(), looking })
     }
 
     /// Ready after each look, with all nodes, and with the reason if no member could be asked.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<(Vec<Listed>, Option<Error>)> {
         let (mut search, error) = ready!(self.looking.as_mut().poll(cx));
+        self.retirements = search.reading.known();
         self.looking = Box::pin(async move {
             search.runtime.pause(INTERVAL).await;
             let error = search.look(false).await.err();
@@ -83,30 +98,67 @@ impl<Rt: Runtime> Roster<Rt> {
         Poll::Ready((lock(&self.nodes).values().map(|(listed, _)| listed.clone()).collect(), error))
     }
 
+    /// The notices that the last look has gone by.
+    pub(crate) fn retirements(&self) -> Arc<Retirements> {
+        Arc::clone(&self.retirements)
+    }
+
     /// Connects to where the node was last listed. Another node may be there by now.
     pub(crate) fn connector(&self, node: NodeId) -> Connector<Rt::Stream> {
-        let (runtime, nodes, mut attempts) = (Arc::clone(&self.runtime), Arc::clone(&self.nodes), 0);
-        Box::new(move || {
-            let (runtime, attempt) = (Arc::clone(&runtime), attempts);
-            attempts += 1;
-            let addresses = lock(&nodes).get(&node).map(|(listed, _)| listed.addresses.clone());
-            Box::pin(async move {
-                let mut addresses =
-                    addresses.ok_or_else(|| io::Error::other("it is no longer in the cluster"))?;
-                let Some(&first) = addresses.first() else {
-                    return runtime.connector(None).map_err(DisconnectReason::Failed)?().await;
-                };
-                // Each comes first in turn: a stranger may answer at one of them.
-                let turn = attempt % addresses.len();
-                addresses.rotate_left(turn);
-                runtime.in_time(runtime.dial_any(None, addresses)).await.map_err(|lost| match lost {
-                    DisconnectReason::Io(error) => {
-                        DisconnectReason::Io(format!("{first} cannot be reached: {error}"))
-                    }
-                    lost => lost,
-                })
+        connector(Arc::clone(&self.runtime), Arc::clone(&self.nodes), node)
+    }
+}
+
+fn connector<Rt: Runtime>(
+    runtime: Arc<NodeRuntime<Rt>>,
+    nodes: Nodes,
+    node: NodeId,
+) -> Connector<Rt::Stream> {
+    let (mut attempts, mut dials) = (0, Dials::default());
+    Box::new(move || {
+        let listed = lock(&nodes).get(&node).map(|(listed, _)| listed.clone());
+        let may_dial = listed.as_ref().is_some_and(|listed| dials.allow(listed.is_running, runtime.now()));
+        let (runtime, attempt) = (Arc::clone(&runtime), attempts);
+        attempts += usize::from(may_dial);
+        Box::pin(async move {
+            let mut addresses =
+                listed.ok_or_else(|| io::Error::other("it is no longer in the cluster"))?.addresses;
+            let Some(&first) = addresses.first() else {
+                return runtime.connector(None).map_err(DisconnectReason::Failed)?().await;
+            };
+            if !may_dial {
+                return Err(DisconnectReason::Io(format!(
+                    "{first} cannot be reached: it has failed or left"
+                )));
+            }
+            // Each comes first in turn: a stranger may answer at one of them.
+            let turn = attempt % addresses.len();
+            addresses.rotate_left(turn);
+            runtime.in_time(runtime.dial_any(None, addresses)).await.map_err(|lost| match lost {
+                DisconnectReason::Io(error) => {
+                    DisconnectReason::Io(format!("{first} cannot be reached: {error}"))
+                }
+                lost => lost,
             })
         })
+    })
+}
+
+/// The dials of a node since it has stopped. The cluster tells when it runs again, so they need not be many.
+#[derive(Default)]
+struct Dials {
+    count: u32,
+    last: Instant,
+}
+
+impl Dials {
+    /// Counts a dial, or returns false if it is too soon for one.
+    fn allow(&mut self, is_running: bool, now: Instant) -> bool {
+        let is_allowed = is_running || self.count < STOPPED_DIALS || now.since(self.last) >= STOPPED_PAUSE;
+        if is_allowed {
+            *self = Dials { count: if is_running { 0 } else { self.count.saturating_add(1) }, last: now };
+        }
+        is_allowed
     }
 }
 
@@ -119,6 +171,7 @@ struct Search<Rt: Runtime> {
     here: Option<NodeId>,
     /// The node that is asked when the usual ones fail, and whether it has replied last time.
     informant: Option<(NodeId, bool)>,
+    reading: Reading,
 }
 
 impl<Rt: Runtime> Search<Rt> {
@@ -144,7 +197,8 @@ impl<Rt: Runtime> Search<Rt> {
             members.extend(more);
             self.informant = None;
         }
-        self.learn(members);
+        self.learn(members.clone());
+        self.leave_out_retired(&members).await;
         Ok(())
     }
 
@@ -262,4 +316,18 @@ impl<Rt: Runtime> Search<Rt> {
 /// Whether the replying node knows another member.
 fn has_others(members: &[MemberInfo]) -> bool {
     members.iter().any(|member| member.state == MemberState::Alive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // NC-FLT-026
+    #[test]
+    fn a_stopped_node_is_dialled_eight_times_then_once_a_minute_and_at_once_when_it_runs() {
+        let (mut dials, at) = (Dials::default(), |second| Instant(0).plus(Duration::from_secs(second)));
+        let allowed: Vec<u64> = (0..150).filter(|second| dials.allow(false, at(*second))).collect();
+        assert_eq!(allowed, [0, 1, 2, 3, 4, 5, 6, 7, 67, 127]);
+        assert!(dials.allow(true, at(150)) && dials.allow(false, at(151)));
+    }
 }

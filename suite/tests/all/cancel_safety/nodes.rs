@@ -19,6 +19,35 @@ use super::dropping::{DropAfter, DropCounts};
 
 const LONG: Duration = Duration::from_secs(60);
 
+/// A push that follows dropped ones leaves each record of the channel `kept` at the hub once.
+async fn push_and_retire<A: AsyncRuntime>(
+    fixture: &Fixture<'_, A>,
+    node: &Node<A>,
+    name: &str,
+    rng: &mut fastrand::Rng,
+) {
+    let (counts, prefix) = (fixture.counts, fixture.pair.target(&format!("hub-{name}/")));
+    let push = || A::future(node.push("kept", &prefix).follow(false).run());
+    for _ in 0..3 {
+        counts.cut("PushBuilder::run", DropAfter::random(rng), push()).await.ready().transpose().unwrap();
+    }
+    push().await.unwrap();
+    let there = A::future(node.info(format!("{prefix}kept"))).await.unwrap();
+    assert_eq!(there.next, A::future(node.info("kept")).await.unwrap().next);
+
+    let retiring = A::future(node.retire("kept", ["missing"], Duration::ZERO));
+    let retired = counts.cut("Node::retire", DropAfter::random(rng), retiring).await;
+    assert!(retired.ready().is_none_or(|retired| retired.unwrap_err().kind() == ErrorKind::TimedOut));
+    let asking =
+        A::future(Node::<A>::builder().find_through([node.local_addr().unwrap().to_string()]).start())
+            .await
+            .unwrap();
+    let gone = counts
+        .cut("Node::retire_gone", DropAfter::random(rng), A::future(asking.retire_gone(node.id())))
+        .await;
+    assert!(gone.ready().is_none_or(|gone| gone.unwrap_err().kind() == ErrorKind::Unsupported));
+}
+
 /// Sent records are stored and delivered, even if futures of starting and shutting down are dropped.
 pub(crate) async fn live<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     let mut rng = fastrand::Rng::with_seed(seed);
@@ -64,6 +93,8 @@ pub(crate) async fn live<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
         server.send(NewRecord::new(payload(number))).await.unwrap();
         client.send(NewRecord::new(payload(number))).await.unwrap();
     }
+    server.flush().await.unwrap();
+    push_and_retire(fixture, &node, &name, &mut rng).await;
     let mut left = None;
     for _ in 0..rng.u8(..4) {
         let shutting =

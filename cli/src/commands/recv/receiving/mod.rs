@@ -132,7 +132,7 @@ impl Receiving {
         progress: Progress,
         status: Status,
     ) -> Receiving {
-        let cursor = args.cursor.as_ref().map(|name| Cursor {
+        let cursor = args.cursor.as_ref().or(args.trailing_cursor.as_ref()).map(|name| Cursor {
             name: name.clone(),
             schedule: CommitSchedule::new(args.commit_every),
             timeout: args
@@ -307,7 +307,7 @@ impl Receiving {
     /// # Errors
     /// The receiver cannot be opened.
     pub(super) async fn reopen_source(&mut self, node: &Node, args: &args::Recv) -> Result<()> {
-        let positions = self.cursor.is_none().then(|| self.source.positions());
+        let positions = args.cursor.is_none().then(|| self.source.positions());
         self.source =
             Source::open(node, &selection(&losses::with_marked(args)).from(Start::Earliest), positions)
                 .await?;
@@ -499,6 +499,7 @@ impl Receiving {
     async fn commit(&mut self) -> Result<()> {
         let Some(cursor) = &mut self.cursor else { return Ok(()) };
         let Some(positions) = cursor.schedule.begin() else { return Ok(()) };
+        self.exporter.save_now()?;
         self.exporter.sync()?;
         let expired = ready_at(cursor.timeout.and_then(|limit| Instant::now().checked_add(limit)));
         // Events cannot be taken during a commit, which lasts as long as the node is down.

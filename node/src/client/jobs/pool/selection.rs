@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use netchan_proto::{ChannelName, Pattern};
+use netchan_proto::{ChannelName, Pattern, retirement};
 
 /// The endings of the channels that workers write to.
 const OUTPUTS: [&str; 2] = [".results", ".dead"];
@@ -28,6 +28,9 @@ impl Selection {
     /// Whether a channel that matches has jobs. A worker that took its own results for jobs would never end.
     pub(super) fn has_jobs(&self, name: &ChannelName) -> bool {
         let Selection::Pattern(pattern) = self else { return true };
+        if name.as_str() == retirement::CHANNEL {
+            return false;
+        }
         OUTPUTS.iter().all(|ending| match name.as_str().strip_suffix(ending) {
             Some(jobs) => {
                 pattern.as_str().ends_with(ending)

@@ -19,6 +19,20 @@ impl ChannelSubscription {
         self.cursor.is_some()
     }
 
+    /// Gives it a trailing cursor. With `begins_there`, reading begins at that cursor, which is created at this start if it is missing.
+    pub(crate) fn trail(&mut self, name: CursorName, begins_there: Option<Start>) {
+        let cursor = match begins_there {
+            Some(start) => CursorState::new(name, start),
+            None => CursorState { ownership: Ownership::Unneeded, ..CursorState::new(name, Start::ZERO) },
+        };
+        self.cursor = Some(CursorState { trails: true, ..cursor });
+    }
+
+    /// Returns true if its cursor has decided where reading begins.
+    pub(crate) fn begins_at_cursor(&self) -> bool {
+        self.cursor.as_ref().is_some_and(|cursor| cursor.ownership != Ownership::Unneeded)
+    }
+
     /// Whether reading has to wait until the cursor is taken, because it says where to begin.
     pub(crate) fn needs_cursor(&self) -> bool {
         self.cursor.as_ref().is_some_and(|cursor| !cursor.is_taken())
@@ -27,7 +41,7 @@ impl ChannelSubscription {
     /// The channel turned out to be on another node, which has its cursors: takes the one there. A receiver that has begun to read
     /// stays with its log and so with its cursor, and only waited elsewhere.
     pub(crate) fn leave_cursor(&mut self) {
-        if let Some(cursor) = self.cursor.as_mut().filter(|_| !self.was_opened) {
+        if let Some(cursor) = self.cursor.as_mut().filter(|cursor| !self.was_opened && !cursor.trails) {
             (cursor.ownership, cursor.position) = (Ownership::Wanted { previous: 0 }, None);
         }
     }
@@ -79,6 +93,18 @@ impl ChannelSubscription {
             let error = Error::new(ErrorKind::Config, "the position to commit is empty").about(name);
             cursor.outcome = Some(Err(error));
             return;
+        }
+        if cursor.trails {
+            let outcome = match position.only() {
+                None => {
+                    Some(Err(Error::new(ErrorKind::OtherLog, "the position is in several logs").about(name)))
+                }
+                position => (cursor.commit.is_none() && cursor.position == position).then_some(Ok(())),
+            };
+            if outcome.is_some() {
+                (cursor.commit, cursor.outcome) = (None, outcome);
+                return;
+            }
         }
         (cursor.commit, cursor.outcome) = (Some(position), None);
         reconnect.wake_up();
@@ -133,16 +159,18 @@ impl ChannelSubscription {
             return self.send_take(reconnect); // the commit follows
         }
         let Some(cursor) = &self.cursor else { return };
-        let (Ownership::Taken { generation }, Some(position), None) =
-            (cursor.ownership, &cursor.commit, cursor.commit_request)
-        else {
-            return;
-        };
+        let (Some(position), None) = (&cursor.commit, cursor.commit_request) else { return };
         let key = self.cursor_key(&cursor.name);
-        let commit = CursorCommit { key, generation, position: position.clone() };
-        let connection = reconnect.ready_connection();
-        let request =
-            connection.and_then(|connection| connection.request(Request::CursorCommit(commit)).ok());
+        let request = match (cursor.ownership, position.only()) {
+            (_, Some(position)) if cursor.trails && cursor.is_taken() => {
+                Request::CursorSet(CursorSet { key, start: Start::Resume(position), make: true })
+            }
+            (Ownership::Taken { generation }, _) => {
+                Request::CursorCommit(CursorCommit { key, generation, position: position.clone() })
+            }
+            _ => return,
+        };
+        let request = reconnect.ready_connection().and_then(|connection| connection.request(request).ok());
         if let Some(cursor) = &mut self.cursor {
             cursor.commit_request = request;
         }

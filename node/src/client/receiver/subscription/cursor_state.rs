@@ -13,6 +13,8 @@ pub(super) enum Ownership {
     Wanted { previous: u64 },
     /// Taken, unless another receiver took it since.
     Taken { generation: u64 },
+    /// The cursor trails, and reading does not begin there.
+    Unneeded,
 }
 
 /// A subscription's cursor.
@@ -22,6 +24,8 @@ pub(super) struct CursorState {
     /// Where to create it if it does not exist.
     pub(super) start: Start,
     pub(super) ownership: Ownership,
+    /// It only shows the position that the program keeps: commits set it, wherever it is.
+    pub(super) trails: bool,
     pub(super) take_request: Option<StreamId>,
     /// The channel's log, if the cursor is to move to its first record when it is in another one.
     pub(super) log: Option<LogId>,
@@ -47,6 +51,7 @@ impl CursorState {
             name,
             start,
             ownership: Ownership::Wanted { previous: 0 },
+            trails: false,
             take_request: None,
             log: None,
             set_request: None,
@@ -61,7 +66,7 @@ impl CursorState {
     }
 
     pub(super) fn is_taken(&self) -> bool {
-        matches!(self.ownership, Ownership::Taken { .. })
+        !matches!(self.ownership, Ownership::Wanted { .. })
     }
 
     /// The connection is gone, and its streams with it.

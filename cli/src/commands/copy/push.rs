@@ -1,0 +1,73 @@
+//! `netchan copy PATTERN PREFIX/`: copies all matching channels, each to its name after the prefix.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use netchan::{Error, ErrorKind, PushBuilder, parse_names};
+
+use super::SHUTDOWN;
+use crate::args;
+use crate::connect::existing;
+use crate::exit::Exit;
+use crate::stop::Stop;
+use crate::terminal::events::print_missing;
+use crate::terminal::status::Status;
+use crate::terminal::units::counted;
+
+/// The time that a node gets to answer, unless `--wait` is longer, or missing beside `--follow`.
+const CONNECT_TIME: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
+    for (option, is_given) in
+        [("--all", args.all), ("--seal", args.seal), ("--to-data-dir", args.to_data_dir.is_some())]
+    {
+        if is_given {
+            bail!("{option} needs one channel to copy to, and {} is a prefix", args.to);
+        }
+    }
+    if !args.follow {
+        existing::require(&args.home, &args.from)?;
+    }
+    let is_away = parse_names(&args.from)?.0.is_some() && parse_names(&args.to)?.0.is_some();
+    let mut stop = Stop::listen()?;
+    let node = if is_away { args.home.away()? } else { args.home.here(true)? }.start().await?;
+
+    let exit = Arc::new(Mutex::new(Exit::Done));
+    let gravest = Arc::clone(&exit);
+    let push = node
+        .push(&args.from, &args.to)
+        .follow(args.follow)
+        .append(args.append)
+        .settings(args.keeping.settings());
+    let push = push.on_error(move |error| match print_missing(error, "", status) {
+        Ok(exit) => {
+            let mut gravest = gravest.lock().unwrap_or_else(PoisonError::into_inner);
+            *gravest = exit.max(*gravest);
+        }
+        Err(error) if error.kind() == ErrorKind::Unreachable => status.warn_often("lost", error),
+        Err(error) => status.warn(with_advice(error, args.append)),
+    });
+    let patience =
+        (args.wait.is_some() || !args.follow).then(|| args.wait.unwrap_or_default().max(CONNECT_TIME));
+    let exit = tokio::select! {
+        records = patience.into_iter().fold(push, PushBuilder::give_up_after).run() => {
+            let records = counted(records.map_err(|error| with_advice(error, args.append))?, "record");
+            status.say(format_args!("{records} copied from {} to {}: durable", args.from, args.to));
+            *exit.lock().unwrap_or_else(PoisonError::into_inner)
+        }
+        exit = stop.wait() => exit,
+    };
+    node.shutdown(SHUTDOWN).await?;
+    Ok(exit)
+}
+
+fn with_advice(error: Error, appends: bool) -> anyhow::Error {
+    match error.kind() {
+        ErrorKind::Exists if !appends => anyhow::anyhow!("{error}; --append copies after other records"),
+        ErrorKind::Permission if !appends => {
+            anyhow::anyhow!("{error}; with --append, publish and create are enough")
+        }
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,89 @@
+//! `netchan retire`: waits until this machine's records are collected, or has collectors forget a node that has vanished.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use netchan::{CursorName, Holder, Node, NodeId};
+use tokio::time::{Instant, sleep};
+
+use crate::args;
+use crate::connect::{existing, holder, members};
+use crate::exit::Exit;
+use crate::stop::Stop;
+use crate::terminal::status::Status;
+
+/// The pause between two looks at the program that has the data directory open.
+const PAUSE: Duration = Duration::from_millis(100);
+/// How long the node may take to close its connections at the end.
+const SHUTDOWN: Duration = Duration::from_secs(2);
+/// The digits of an id that messages show.
+const SHORT_ID: usize = 8;
+
+pub(crate) async fn run(args: args::Retire, status: Status) -> Result<Exit> {
+    args.pattern.iter().try_for_each(|pattern| existing::require(&args.home, pattern))?;
+    let mut stop = Stop::listen()?;
+    let node = existing::finder(&args.home, &args.cluster)?.start().await?;
+    let retiring = async {
+        match (&args.pattern, &args.gone) {
+            (Some(pattern), _) => {
+                drain(&node, pattern, &args, status).await.context("this node has not retired")
+            }
+            (None, gone) => forget(&node, gone.as_deref().unwrap_or_default(), &args, status).await,
+        }
+    };
+    let exit = tokio::select! {
+        retired = retiring => retired.map(|()| Exit::Done)?,
+        exit = stop.wait() => exit,
+    };
+    node.shutdown(SHUTDOWN).await?;
+    Ok(exit)
+}
+
+async fn drain(node: &Node, pattern: &str, args: &args::Retire, status: Status) -> Result<()> {
+    let (dir, began) = (args.home.data_dir()?, Instant::now());
+    // Such a sender writes to the log itself, so it is not among the connected ones.
+    while let holder::Holder::Some(Some(program)) = holder::holder(&dir)
+        && program.name == "netchan send"
+    {
+        if began.elapsed() >= args.wait {
+            bail!("{program} is still running; stop it first, and leave the channels to `netchan serve`");
+        }
+        sleep(PAUSE).await;
+    }
+    node.retire(
+        pattern,
+        args.cursors.iter().map(CursorName::as_str),
+        args.wait.saturating_sub(began.elapsed()),
+    )
+    .await?;
+    status.say(format_args!("all of {pattern} is collected, so this node can end"));
+    Ok(())
+}
+
+async fn forget(node: &Node, name: &str, args: &args::Retire, status: Status) -> Result<()> {
+    let mut named = members::list(node, &args.cluster, None).await?;
+    named.retain(|member| {
+        member.name == name || (name.len() >= SHORT_ID && member.node.to_string().starts_with(name))
+    });
+    // A new machine may have taken the name.
+    let stopped: Vec<_> =
+        named.iter().filter(|member| !member.state.is_running() && !member.node.is_temporary()).collect();
+    let gone = match (&stopped[..], name.parse::<NodeId>()) {
+        ([member], _) => Holder::new(member.node, &member.name),
+        ([], _) if named.iter().any(|member| member.state.is_running()) => {
+            bail!("{name} is running; retire it on its own machine")
+        }
+        ([], Ok(id)) => Holder::new(id, ""),
+        ([], Err(_)) => bail!("the cluster lists no node {name}; give its whole id, which collectors print"),
+        (several, _) => {
+            let ids: Vec<_> = several.iter().map(|member| member.node.to_string()).collect();
+            bail!(
+                "several nodes that have stopped are called {name}; give one of their ids: {}",
+                ids.join(", ")
+            )
+        }
+    };
+    node.retire_gone(gone.node()).await?;
+    status.tell(format_args!("collectors will forget {gone}; its records that they have not read are lost"));
+    Ok(())
+}

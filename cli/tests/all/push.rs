@@ -1,0 +1,95 @@
+//! `netchan copy PATTERN PREFIX/`: a host that only dials out. `suite/devices` is the campaign.
+
+use std::fs;
+
+use crate::program::{Process, TestDir};
+use crate::sigkill::free_port;
+
+fn send(dir: &TestDir, channel: &str, line: &str) {
+    dir.run_with_stdin(&format!("send {channel} --listen none"), format!("{line}\n").as_bytes()).success();
+}
+
+fn start_hub(dir: &TestDir, address: &str) -> Process {
+    fs::write(dir.path("grant"), "device").unwrap();
+    let mut hub = dir.spawn(&format!(
+        "serve --data-dir hub --listen {address} --token main --grant publish,create=web1/**=grant"
+    ));
+    hub.wait_for_line("serving");
+    hub
+}
+
+fn at_hub(dir: &TestDir, what: &str) -> Vec<String> {
+    dir.run(&format!("recv web1/{what} --data-dir hub --from earliest")).success().lines()
+}
+
+#[test]
+fn later_channels_arrive_once_over_an_outage_a_kill_and_a_new_disk() {
+    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
+    let push = format!("copy logs/** {address}/web1/ --append --token device");
+    send(&dir, "logs/app", "a");
+    send(&dir, "private", "stays");
+    let mut following = dir.spawn(&format!("{push} --follow"));
+    following.wait_for_line("retrying");
+    let hub = start_hub(&dir, &address);
+    send(&dir, "logs/shops --partitions 2 --key k", "b");
+    assert_eq!(at_hub(&dir, "** --count 2").len(), 2);
+    drop(hub);
+    send(&dir, "logs/app", "c");
+    let _hub = start_hub(&dir, &address);
+    assert_eq!(at_hub(&dir, "logs/app --count 2"), ["a", "c"]);
+
+    send(&dir, "logs/app", "d");
+    dir.run(&push).success();
+    assert!(following.is_running());
+    drop(following);
+    fs::remove_dir_all(dir.path("data")).unwrap();
+    send(&dir, "logs/app", "e");
+    let refused = dir.run(&format!("copy logs/** {address}/web1/ --token main")).code(1);
+    assert!(refused.stderr.contains("--append"), "{}", refused.stderr);
+    dir.run(&push).success();
+    // A plain copy is the same producer.
+    dir.run(&format!("copy logs/app {address}/web1/logs/app --token main")).success();
+    assert_eq!(at_hub(&dir, "logs/app --no-follow"), ["a", "c", "d", "e"]);
+    assert_eq!(at_hub(&dir, "logs/shops --no-follow --format %k=%s"), ["k=b"]);
+    dir.run("info web1/private --data-dir hub").code(1);
+}
+
+#[test]
+fn a_push_that_leaves_records_behind_does_not_exit_with_0() {
+    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
+    send(&dir, "a", "a");
+    send(&dir, "b", "b1\nb2");
+    dir.run("truncate b --before 1 --yes").success();
+    let push = |words: &str| dir.run(&format!("copy {} --append", words.replace("HUB", &address)));
+    push("* HUB/web1/ --token device").code(1);
+    let _hub = start_hub(&dir, &address);
+    for words in [
+        "* HUB/web1/ --token wrong --follow",
+        "* HUB/web2/ --token device",
+        "c* HUB/web1/ --token device",
+        "* HUB/web*/ --token device",
+        "* HUB/web1/ --token device --seal",
+        "* HUB/web1 --token device",
+    ] {
+        push(words).code(1);
+    }
+    push("b HUB/web1/ --token device").code(3);
+    send(&dir, "b", "b3");
+    send(&dir, "web1/a --data-dir hub --seal", "sealed");
+    push("* HUB/web1/ --token device").code(1);
+    assert_eq!(at_hub(&dir, "b --no-follow"), ["b2", "b3"]);
+}
+
+#[test]
+fn copies_on_the_same_node_are_not_copied_again() {
+    let dir = TestDir::new();
+    send(&dir, "app", "a");
+    for _ in 0..2 {
+        dir.run("copy ** backup/").success();
+    }
+    dir.run("copy backup/** backup/").code(1);
+    assert_eq!(
+        dir.run("recv ** --from earliest --no-follow --merge --format %c").lines(),
+        ["app", "backup/app"]
+    );
+}

@@ -1,0 +1,72 @@
+//! The methods for nodes that cannot be dialled, or that end for good.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::{CursorName, NodeId};
+
+use super::Node;
+use crate::api::PushBuilder;
+use crate::api::time_limit::RunInTime;
+use crate::driver::Runtime;
+use crate::error::{Error, ErrorKind};
+use crate::target::parse_pattern;
+
+impl<Rt: Runtime> Node<Rt> {
+    /// Copies the channels that match `pattern` to another node, each record once. `to` ends with `/`, and is put before each name:
+    /// with `hub:4747/hosts/web1/`, the copy of `logs/app` is `hosts/web1/logs/app` on the hub.
+    ///
+    /// This node makes all connections, so it need not listen.
+    pub fn push(&self, pattern: impl AsRef<str>, to: impl AsRef<str>) -> PushBuilder<Rt> {
+        PushBuilder::new(Arc::clone(&self.0), pattern.as_ref(), to.as_ref())
+    }
+
+    /// Waits until each of these cursors or groups is at the end of this machine's channels that match `pattern`, and then tells the cluster
+    /// that this node will not return. Once it stops, [receivers of all nodes](crate::PatternBuilder::all) forget it, and its disk can go.
+    ///
+    /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that
+    /// this one has joined, so these must be permanent. It is cancelled if the node is started again. Without a cluster, the call only waits.
+    ///
+    /// # Errors
+    /// [`ErrorKind::TimedOut`] if a cursor is still missing or behind after `wait`, or a sender is still connected;
+    /// [`ErrorKind::NoChannel`] if there are channels, and none matches; [`ErrorKind::Config`] without a cursor, or without a node to store the
+    /// notice on; the error of that node.
+    ///
+    /// # Cancel safety
+    /// Cancel safe, except that the cluster may have been told.
+    pub fn retire(
+        &self,
+        pattern: impl AsRef<str>,
+        cursors: impl IntoIterator<Item = impl AsRef<str>>,
+        wait: Duration,
+    ) -> Rt::Output<Result<(), Error>> {
+        let (runtime, pattern) = (Arc::clone(&self.0), parse_pattern(pattern.as_ref()));
+        let cursors: Result<Vec<_>, _> =
+            cursors.into_iter().map(|name| CursorName::new(name.as_ref())).collect();
+        Rt::try_run(async move {
+            let ((None, pattern), cursors) = (pattern?, cursors?) else {
+                return Err(Error::new(
+                    ErrorKind::Target,
+                    "a node retires on its own machine: give the pattern without an address",
+                ));
+            };
+            if cursors.is_empty() {
+                return Err(Error::new(ErrorKind::Config, "name the cursor of at least one collector"));
+            }
+            runtime.retire(&pattern, &cursors, wait).await
+        })
+    }
+
+    /// Tells the cluster that a node has vanished without [retiring](Self::retire). Receivers of all nodes forget it, and return
+    /// [`ErrorKind::Retired`] once, with the offsets from which records may be lost.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Denied`] if the node is a running member; the cluster cannot be asked, or cannot store the notice.
+    ///
+    /// # Cancel safety
+    /// Cancel safe, except that the cluster may have been told.
+    pub fn retire_gone(&self, node: NodeId) -> Rt::Output<Result<(), Error>> {
+        let runtime = Arc::clone(&self.0);
+        Rt::try_run(async move { runtime.retire_gone(node).await })
+    }
+}

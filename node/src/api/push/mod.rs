@@ -1,0 +1,153 @@
+//! Pushes all channels that match a pattern to a hub. [`run`] decides which logs are copied now, and [`log`] copies one.
+
+mod log;
+mod run;
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use netchan_proto::{Pattern, Settings};
+
+use crate::api::time_limit::RunInTime;
+use crate::driver::{NodeRuntime, Runtime};
+use crate::error::{Error, ErrorKind};
+use crate::sync::Mutex;
+use crate::target::{Remote, parse_pattern, parse_prefix};
+use crate::wake::lock;
+
+type Listener = Box<dyn FnMut(Error) + Send>;
+
+/// Settings of a push. Made by [`Node::push`](crate::Node::push).
+///
+/// The hub stores how far each log is copied, so a push continues exactly after an outage or a kill. A replaced disk has new logs,
+/// whose records follow the earlier ones. Copies keep their keys, headers, codec and partitions, and get the hub's offsets and times.
+#[must_use = "nothing happens before run()"]
+pub struct PushBuilder<Rt: Runtime> {
+    runtime: Arc<NodeRuntime<Rt>>,
+    from: String,
+    to: String,
+    options: Options,
+    on_error: Listener,
+}
+
+#[derive(Debug)]
+struct Options {
+    follows: bool,
+    appends: bool,
+    patience: Option<Duration>,
+    settings: Settings,
+}
+
+impl<Rt: Runtime> PushBuilder<Rt> {
+    pub(crate) fn new(runtime: Arc<NodeRuntime<Rt>>, from: &str, to: &str) -> PushBuilder<Rt> {
+        let options = Options { follows: true, appends: true, patience: None, settings: Settings::default() };
+        let on_error = Box::new(|error| tracing::warn!(%error, "the push goes on after an error"));
+        PushBuilder { runtime, from: from.to_owned(), to: to.to_owned(), options, on_error }
+    }
+
+    /// Sets whether it goes on with new records and channels (the default), up to 1,024 channels with a connection each. Otherwise it
+    /// ends once the present records are durable on the hub.
+    pub fn follow(mut self, follow: bool) -> PushBuilder<Rt> {
+        self.options.follows = follow;
+        self
+    }
+
+    /// Sets whether a new copy may follow other records on the hub (the default). Otherwise its channel fails with [`ErrorKind::Exists`], and
+    /// the token needs the right to read.
+    pub fn append(mut self, append: bool) -> PushBuilder<Rt> {
+        self.options.appends = append;
+        self
+    }
+
+    /// Sets the settings of the channels that it creates. By default the hub chooses them.
+    pub fn settings(mut self, settings: Settings) -> PushBuilder<Rt> {
+        self.options.settings = settings;
+        self
+    }
+
+    /// Ends with [`ErrorKind::Unreachable`] after this time without a connection. By default it tries forever.
+    pub fn give_up_after(mut self, time: Duration) -> PushBuilder<Rt> {
+        self.options.patience = Some(time);
+        self
+    }
+
+    /// Passes the errors after which the push goes on to `listener`, instead of logging them as warnings:
+    ///
+    /// - [`ErrorKind::Gap`], [`ErrorKind::Truncated`] and [`ErrorKind::Deleted`] tell of records that the source no longer has.
+    /// - [`ErrorKind::Unreachable`] comes once for each channel in an outage.
+    /// - Any other error has stopped one channel. A push that follows tries that again every five seconds.
+    pub fn on_error(self, listener: impl FnMut(Error) + Send + 'static) -> PushBuilder<Rt> {
+        PushBuilder { on_error: Box::new(listener), ..self }
+    }
+
+    /// Runs the push, and returns the number of records that it has sent. One that follows ends only with an error.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Target`] for an invalid pattern or prefix; [`ErrorKind::Auth`] if the hub refuses the token; [`ErrorKind::Closed`] after a
+    /// shutdown. One that does not follow also fails if no channel matches, and with the first error of a channel after it has copied the others.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: the next push continues after the records that have reached the hub.
+    pub fn run(self) -> Rt::Output<Result<u64, Error>> {
+        let PushBuilder { runtime, from, to, options, on_error } = self;
+        Rt::try_run(async move {
+            let ((source, pattern), (hub, prefix)) = (parse_pattern(&from)?, parse_prefix(&to)?);
+            let prefix = prefix.as_str().to_owned();
+            if !to.ends_with('/') || netchan_proto::ChannelName::new(&format!("{prefix}a")).is_err() {
+                let text = format!("{to:?} is no prefix for names, such as HOST:PORT/hosts/web1/");
+                return Err(Error::new(ErrorKind::Target, text));
+            }
+            runtime.require_port(&from).await?;
+            runtime.require_port(&to).await?;
+            let (on_error, sent) = (Mutex::new(on_error), AtomicU64::new(0));
+            run::run(Arc::new(Push { runtime, source, pattern, hub, prefix, options, on_error, sent })).await
+        })
+    }
+}
+
+/// The state that the copies of all logs share.
+struct Push<Rt: Runtime> {
+    runtime: Arc<NodeRuntime<Rt>>,
+    source: Option<Remote>,
+    pattern: Pattern,
+    hub: Option<Remote>,
+    prefix: String,
+    options: Options,
+    on_error: Mutex<Listener>,
+    sent: AtomicU64,
+}
+
+impl<Rt: Runtime> Push<Rt> {
+    fn report(&self, error: Error) {
+        lock(&self.on_error)(error);
+    }
+
+    /// Repeats a request while its node cannot be reached, as long as the options allow.
+    async fn patiently<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        request: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        let (since, mut is_reported) = (self.runtime.now(), false);
+        loop {
+            let reply = request().await;
+            let has_time = self.options.patience.is_none_or(|time| self.runtime.now().since(since) < time);
+            match reply {
+                Err(error) if error.is_retryable() && has_time => {
+                    if !std::mem::replace(&mut is_reported, true) {
+                        self.report(error);
+                    }
+                }
+                reply => return reply,
+            }
+            self.runtime.pause(run::INTERVAL).await;
+        }
+    }
+}
+
+impl<Rt: Runtime> fmt::Debug for PushBuilder<Rt> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PushBuilder").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
+    }
+}

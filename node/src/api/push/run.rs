@@ -1,0 +1,148 @@
+//! Lists the matching logs, and runs their copies side by side in one task. A copy that fails holds up no other.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use netchan_proto::{Instant, LogId, LogInfo, Offset};
+
+use super::Push;
+use crate::driver::{BoxFuture, Runtime};
+use crate::error::{Error, ErrorKind};
+use crate::target::{Names, meant_by};
+
+/// The pause between two looks for new channels.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before a push that follows tries a failed channel again.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// The pause before the same error of a channel is reported again.
+const REPORT_PAUSE: Duration = Duration::from_secs(600);
+/// Logs that are copied at the same time, if the push follows and if it does not.
+const MAX_FOLLOWED: usize = 1024;
+const MAX_AT_ONCE: usize = 32;
+
+pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> {
+    let listing: BoxFuture<_> = Box::pin(list(Arc::clone(&push)));
+    let mut copies = Copies {
+        push,
+        listing: Some(listing),
+        known: BTreeSet::new(),
+        waiting: VecDeque::new(),
+        running: Vec::new(),
+        failure: None,
+    };
+    poll_fn(|cx| copies.poll(cx)).await
+}
+
+struct Copies<Rt: Runtime> {
+    push: Arc<Push<Rt>>,
+    /// `None` once a push that does not follow has its list.
+    listing: Option<BoxFuture<Result<Vec<LogInfo>, Error>>>,
+    /// The logs of the last list that wait, run or are done.
+    known: BTreeSet<LogId>,
+    waiting: VecDeque<LogInfo>,
+    running: Vec<BoxFuture<Result<(), Error>>>,
+    /// The first error of a channel.
+    failure: Option<Error>,
+}
+
+impl<Rt: Runtime> Copies<Rt> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<u64, Error>> {
+        while let Some(Poll::Ready(logs)) = self.listing.as_mut().map(|listing| listing.as_mut().poll(cx)) {
+            self.add(logs?);
+        }
+        let most = if self.push.options.follows { MAX_FOLLOWED } else { MAX_AT_ONCE };
+        let mut index = 0;
+        loop {
+            while self.running.len() < most
+                && let Some(log) = self.waiting.pop_front()
+            {
+                self.running.push(Box::pin(copy_again_and_again(Arc::clone(&self.push), log)));
+            }
+            let Some(copy) = self.running.get_mut(index) else { break };
+            let Poll::Ready(copied) = copy.as_mut().poll(cx) else {
+                index += 1;
+                continue;
+            };
+            drop(self.running.swap_remove(index));
+            match copied {
+                Err(error) if ends_all(&self.push, &error) => return Poll::Ready(Err(error)),
+                Err(error) if self.failure.is_some() => self.push.report(error),
+                Err(error) => self.failure = Some(error),
+                Ok(()) => {}
+            }
+        }
+        if self.listing.is_some() || !self.running.is_empty() {
+            return Poll::Pending;
+        }
+        Poll::Ready(self.failure.take().map_or(Ok(self.push.sent.load(Ordering::Relaxed)), Err))
+    }
+
+    /// Queues the new logs of a list, and asks for the next one.
+    fn add(&mut self, mut logs: Vec<LogInfo>) {
+        // The codec of a log is certain only with its first record.
+        logs.retain(|log| log.next > Offset::ZERO);
+        let earlier = std::mem::replace(&mut self.known, logs.iter().map(|log| log.id).collect());
+        let (push, before) = (Arc::clone(&self.push), self.waiting.len());
+        self.waiting.extend(logs.into_iter().filter(|log| !earlier.contains(&log.id)));
+        self.listing = None;
+        if push.options.follows {
+            if self.waiting.len() > before && self.waiting.len() + self.running.len() > MAX_FOLLOWED {
+                let text = format!(
+                    "only {MAX_FOLLOWED} channels are pushed at a time; the others wait until some are sealed or deleted"
+                );
+                push.report(Error::new(ErrorKind::Full, text).about(&push.pattern));
+            }
+            self.listing = Some(Box::pin(async move {
+                push.runtime.pause(INTERVAL).await;
+                list(push).await
+            }));
+        }
+    }
+}
+
+async fn list<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<Vec<LogInfo>, Error> {
+    let names = Names::Prefix(Names::Pattern(push.pattern.clone()).prefix());
+    let mut logs =
+        push.patiently(|| Arc::clone(&push.runtime).channels(names.clone(), push.source.clone())).await?;
+    let is_meant = meant_by(&push.pattern);
+    logs.retain(|log| is_meant(&log.name));
+    if logs.is_empty() && !push.options.follows {
+        return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {}", push.pattern)));
+    }
+    Ok(logs)
+}
+
+/// Copies a log until it ends, or another attempt is of no use.
+async fn copy_again_and_again<Rt: Runtime>(push: Arc<Push<Rt>>, log: LogInfo) -> Result<(), Error> {
+    let mut reported: Option<(ErrorKind, Instant)> = None;
+    loop {
+        let Err(error) = push.copy(&log).await else { return Ok(()) };
+        let pause = match error.kind() {
+            _ if ends_all(&push, &error) => return Err(error),
+            // The last push before the end may run beside one that follows, and goes first.
+            ErrorKind::Superseded if !push.options.follows => INTERVAL,
+            _ if !push.options.follows => return Err(error),
+            kind => {
+                let now = push.runtime.now();
+                if reported.is_none_or(|(earlier, at)| earlier != kind || now.since(at) >= REPORT_PAUSE) {
+                    reported = Some((kind, now));
+                    push.report(error);
+                }
+                RETRY_PAUSE
+            }
+        };
+        push.runtime.pause(pause).await;
+    }
+}
+
+/// Returns true if all channels would meet this error.
+fn ends_all<Rt: Runtime>(push: &Push<Rt>, error: &Error) -> bool {
+    match error.kind() {
+        ErrorKind::Unreachable => push.options.patience.is_some(),
+        kind => matches!(kind, ErrorKind::Auth | ErrorKind::Version | ErrorKind::Config),
+    }
+}

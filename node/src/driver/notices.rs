@@ -1,0 +1,102 @@
+//! Reads and appends the notices in `netchan.retired` (spec/30-fleets.md).
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use netchan_proto::retirement::{self, Notice, Retirements};
+use netchan_proto::{AsRecord, Durability, NodeId, Position, ProducerId, Start};
+
+use crate::client::GiveUp;
+use crate::client::publisher::{PublisherCore, PublisherOptions};
+use crate::client::receiver::{Next, ReceiverCore, ReceiverOptions};
+use crate::driver::client_driver::ClientDriver;
+use crate::driver::waiting::within;
+use crate::driver::{Connector, NodeRuntime, Runtime};
+use crate::error::{Error, ErrorKind};
+use crate::event::Event;
+use crate::target::Remote;
+
+/// The time that a node gets to give its notices, or to store one.
+pub(super) const NOTICE_TIME: Duration = Duration::from_secs(10);
+
+/// The notices of some nodes, as far as they were read.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    pub(super) known: Arc<Retirements>,
+    read: BTreeMap<NodeId, Position>,
+}
+
+impl Notices {
+    /// Reads the new notices of `keeper` over one connection. Returns false if there may be more.
+    pub(super) async fn read<Rt: Runtime>(
+        &mut self,
+        runtime: &Arc<NodeRuntime<Rt>>,
+        keeper: NodeId,
+        connector: Connector<Rt::Stream>,
+    ) -> bool {
+        let start = self.read.get(&keeper).map_or(Start::Earliest, |position| Start::Resume(*position));
+        let options = ReceiverOptions {
+            start,
+            wait: false,
+            follow: false,
+            ..ReceiverOptions::new(retirement::channel())
+        };
+        let mut driver =
+            ClientDriver::new(ReceiverCore::new(&runtime.node(), options), Arc::clone(runtime), connector);
+        let reading = poll_fn(|cx| {
+            loop {
+                match driver.machine.next(driver.now) {
+                    Next::Record(record) => {
+                        if let Some(notice) = Notice::parse(&record.payload) {
+                            Arc::make_mut(&mut self.known).apply(notice, record.timestamp);
+                        }
+                        self.read.extend(driver.machine.position().map(|position| (keeper, position)));
+                    }
+                    Next::Error(error) => match error.kind() {
+                        ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
+                        ErrorKind::OtherLog if self.read.remove(&keeper).is_some() => {
+                            driver.machine.seek(Start::Earliest)
+                        }
+                        _ => return Poll::Ready(Err(io::Error::other(error))),
+                    },
+                    Next::Over => return Poll::Ready(Ok(())),
+                    Next::Idle => match driver.machine.poll_event() {
+                        Some(Event::Lost { why, .. }) => return Poll::Ready(Err(io::Error::other(why))),
+                        Some(_) => {}
+                        None => ready!(driver.poll_step(cx)),
+                    },
+                }
+            }
+        });
+        let read = within(&mut runtime.runtime().timer(), NOTICE_TIME, reading).await;
+        read.inspect_err(|error| tracing::debug!(%keeper, %error, "cannot read which nodes have retired"))
+            .is_ok()
+    }
+}
+
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    /// Stores a notice durably on `keeper`, or without one on this machine.
+    pub(super) async fn append_notice(
+        self: &Arc<Self>,
+        keeper: Option<Remote>,
+        notice: &Notice,
+    ) -> Result<(), Error> {
+        let options = PublisherOptions {
+            durability: Some(Durability::Sync),
+            give_up: Some(GiveUp { after: NOTICE_TIME, since: self.now() }),
+            ..PublisherOptions::new(retirement::channel(), ProducerId(self.node().nonce()))
+        };
+        let (core, publisher) = PublisherCore::new(&self.node(), options);
+        // A new queue takes any record that is not too large.
+        let queued = publisher.queue().push(&notice.to_string().as_record(), None);
+        queued.map_err(|_| {
+            Error::new(ErrorKind::TooLarge, "the node has too many channels to list them in a record")
+        })?;
+        self.publish(core, self.target_connector(keeper)?);
+        publisher.flush().await
+    }
+}

@@ -1,0 +1,175 @@
+//! Retires a node: waits for its collectors, and tells the cluster (spec/30-fleets.md).
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_proto::retirement::{LastRecords, Notice, State};
+use netchan_proto::wire::{
+    Cursors, MemberState, NamePrefix, NodeStatus, ReaderKind, Readers, Reply, Request,
+};
+use netchan_proto::{CursorName, LogInfo, NodeId, Pattern};
+
+use crate::driver::notices::NOTICE_TIME;
+use crate::driver::waiting::within;
+use crate::driver::{NodeRuntime, Runtime};
+use crate::error::{Error, ErrorKind};
+use crate::target::{Remote, meant_by};
+
+/// The pause between two looks at the cursors.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// The time that a further seed gets once one has the notice.
+const SPARE_TIME: Duration = Duration::from_secs(2);
+
+impl<Rt: Runtime> NodeRuntime<Rt> {
+    /// See [`Node::retire`](crate::Node::retire).
+    pub(crate) async fn retire(
+        self: &Arc<Self>,
+        pattern: &Pattern,
+        cursors: &[CursorName],
+        wait: Duration,
+    ) -> Result<(), Error> {
+        let until = self.now().plus(wait);
+        loop {
+            match self.try_to_retire(pattern, cursors).await {
+                Err(error) if error.is_retryable() && self.now() < until => self.pause(INTERVAL).await,
+                done => return done,
+            }
+        }
+    }
+
+    async fn try_to_retire(self: &Arc<Self>, pattern: &Pattern, cursors: &[CursorName]) -> Result<(), Error> {
+        // In this order, the logs have the last records of a sender that has just ended.
+        self.check_senders(pattern).await?;
+        let logs = Arc::clone(self).channels(NamePrefix::default().into(), None).await?;
+        self.check_cursors(&logs, pattern, cursors).await?;
+
+        let seeds = self.named_seeds().await?;
+        if seeds.is_empty() && self.is_alone().await? {
+            return Ok(());
+        }
+        let NodeStatus { node, now, .. } = self.status_here().await?;
+        let last = |info: LogInfo| LastRecords {
+            log: info.id,
+            first: info.first,
+            end: info.next,
+            channel: info.name,
+        };
+        let at = u64::try_from(now.0 / 1_000_000).unwrap_or(0);
+        let notice =
+            Notice { node, state: State::Retired { at, logs: logs.into_iter().map(last).collect() } };
+        let told = self.announce(seeds, &notice).await;
+        told.map_err(|error| error.about("all records are collected, but the cluster was not told"))
+    }
+
+    async fn check_senders(self: &Arc<Self>, pattern: &Pattern) -> Result<(), Error> {
+        let is_meant = meant_by(pattern);
+        for page in
+            Arc::clone(self).request(Request::Readers(Readers { after: 0, channel: None }), None).await?
+        {
+            let Reply::Readers(page) = page else { continue };
+            if let Some(sender) =
+                page.readers.iter().find(|it| it.kind == ReaderKind::Publishes && is_meant(&it.channel))
+            {
+                let text = "a sender is still connected; stop it first";
+                return Err(Error::new(ErrorKind::TimedOut, text).about(&sender.channel));
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_cursors(
+        self: &Arc<Self>,
+        logs: &[LogInfo],
+        pattern: &Pattern,
+        names: &[CursorName],
+    ) -> Result<(), Error> {
+        let is_meant = meant_by(pattern);
+        if !logs.is_empty() && !logs.iter().any(|log| is_meant(&log.name)) {
+            return Err(Error::new(ErrorKind::NoChannel, format!("no channel matches {pattern}")));
+        }
+        let mut positions = BTreeMap::new();
+        for page in
+            Arc::clone(self).request(Request::Cursors(Cursors { channel: None, after: None }), None).await?
+        {
+            let Reply::Cursors(page) = page else { continue };
+            positions.extend(
+                page.cursors.into_iter().map(|it| ((it.key.channel, it.key.cursor), it.position.only())),
+            );
+        }
+        for log in logs.iter().filter(|log| is_meant(&log.name) && log.first < log.next) {
+            for name in names {
+                let position = positions.get(&(log.name.clone(), name.clone())).copied().flatten();
+                let text = match position.filter(|position| position.log == log.id) {
+                    Some(position) if position.offset == log.next => continue,
+                    Some(position) => format!(
+                        "the cursor {name} is at offset {}, and the channel ends at {}",
+                        position.offset, log.next
+                    ),
+                    None => format!("no collector has read it with the cursor {name}"),
+                };
+                return Err(Error::new(ErrorKind::TimedOut, text).about(&log.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// See [`Node::retire_gone`](crate::Node::retire_gone).
+    pub(crate) async fn retire_gone(self: &Arc<Self>, node: NodeId) -> Result<(), Error> {
+        if self
+            .list_members(None, None)
+            .await?
+            .iter()
+            .any(|member| member.node == node && member.state.is_running())
+        {
+            let text = format!("the node {node} is running; retire it on its own machine");
+            return Err(Error::new(ErrorKind::Denied, text));
+        }
+        let (seeds, notice) = (self.named_seeds().await?, Notice { node, state: State::Gone });
+        match seeds.is_empty() && self.has_storage() {
+            // This machine has the first node of the cluster.
+            true => self.append_notice(None, &notice).await,
+            false => self.announce(seeds, &notice).await,
+        }
+    }
+
+    /// Stores the notice on all seeds that answer. One is enough, since collectors read all.
+    async fn announce(self: &Arc<Self>, seeds: Vec<Remote>, notice: &Notice) -> Result<(), Error> {
+        let mut told =
+            Err(Error::new(ErrorKind::Config, "name another, permanent node of the cluster to join"));
+        for seed in seeds {
+            let time = if told.is_ok() { SPARE_TIME } else { NOTICE_TIME };
+            let telling = async { Ok::<_, io::Error>(self.tell(seed.clone(), notice).await) };
+            match within(&mut self.runtime().timer(), time, telling).await {
+                Ok(Ok(false)) => {}
+                Ok(stored) => told = told.or(stored.map(drop)),
+                Err(_) => told = told.or(Err(Error::new(ErrorKind::Unreachable, "no answer").about(seed))),
+            }
+        }
+        told
+    }
+
+    /// Returns false if the seed is the node that retires, with which the notice would end.
+    async fn tell(self: &Arc<Self>, seed: Remote, notice: &Notice) -> Result<bool, Error> {
+        let members = self.list_members(Some(seed.clone()), None).await?;
+        if members.iter().any(|member| member.state == MemberState::Replies && member.node == notice.node) {
+            return Ok(false);
+        }
+        self.append_notice(Some(seed), notice).await.map(|()| true)
+    }
+
+    async fn is_alone(self: &Arc<Self>) -> Result<bool, Error> {
+        match self.list_members(None, None).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(true),
+            members => Ok(members?.iter().all(|member| member.state == MemberState::Replies)),
+        }
+    }
+
+    async fn status_here(self: &Arc<Self>) -> Result<NodeStatus, Error> {
+        match Arc::clone(self).request(Request::Status, None).await?.pop() {
+            Some(Reply::Status(status)) => Ok(status),
+            reply => Err(Error::new(ErrorKind::Protocol, format!("unexpected reply: {reply:?}"))),
+        }
+    }
+}

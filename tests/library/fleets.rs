@@ -1,0 +1,100 @@
+//! Pushes to a hub, and nodes that retire.
+
+use std::time::Duration;
+
+use netchan::{ErrorKind, Event, Node, Start};
+use tokio::sync::mpsc::unbounded_channel;
+
+const LONG: Duration = Duration::from_secs(120);
+
+async fn start(dir: &tempfile::TempDir, name: &str, seed: Option<&Node>) -> Node {
+    let builder = Node::builder().data_dir(dir.path().join(name)).listen("127.0.0.1:0");
+    builder.token(dir.path().display().to_string()).join(seed.map(address)).start().await.unwrap()
+}
+
+fn address(node: &Node) -> String {
+    node.local_addr().unwrap().to_string()
+}
+
+async fn send(node: &Node, channel: &str, payload: &'static str) {
+    node.sender(channel).open().await.unwrap().send(payload).await.unwrap().durable().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_push_keeps_codecs_outlasts_failed_and_deleted_channels_and_ends_with_its_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let (device, hub) = (start(&dir, "device", None).await, start(&dir, "hub", None).await);
+    send(&hub, "one/text", "other").await;
+    hub.seal("one/text").await.unwrap();
+    send(&device, "text", "a").await;
+    let (report, mut reported) = unbounded_channel();
+    let push =
+        device.push("*", format!("{}/one/", address(&hub))).on_error(move |error| drop(report.send(error)));
+    let pushing = tokio::spawn(push.run());
+    assert_eq!(reported.recv().await.unwrap().kind(), ErrorKind::Sealed);
+
+    device.sender("numbers").typed::<u32>().open().await.unwrap().send(&7).await.unwrap();
+    let mut numbers = hub.receiver("one/numbers").from(Start::Earliest).typed::<u32>().open().await.unwrap();
+    assert_eq!(numbers.recv().await.unwrap().unwrap().value, 7);
+
+    hub.delete("one/text").await.unwrap();
+    let mut texts = hub.receiver("one/text").from(Start::Earliest).open().await.unwrap();
+    assert_eq!(texts.recv().await.unwrap().unwrap().payload, "a");
+    device.delete("text").await.unwrap();
+    send(&device, "text", "b").await;
+    assert_eq!(reported.recv().await.unwrap().kind(), ErrorKind::Deleted);
+    assert_eq!(texts.recv().await.unwrap().unwrap().payload, "b");
+
+    device.shutdown(Duration::from_secs(1)).await.unwrap();
+    assert_eq!(
+        tokio::time::timeout(LONG, pushing).await.unwrap().unwrap().unwrap_err().kind(),
+        ErrorKind::Closed
+    );
+}
+
+#[tokio::test]
+async fn a_push_that_follows_reports_channels_beyond_1024_and_one_that_does_not_copies_all() {
+    let node = Node::builder().in_memory().start().await.unwrap();
+    for number in 0..1025 {
+        send(&node, &format!("logs/{number}"), "a").await;
+    }
+    let (report, mut reported) = unbounded_channel();
+    tokio::select! {
+        ended = node.push("logs/*", "some/").on_error(move |error| drop(report.send(error))).run() => panic!("{ended:?}"),
+        error = reported.recv() => assert_eq!(error.unwrap().kind(), ErrorKind::Full),
+    }
+    assert_eq!(node.push("logs/1*", "all/").follow(false).run().await.unwrap(), 136);
+}
+
+#[tokio::test]
+async fn a_receiver_of_all_forgets_a_node_that_has_retired_and_reports_one_that_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let hub = start(&dir, "hub", None).await;
+    let (retiring, vanishing) = (start(&dir, "a", Some(&hub)).await, start(&dir, "b", Some(&hub)).await);
+    let all = hub.receiver_of("app").all().from(Start::Earliest).trailing_cursor("archive");
+    let mut all = all.open().await.unwrap();
+    for node in [&retiring, &vanishing] {
+        send(node, "app", "a").await;
+        all.recv().await.unwrap().unwrap();
+    }
+    let retire = |cursors: &[&str]| retiring.retire("app", cursors, Duration::ZERO);
+    assert_eq!(retire(&[]).await.unwrap_err().kind(), ErrorKind::Config);
+    assert_eq!(retire(&["archive"]).await.unwrap_err().kind(), ErrorKind::TimedOut);
+    all.commit_received().await.unwrap();
+    retire(&["archive"]).await.unwrap();
+    assert_eq!(hub.retire_gone(vanishing.id()).await.unwrap_err().kind(), ErrorKind::Denied);
+
+    for node in [&retiring, &vanishing] {
+        node.shutdown(Duration::ZERO).await.unwrap();
+    }
+    while hub.retire_gone(vanishing.id()).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(all.recv().await.unwrap_err().kind(), ErrorKind::Retired);
+    while !all.positions().is_empty() {
+        tokio::time::timeout(Duration::from_millis(50), all.recv()).await.unwrap_err();
+    }
+    while !matches!(all.next_event().await, Some(Event::HolderRetired { holder, .. }) if holder.node() == retiring.id())
+    {
+    }
+}
