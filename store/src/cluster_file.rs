@@ -15,6 +15,8 @@ pub enum ClusterFile {
     Members,
     /// Other running nodes with this node's id, a line each.
     Clones,
+    /// The notice with which this node has retired (spec/30-fleets.md).
+    Retired,
 }
 
 impl ClusterFile {
@@ -22,7 +24,14 @@ impl ClusterFile {
         match self {
             ClusterFile::Members => "members",
             ClusterFile::Clones => "clones",
+            ClusterFile::Retired => "retired",
         }
+    }
+
+    /// Returns true if the file is there.
+    #[must_use]
+    pub fn exists(self, data_dir: &Path) -> bool {
+        data_dir.join(self.name()).exists()
     }
 
     /// Returns the text, which is empty if the file cannot be read. Blocks.

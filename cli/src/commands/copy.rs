@@ -48,7 +48,7 @@ pub(crate) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         .find(|target| Pattern::is_meant(target))
     {
         bail!(
-            "copy takes one channel, not a pattern: FROM can be one, such as {pattern}, if TO is a prefix that ends with /, or with --all"
+            "{pattern} is a pattern. To copy the channels of a pattern, end TO with /, which makes it a prefix for their names, or add --all"
         );
     }
     let (from, to): (Option<Target>, Target) =

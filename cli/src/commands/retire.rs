@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use netchan::{CursorName, Holder, Node, NodeId};
+use netchan::{CursorName, ErrorKind, Holder, Node, NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::args;
@@ -20,7 +20,9 @@ const SHUTDOWN: Duration = Duration::from_secs(2);
 const SHORT_ID: usize = 8;
 
 pub(crate) async fn run(args: args::Retire, status: Status) -> Result<Exit> {
-    args.pattern.iter().try_for_each(|pattern| existing::require(&args.home, pattern))?;
+    if let Some(dir) = existing::missing_dir(&args.home)?.filter(|_| args.gone.is_none()) {
+        bail!("there is no data directory {}; --data-dir names another one", dir.display());
+    }
     let mut stop = Stop::listen()?;
     let node = existing::finder(&args.home, &args.cluster)?.start().await?;
     let retiring = async {
@@ -50,12 +52,13 @@ async fn drain(node: &Node, pattern: &str, args: &args::Retire, status: Status) 
         }
         sleep(PAUSE).await;
     }
-    node.retire(
-        pattern,
-        args.cursors.iter().map(CursorName::as_str),
-        args.wait.saturating_sub(began.elapsed()),
-    )
-    .await?;
+    let cursors = args.cursors.iter().map(CursorName::as_str);
+    match node.retire(pattern, cursors, args.wait.saturating_sub(began.elapsed())).await {
+        Err(error) if error.kind() == ErrorKind::TimedOut && node.is_holder() => {
+            bail!("{error}. No `netchan serve` runs here, so no collector can read it")
+        }
+        retired => retired?,
+    }
     status.say(format_args!("all of {pattern} is collected, so this node can end"));
     Ok(())
 }
@@ -71,9 +74,14 @@ async fn forget(node: &Node, name: &str, args: &args::Retire, status: Status) ->
     let gone = match (&stopped[..], name.parse::<NodeId>()) {
         ([member], _) => Holder::new(member.node, &member.name),
         ([], _) if named.iter().any(|member| member.state.is_running()) => {
-            bail!("{name} is running; retire it on its own machine")
+            bail!(
+                "{name} is running, as far as the cluster knows; if it has just vanished, try again in ten seconds"
+            )
         }
         ([], Ok(id)) => Holder::new(id, ""),
+        ([], Err(_)) if !named.is_empty() => {
+            bail!("{name} had no channels of its own; give the node that collectors name")
+        }
         ([], Err(_)) => bail!("the cluster lists no node {name}; give its whole id, which collectors print"),
         (several, _) => {
             let ids: Vec<_> = several.iter().map(|member| member.node.to_string()).collect();

@@ -25,7 +25,7 @@ fn at_hub(dir: &TestDir, what: &str) -> Vec<String> {
 #[test]
 fn later_channels_arrive_once_over_an_outage_a_kill_and_a_new_disk() {
     let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", free_port()));
-    let push = format!("copy logs/** {address}/web1/ --append --token device");
+    let push = format!("copy logs/** {address}/web1/ --append --token device --wait 3m");
     send(&dir, "logs/app", "a");
     send(&dir, "private", "stays");
     let mut following = dir.spawn(&format!("{push} --follow"));
@@ -73,7 +73,7 @@ fn a_push_that_leaves_records_behind_does_not_exit_with_0() {
     ] {
         push(words).code(1);
     }
-    push("b HUB/web1/ --token device").code(3);
+    push("b HUB/web1/ --token device --wait 3m").code(3);
     send(&dir, "b", "b3");
     send(&dir, "web1/a --data-dir hub --seal", "sealed");
     push("* HUB/web1/ --token device").code(1);

@@ -1,13 +1,12 @@
 //! Hosts that end for good: `netchan retire`, and the collectors that forget them.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::{ErrorKind, Write};
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::program::{Output, Process, Random, TestDir, has_line_with, wait_until};
+use crate::program::{Output, Process, Random, TestDir, assert_same, has_line_with, wait_until};
 
 const RECV: &str = "recv ** --all --from earliest --position at --cursor archive";
 
@@ -76,9 +75,10 @@ impl Cluster {
     }
 
     fn send(&self, name: &str, lines: &str) {
-        self.dir
-            .run_with_stdin(&format!("send app --data-dir {name} --listen none"), lines.as_bytes())
-            .success();
+        let (sender, mut input) = self.dir.spawn_piped(&format!("send app --data-dir {name} --listen none"));
+        input.write_all(lines.as_bytes()).unwrap();
+        drop(input);
+        sender.wait().success();
     }
 
     fn retire(&self, name: &str, wait: &str) -> Output {
@@ -115,7 +115,9 @@ fn a_host_retires_only_when_all_is_collected_and_is_then_forgotten() {
     assert_says(&cluster.retire("web1", "0s").code(1), "a sender is still connected");
     drop(input);
     sender.wait().success();
-    assert_says(&cluster.retire("web1", "1s").code(1), "at offset 1, and the channel ends at 2");
+    wait_until("the sender to be gone", || {
+        cluster.retire("web1", "0s").code(1).stderr.find("at offset 1, and the channel ends at 2")
+    });
 
     // It knows the node that this machine has joined.
     let retiring =
@@ -209,6 +211,29 @@ fn a_collector_says_once_what_it_has_lost() {
     slow().success();
 }
 
+// NC-FLT-027
+#[test]
+fn records_that_are_sent_after_a_retirement_are_reported_but_a_deleted_channel_is_no_loss() {
+    let cluster = Cluster::new();
+    let host = cluster.start("web1", "a\n");
+    cluster.dir.run_with_stdin("send scratch --data-dir web1 --listen none", b"x\n").success();
+    cluster.collect().success();
+    cluster.dir.run("rm scratch --data-dir web1 --yes").success();
+    cluster.retire("web1", "3m").success();
+    cluster.send("web1", "b\nc\n");
+    cluster.stop(host);
+    assert_says(&cluster.collect().code(3), "these are lost: the offsets 1 to 2 of app\n");
+}
+
+#[test]
+fn a_channel_that_is_deleted_before_its_commit_does_not_end_the_collector() {
+    let cluster = Cluster::new();
+    let _host = cluster.start("web1", "a\n");
+    let recv = format!("{RECV} --no-follow {} {} --exec", cluster.join, cluster.token);
+    let delete = format!("{} rm app --data-dir web1 --yes", env!("CARGO_BIN_EXE_netchan"));
+    cluster.dir.spawn_with(&recv, &delete).wait().success();
+}
+
 // NC-FLT-024, NC-FLT-025
 #[test]
 fn a_disk_that_returns_is_read_from_its_cursor_and_missed_again() {
@@ -277,10 +302,12 @@ fn hosts_retire_and_lose_their_disks_while_the_collector_is_killed() {
         assert_eq!(listener.accept().map(drop).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
     }
     let (all, expected) = (cluster.read("all"), (0..count).map(lines).collect::<String>() + "living\n");
-    assert!(
-        all.len() == expected.len()
-            && BTreeSet::from_iter(all.lines()) == BTreeSet::from_iter(expected.lines())
-    );
+    let sorted = |text: &str| {
+        let mut lines: Vec<_> = text.split_inclusive('\n').collect();
+        lines.sort_unstable();
+        lines.concat().into_bytes()
+    };
+    assert_same(&sorted(&all), &sorted(&expected), "the collected lines");
     assert!(is_tidy(cluster.read("at")));
     println!(
         "{count} hosts, {} kills: {} lines, each once; no retired host was dialled",

@@ -221,7 +221,10 @@ impl Source {
 pub async fn trail(commit: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     let is_reported = |error: &Error| {
         error.is_retryable()
-            || matches!(error.kind(), ErrorKind::BeyondEnd | ErrorKind::OtherLog | ErrorKind::NoChannel)
+            || matches!(
+                error.kind(),
+                ErrorKind::BeyondEnd | ErrorKind::OtherLog | ErrorKind::NoChannel | ErrorKind::Deleted
+            )
     };
     match tokio::time::timeout(TRAIL_TIME, commit).await {
         Ok(Err(error)) if !is_reported(&error) => Err(error),

@@ -1,19 +1,22 @@
 //! Retires a node: waits for its collectors, and tells the cluster (spec/30-fleets.md).
 
 use std::collections::BTreeMap;
-use std::io;
+use std::future::poll_fn;
+use std::path::Path;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use netchan_proto::retirement::{LastRecords, Notice, State};
 use netchan_proto::wire::{
     Cursors, MemberState, NamePrefix, NodeStatus, ReaderKind, Readers, Reply, Request,
 };
-use netchan_proto::{CursorName, LogInfo, NodeId, Pattern};
+use netchan_proto::{CursorName, LogInfo, NodeId, Pattern, Timestamp};
+use netchan_store::ClusterFile;
 
+use crate::core::node::NodeCore;
 use crate::driver::notices::NOTICE_TIME;
-use crate::driver::waiting::within;
-use crate::driver::{NodeRuntime, Runtime};
+use crate::driver::{NodeRuntime, Runtime, Timer};
 use crate::error::{Error, ErrorKind};
 use crate::target::{Remote, meant_by};
 
@@ -50,17 +53,36 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return Ok(());
         }
         let NodeStatus { node, now, .. } = self.status_here().await?;
-        let last = |info: LogInfo| LastRecords {
-            log: info.id,
-            first: info.first,
-            end: info.next,
-            channel: info.name,
+        let text = format!("{}\n{}\n", now.0, sum_of_ends(&logs));
+        let text = seeds.iter().fold(text, |text, seed| format!("{text}{seed}\n"));
+        let told = self.announce(seeds, retired(node, now, logs)).await;
+        told.map_err(|error| error.about("all records are collected, but the cluster was not told"))?;
+        let Some(dir) = self.settings.data_dir.clone() else { return Ok(()) };
+        if let Err(error) = Rt::spawn_blocking(move || ClusterFile::Retired.write(&dir, &text)).await? {
+            tracing::warn!(%error, "cannot note the retirement; collectors will not learn of later records");
+        }
+        Ok(())
+    }
+
+    /// At the shutdown of a member that has retired: tells the true ends of logs that have grown since (NC-FLT-027).
+    pub(super) async fn correct_retirement(self: &Arc<Self>) {
+        let node = self.node();
+        let Some(dir) = self.settings.data_dir.clone().filter(|_| node.served_store().is_some()) else {
+            return;
         };
-        let at = u64::try_from(now.0 / 1_000_000).unwrap_or(0);
-        let notice =
-            Notice { node, state: State::Retired { at, logs: logs.into_iter().map(last).collect() } };
-        let told = self.announce(seeds, &notice).await;
-        told.map_err(|error| error.about("all records are collected, but the cluster was not told"))
+        let is_retired = node.cluster().is_some() && ClusterFile::Retired.exists(&dir);
+        if is_retired
+            && let Ok(Some((seeds, notice))) = Rt::spawn_blocking(move || correction(&node, &dir)).await
+        {
+            match self.announce(seeds, notice).await {
+                Ok(()) => tracing::warn!(
+                    "records were sent after this node retired; collectors report those that they lack"
+                ),
+                Err(error) => {
+                    tracing::error!(%error, "records were sent after this node retired, and may be lost")
+                }
+            }
+        }
     }
 
     async fn check_senders(self: &Arc<Self>, pattern: &Pattern) -> Result<(), Error> {
@@ -130,24 +152,35 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         match seeds.is_empty() && self.has_storage() {
             // This machine has the first node of the cluster.
             true => self.append_notice(None, &notice).await,
-            false => self.announce(seeds, &notice).await,
+            false => self.announce(seeds, notice).await,
         }
     }
 
     /// Stores the notice on all seeds that answer. One is enough, since collectors read all.
-    async fn announce(self: &Arc<Self>, seeds: Vec<Remote>, notice: &Notice) -> Result<(), Error> {
+    async fn announce(self: &Arc<Self>, seeds: Vec<Remote>, notice: Notice) -> Result<(), Error> {
+        let mut telling: Vec<_> = seeds.into_iter().map(|seed| Box::pin(self.tell(seed, &notice))).collect();
         let mut told =
             Err(Error::new(ErrorKind::Config, "name another, permanent node of the cluster to join"));
-        for seed in seeds {
-            let time = if told.is_ok() { SPARE_TIME } else { NOTICE_TIME };
-            let telling = async { Ok::<_, io::Error>(self.tell(seed.clone(), notice).await) };
-            match within(&mut self.runtime().timer(), time, telling).await {
-                Ok(Ok(false)) => {}
-                Ok(stored) => told = told.or(stored.map(drop)),
-                Err(_) => told = told.or(Err(Error::new(ErrorKind::Unreachable, "no answer").about(seed))),
+        let (mut timer, mut until) = (self.runtime().timer(), self.now().plus(NOTICE_TIME));
+        poll_fn(|cx| {
+            telling.retain_mut(|telling| {
+                let Poll::Ready(stored) = telling.as_mut().poll(cx) else { return true };
+                match stored {
+                    Ok(true) => (told, until) = (Ok(()), until.min(timer.now().plus(SPARE_TIME))),
+                    Err(error) if told.is_err() => told = Err(error),
+                    _ => {}
+                }
+                false
+            });
+            if telling.is_empty() { Poll::Ready(()) } else { timer.poll(Some(until), cx) }
+        })
+        .await;
+        match told {
+            Err(_) if !telling.is_empty() => {
+                Err(Error::new(ErrorKind::Unreachable, "no node to join has answered"))
             }
+            told => told,
         }
-        told
     }
 
     /// Returns false if the seed is the node that retires, with which the notice would end.
@@ -172,4 +205,25 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             reply => Err(Error::new(ErrorKind::Protocol, format!("unexpected reply: {reply:?}"))),
         }
     }
+}
+
+fn retired(node: NodeId, at: Timestamp, logs: Vec<LogInfo>) -> Notice {
+    let last =
+        |info: LogInfo| LastRecords { log: info.id, first: info.first, end: info.next, channel: info.name };
+    let at = u64::try_from(at.0 / 1_000_000).unwrap_or(0);
+    Notice { node, state: State::Retired { at, logs: logs.into_iter().map(last).collect() } }
+}
+
+fn sum_of_ends(logs: &[LogInfo]) -> u64 {
+    logs.iter().fold(0, |sum, log| sum.wrapping_add(log.next.0))
+}
+
+/// The seeds and a new notice, if the node has retired in this run and its logs have changed since. Blocks.
+fn correction(node: &NodeCore, dir: &Path) -> Option<(Vec<Remote>, Notice)> {
+    let text = ClusterFile::Retired.read(dir);
+    let mut lines = text.lines();
+    let (at, ends) = (Timestamp(lines.next()?.parse().ok()?), lines.next()?.parse::<u64>().ok()?);
+    let logs = node.list(None, &NamePrefix::default().into(), usize::MAX).ok()?;
+    let is_outdated = at >= node.status().started && ends != sum_of_ends(&logs);
+    is_outdated.then(|| (lines.filter_map(|seed| seed.parse().ok()).collect(), retired(node.id(), at, logs)))
 }

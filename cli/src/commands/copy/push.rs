@@ -40,13 +40,9 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
         .follow(args.follow)
         .append(args.append)
         .settings(args.keeping.settings());
-    let push = push.on_error(move |error| match print_missing(error, "", status) {
-        Ok(exit) => {
-            let mut gravest = gravest.lock().unwrap_or_else(PoisonError::into_inner);
-            *gravest = exit.max(*gravest);
-        }
-        Err(error) if error.kind() == ErrorKind::Unreachable => status.warn_often("lost", error),
-        Err(error) => status.warn(with_advice(error, args.append)),
+    let push = push.on_error(move |error| {
+        let mut gravest = gravest.lock().unwrap_or_else(PoisonError::into_inner);
+        *gravest = print(error, args.append, status).max(*gravest);
     });
     let patience =
         (args.wait.is_some() || !args.follow).then(|| args.wait.unwrap_or_default().max(CONNECT_TIME));
@@ -60,6 +56,18 @@ pub(super) async fn run(args: args::Copy, status: Status) -> Result<Exit> {
     };
     node.shutdown(SHUTDOWN).await?;
     Ok(exit)
+}
+
+/// Prints an error after which the push goes on, and returns its exit code.
+fn print(error: Error, appends: bool, status: Status) -> Exit {
+    print_missing(error, "", status).unwrap_or_else(|error| {
+        let kind = error.kind();
+        match kind {
+            ErrorKind::Unreachable => status.warn_often("lost", error),
+            _ => status.warn(with_advice(error, appends)),
+        }
+        if kind == ErrorKind::Deleted { Exit::Gap } else { Exit::Done }
+    })
 }
 
 fn with_advice(error: Error, appends: bool) -> anyhow::Error {

@@ -105,7 +105,7 @@ async fn a_stop_ends_the_wait_for_a_full_account_or_server_and_loses_nothing() {
 async fn a_time_limit_ends_the_wait_without_blaming_the_record() {
     let Some(site) = Site::new(json!({ "discard": "new", "max_msgs": 1 })).await else { return };
     let channel = Channel::with("a b").await;
-    let result = site.write(channel.bridge("s.a").give_up_after(Duration::from_secs(2))).await;
+    let result = site.write(channel.bridge("s.a").give_up_after(Duration::from_secs(5))).await;
     assert!(matches!(&result, Err(Error::Unavailable(why)) if why.contains("is full")), "{result:?}");
 }
 

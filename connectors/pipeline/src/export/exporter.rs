@@ -119,14 +119,15 @@ impl Exporter {
         let mut is_reached = false;
         let mut trail_due = Instant::now() + TRAIL_INTERVAL;
         loop {
+            if source.has_trailing_cursor && Instant::now() >= trail_due {
+                self.flush(source.positions(), is_reached)?;
+                self.trail(source).await?;
+                trail_due = Instant::now() + TRAIL_INTERVAL;
+            }
             let next = match poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, usize::MAX))).await {
                 Poll::Ready(next) => Next::Records(next),
                 Poll::Pending => {
                     self.flush(source.positions(), is_reached)?;
-                    if source.has_trailing_cursor && Instant::now() >= trail_due {
-                        self.trail(source).await?;
-                        trail_due = Instant::now() + TRAIL_INTERVAL;
-                    }
                     let due = self.save_due().unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
                     let Ok(next) = timeout_at(due, next(source)).await else { continue };
                     next

@@ -27,6 +27,8 @@ impl<Rt: Runtime> Node<Rt> {
     /// Flush and close this program's senders first; those of other programs are waited for. The notice is stored on the nodes that
     /// this one has joined, so these must be permanent. It is cancelled if the node is started again. Without a cluster, the call only waits.
     ///
+    /// Nothing waits for records that are sent afterwards. A shutdown takes up to ten more seconds to tell collectors of them, which then report the loss.
+    ///
     /// # Errors
     /// [`ErrorKind::TimedOut`] if a cursor is still missing or behind after `wait`, or a sender is still connected;
     /// [`ErrorKind::NoChannel`] if there are channels, and none matches; [`ErrorKind::Config`] without a cursor, or without a node to store the

@@ -139,7 +139,8 @@ impl<Rt: Runtime> Push<Rt> {
         while let Some(event) = sender.next_event().await {
             match event {
                 Event::Lost { why, .. } if !std::mem::replace(&mut is_lost, true) => {
-                    self.report(Error::new(ErrorKind::Unreachable, format!("{why}; retrying")));
+                    let hub = self.hub.as_ref().map(|hub| format!("{hub}: ")).unwrap_or_default();
+                    self.report(Error::new(ErrorKind::Unreachable, format!("{hub}{why}; retrying")));
                 }
                 Event::Opened { .. } | Event::Resumed { .. } => is_lost = false,
                 // Only a hub whose durability is not `sync` loses them.

@@ -130,7 +130,7 @@ impl HoldersCore {
         if !(self.is_closing && self.began.is_some() && self.parts.iter().all(Part::has_ended)) {
             return false;
         }
-        if self.may_have_matched || self.may_have_matched_retired() {
+        if self.may_have_matched || self.has_matched_retired() {
             self.has_ended = true;
         } else {
             let text = format!("no channel of the cluster matches {}", self.options.pattern);

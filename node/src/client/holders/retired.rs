@@ -49,7 +49,8 @@ impl HoldersCore {
                 self.parts.remove(index);
             }
             self.uncommitted.remove(&node);
-            let positions = self.take_positions(&holder);
+            self.may_have_matched = true;
+            let mut positions = self.take_positions(&holder);
             let missed = match self.retirements.get(node) {
                 // Without a position, an earlier run may have read the node to its end.
                 Some(State::Retired { .. })
@@ -57,7 +58,16 @@ impl HoldersCore {
                 {
                     Vec::new()
                 }
-                Some(State::Retired { logs, .. }) => missed(&positions, logs, self.selects()),
+                Some(State::Retired { logs, .. }) => {
+                    positions.retain(|_, channel, position| {
+                        let is_listed = logs.iter().any(|log| log.log == position.log);
+                        if !is_listed {
+                            self.events.push(Event::Left { channel: channel.clone(), is_deleted: true });
+                        }
+                        is_listed
+                    });
+                    missed(&positions, logs, self.selects())
+                }
                 _ if positions.is_empty() && mattered => {
                     vec!["any records that were not received before".to_owned()]
                 }
@@ -83,13 +93,12 @@ impl HoldersCore {
         taken
     }
 
-    /// Returns true if a node that has ended had a matching channel, or may have had one. The pattern is then no mistake.
-    pub(super) fn may_have_matched_retired(&self) -> bool {
+    /// Returns true if a node that has retired had a matching channel. The pattern is then no mistake.
+    pub(super) fn has_matched_retired(&self) -> bool {
         let selects = self.selects();
         self.retirements.states().any(|state| match state {
             State::Retired { logs, .. } => logs.iter().any(|log| selects(&log.channel)),
-            State::Gone => self.resumes || self.has_cursor(),
-            State::Back { .. } => false,
+            State::Gone | State::Back { .. } => false,
         })
     }
 

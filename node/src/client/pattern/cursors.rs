@@ -78,7 +78,8 @@ impl CursorCommits {
     fn see_outcome(&mut self, outcome: Result<(), Error>) {
         let Err(error) = outcome else { return };
         // The position in a deleted channel is of no more use.
-        let is_deleted = matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::OtherLog);
+        let is_deleted =
+            matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Deleted | ErrorKind::OtherLog);
         // Receiving reports a roll-back too, so it must not hide another channel's error.
         let is_first = self.error.as_ref().is_none_or(|first| first.kind() == ErrorKind::BeyondEnd);
         if !is_deleted && (is_first || error.kind() == ErrorKind::CursorTaken) {

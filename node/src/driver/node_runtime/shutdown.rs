@@ -155,6 +155,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let (until, publishers) = (began.plus(deadline), &self.shutdown.publishers);
         self.bucket.stop(deadline);
         publishers.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
+        self.correct_retirement().await;
 
         lock(&self.shutdown.state).stage = Stage::Closing;
         self.stop_serving(until, deadline);

@@ -14,6 +14,9 @@ use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
 
+/// One in so many commits that do not move a trailing cursor is sent, in case somebody has changed it. Each costs its node a sync.
+const REPEATS_PER_SET: u8 = 10;
+
 impl ChannelSubscription {
     pub(crate) fn has_cursor(&self) -> bool {
         self.cursor.is_some()
@@ -99,7 +102,11 @@ impl ChannelSubscription {
                 None => {
                     Some(Err(Error::new(ErrorKind::OtherLog, "the position is in several logs").about(name)))
                 }
-                position => (cursor.commit.is_none() && cursor.position == position).then_some(Ok(())),
+                position if cursor.commit.is_none() && cursor.position == position => {
+                    cursor.repeats = (cursor.repeats + 1) % REPEATS_PER_SET;
+                    (cursor.repeats > 0).then_some(Ok(()))
+                }
+                Some(_) => None,
             };
             if outcome.is_some() {
                 (cursor.commit, cursor.outcome) = (None, outcome);

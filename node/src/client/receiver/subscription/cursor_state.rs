@@ -26,6 +26,8 @@ pub(super) struct CursorState {
     pub(super) ownership: Ownership,
     /// It only shows the position that the program keeps: commits set it, wherever it is.
     pub(super) trails: bool,
+    /// Commits of a trailing cursor that did not move it.
+    pub(super) repeats: u8,
     pub(super) take_request: Option<StreamId>,
     /// The channel's log, if the cursor is to move to its first record when it is in another one.
     pub(super) log: Option<LogId>,
@@ -52,6 +54,7 @@ impl CursorState {
             start,
             ownership: Ownership::Wanted { previous: 0 },
             trails: false,
+            repeats: 0,
             take_request: None,
             log: None,
             set_request: None,
