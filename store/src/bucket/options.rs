@@ -1,6 +1,7 @@
 //! The trait of a bucket, and the options for using one.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,13 @@ pub trait Bucket: Send + Sync + fmt::Debug {
 
     /// Begins one attempt of a request, without blocking. Calls `done` with the outcome, at the latest after a timeout.
     fn send(&self, request: Request, done: Box<dyn FnOnce(Reply) + Send>);
+
+    /// Like [`send`](Self::send) with [`Request::List`], but the reply may leave out names that sort before `names.start` or after
+    /// `names.end`, and these two. A long history has millions of objects, so implement it if the server can. By default it lists them all.
+    fn list_between(&self, folder: &'static str, names: Range<String>, done: Box<dyn FnOnce(Reply) + Send>) {
+        let _ = names;
+        self.send(Request::List { folder }, done);
+    }
 }
 
 impl<B: Bucket + ?Sized> Bucket for Arc<B> {
@@ -27,6 +35,10 @@ impl<B: Bucket + ?Sized> Bucket for Arc<B> {
 
     fn send(&self, request: Request, done: Box<dyn FnOnce(Reply) + Send>) {
         (**self).send(request, done);
+    }
+
+    fn list_between(&self, folder: &'static str, names: Range<String>, done: Box<dyn FnOnce(Reply) + Send>) {
+        (**self).list_between(folder, names, done);
     }
 }
 
