@@ -1,6 +1,6 @@
 //! The objects of a bucket.
 
-use netchan_proto::bucket::{Entry, FileName, Manifest, Object};
+use netchan_proto::bucket::{Entry, FileName, Manifest, Object, Stamp};
 use netchan_proto::crc::crc32c;
 use netchan_proto::limits::MAX_EXTENT;
 
@@ -22,6 +22,7 @@ pub fn bucket(data: &[u8]) {
             manifest = checkpoint;
         } else if let Ok(entry) = Entry::decode(&object) {
             assert_eq!(entry.encode(), object);
+            assert!(Stamp::of(&entry).is_none() || entry.data.len() >= 24);
             if manifest.apply(entry, [0; 32]).is_err() {
                 return;
             }

@@ -12,4 +12,5 @@ mod settings;
 
 pub use bucket::ObjectBucket;
 pub use error::OpenError;
+pub use netchan_store::bucket::{LostRecords, Restore, Restored};
 pub use open::{open, open_with};

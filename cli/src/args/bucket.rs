@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use netchan::{BucketMode, BucketOptions};
+use netchan::{BucketMode, BucketOptions, Pattern};
+use netchan_formats::time::{self, When};
 
 use super::options::Home;
 use super::units::{duration, duration_or_zero, size};
@@ -28,6 +29,9 @@ pub(crate) struct Bucket {
         hide_short_help = true
     )]
     bucket_mode: Option<Mode>,
+    /// Keep what is deleted for this long, for `restore --at`; 0s keeps nothing [default: as before, at first 0s]
+    #[arg(long, value_name = "TIME", value_parser = duration_or_zero, env = "NETCHAN_BUCKET_HISTORY", conflicts_with = "stdio", hide_short_help = true)]
+    bucket_history: Option<Duration>,
     /// Keep about this much on the disk, and read older records from the bucket [default: all]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "NETCHAN_LOCAL_SIZE", conflicts_with = "stdio", hide_short_help = true)]
     local_size: Option<u64>,
@@ -71,6 +75,7 @@ impl Bucket {
         let Some(url) = &self.bucket else {
             let options = [
                 self.bucket_mode.map(|_| "--bucket-mode"),
+                self.bucket_history.map(|_| "--bucket-history"),
                 self.local_size.map(|_| "--local-size"),
                 self.bucket_interval.map(|_| "--bucket-interval"),
                 self.takeover_after.map(|_| "--takeover-after"),
@@ -84,6 +89,7 @@ impl Bucket {
         }
         let mode = if is_safe { BucketMode::Safe } else { BucketMode::Backup };
         let options = BucketOptions::new(netchan::bucket::open(url)?).mode(mode);
+        let options = self.bucket_history.into_iter().fold(options, BucketOptions::history);
         let options = self.local_size.into_iter().fold(options, BucketOptions::local_size);
         let options = self.bucket_interval.into_iter().fold(options, BucketOptions::interval);
         Ok(Some(self.takeover_after.into_iter().fold(options, BucketOptions::takeover)))
@@ -93,6 +99,8 @@ impl Bucket {
 const RESTORE_HELP: &str = "\
 Examples:
   netchan restore file://$PWD/backup --data-dir restored
+  netchan restore file://$PWD/backup --data-dir earlier --at 1s --channel 'logs/*'
+  netchan restore file://$PWD/backup --data-dir rest --salvage
   netchan restore file://$PWD/backup --data-dir small --newest
   netchan restore file://$PWD/backup --data-dir copy --json && netchan verify --data-dir copy";
 
@@ -102,7 +110,7 @@ Examples:
 /// that was interrupted can be run again.
 ///
 /// The data directory must be empty, or the one that the bucket belongs to: that gets back what --local-size has evicted, and can then
-/// be used without the bucket. See docs/bucket.md.
+/// be used without the bucket. With --at, --channel or --salvage it must be empty, and does not belong to the bucket afterwards. See docs/bucket.md.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = RESTORE_HELP)]
 pub(crate) struct Restore {
@@ -110,8 +118,17 @@ pub(crate) struct Restore {
     #[arg(value_name = "URL")]
     pub(crate) url: String,
     /// Leave old records in the bucket, where `serve --bucket` reads them
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["at", "channels", "salvage"])]
     pub(crate) newest: bool,
+    /// Restore the state of this time, such as 14:30 or 2h; needs `serve --bucket-history`
+    #[arg(long, value_name = "TIME", value_parser = time::parse, allow_hyphen_values = true)]
+    pub(crate) at: Option<When>,
+    /// Restore only this channel, or those that match a pattern; can be repeated
+    #[arg(long = "channel", value_name = "PATTERN")]
+    pub(crate) channels: Vec<Pattern>,
+    /// Restore all that is whole although objects are missing or damaged; name the rest, with exit code 3
+    #[arg(long)]
+    pub(crate) salvage: bool,
     /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,

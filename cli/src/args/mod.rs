@@ -91,6 +91,7 @@ Exit codes:
   3  recv, copy, bridge, load, work: done, but records had been deleted before they were read (a gap)
      recv, copy, load --all: done, but a node has ended for good before it was read to its end
      recv --current --filter --no-follow: a channel has no value to check
+     restore --salvage: done, but some records or cursors are lost
      send --resume: done, but a rotated file with unsent lines is missing or cannot be read
   4  recv, copy, bridge, load: done, but the node no longer has records that you received earlier,
      for example because it was restored from a backup (a roll-back)

@@ -25,6 +25,7 @@ Examples:
   netchan serve --listen [::]:4747 --insecure      # whoever reaches the port can read and write
   netchan serve --keep-size 20G --durability os --when-full block   # for new channels
   netchan serve --bucket file://$PWD/backup --bucket-interval 10s --local-size 20G
+  netchan serve --bucket file://$PWD/backup --bucket-history 24h
   netchan serve --bucket file://$PWD/shared --bucket-mode safe --takeover-after 10s
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve --max-connections 20000 --max-per-address 100 --max-handshakes 1000

@@ -1,16 +1,19 @@
 //! `netchan restore`: fetches a data directory from its bucket.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
-use netchan::BucketStatus;
+use anyhow::{Context, Result, anyhow, bail};
+use netchan::bucket::{LostRecords, Restore, Restored};
+use netchan::{BucketError, BucketStatus};
+use netchan_formats::time;
 use netchan_store::StoreError;
-use netchan_store::bucket::{restore, restore_newest};
+use netchan_store::bucket::restore_newest;
 use netchan_store::disk::RealDisk;
 use serde_json::json;
 
-use super::data_dir::in_use;
+use super::data_dir::{in_use, lost};
 use crate::exit::Exit;
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
@@ -24,23 +27,89 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
     limits::raise_descriptors();
     let (bucket, dir) = (netchan::bucket::open(&args.url)?, args.home.data_dir()?);
-    let disk = RealDisk::new(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let restore = if args.newest { restore_newest } else { restore };
-    let restored = restore(Arc::new(disk), Arc::new(bucket), &mut progress(status));
-    let BucketStatus { url, entry, fetched_bytes, .. } = restored.map_err(|error| match error {
-        StoreError::Locked { .. } => in_use(&dir),
-        error => anyhow::Error::new(error).context(format!("{} was not restored", dir.display())),
-    })?;
+    let now = time::now();
+    let at = args.at.map(|at| at.at(now));
+    if let Some(at) = at.filter(|at| *at > now) {
+        bail!(
+            "--at {} is in the future; for a time of yesterday, write --at 'yesterday HH:MM'",
+            time::in_message(at)
+        );
+    }
+    let disk = Arc::new(RealDisk::new(&dir).with_context(|| format!("cannot create {}", dir.display()))?);
+    let mut restored = Restored::default();
+    let fetched = if args.newest {
+        restore_newest(disk, Arc::new(bucket), &mut progress(status)).map(|status| restored.status = status)
+    } else {
+        let restore = at.into_iter().fold(Restore::new(bucket), Restore::at);
+        let restore = args.channels.iter().cloned().fold(restore, Restore::channels);
+        let restore = if args.salvage { restore.salvage() } else { restore };
+        restore.onto(disk, &mut progress(status)).map(|result| restored = result)
+    };
+    fetched.map_err(|error| not_restored(error, &dir, args))?;
+
+    let BucketStatus { url, entry, fetched_bytes, .. } = &restored.status;
+    let dir = dir.display().to_string();
+    report_losses(&restored, status);
     if args.newest {
         status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
+    } else if at.is_some() || args.salvage || !args.channels.is_empty() {
+        status.tell("this directory does not belong to the bucket: copy channels from it, or serve it with a new prefix");
     }
-    let dir = dir.display().to_string();
     if args.json {
-        let result = json!({"url": url, "directory": dir, "entry": entry, "fetched_bytes": fetched_bytes});
-        return print(&[result.to_string()]);
+        let lost = |lost: &LostRecords| json!({"channel": lost.channel.as_str(), "from": lost.from.0, "to": lost.to.map(|to| to.0)});
+        let mut result =
+            json!({"url": url, "directory": dir, "entry": entry, "fetched_bytes": fetched_bytes});
+        if args.salvage {
+            result["damaged"] = json!(restored.damaged);
+            result["lost"] = restored.lost.iter().map(lost).collect();
+            result["lacks_state"] = restored.lacks_state.into();
+            result["cut_short"] = restored.is_cut_short.into();
+        }
+        print(&[result.to_string()])?;
+    } else {
+        let then = at.map(|at| format!(" as it was at {}", time::in_message(at))).unwrap_or_default();
+        status.tell(format_args!("restored {dir} from {url}{then}: fetched {}", bytes(*fetched_bytes)));
     }
-    status.tell(format_args!("restored {dir} from {url}: fetched {}", bytes(fetched_bytes)));
-    Ok(Exit::Done)
+    Ok(if restored.is_whole() { Exit::Done } else { Exit::Gap })
+}
+
+fn not_restored(error: StoreError, dir: &Path, args: &args::Restore) -> anyhow::Error {
+    let advice = match &error {
+        StoreError::Locked { .. } => return in_use(dir),
+        StoreError::Bucket { source, .. } => match source {
+            BucketError::Damaged { .. } if !args.salvage => "; --salvage restores all that is whole",
+            BucketError::NoHistory => "; `serve --bucket-history` begins one",
+            BucketError::NoMatch(_) => "; if it was deleted, give a time before that with --at",
+            BucketError::NeedsNewDirectory => "; name one with --data-dir",
+            _ => "",
+        },
+        _ => "",
+    };
+    let error = if advice.is_empty() { error.into() } else { anyhow!("{error}{advice}") };
+    anyhow::Error::context(error, format!("{} was not restored", dir.display()))
+}
+
+fn report_losses(restored: &Restored, status: Status) {
+    if let [first, others @ ..] = &restored.damaged[..] {
+        let others =
+            if others.is_empty() { String::new() } else { format!(", and so are {} more", others.len()) };
+        status.warn(format_args!("the object {first} is missing or damaged{others}"));
+    }
+    if restored.is_cut_short {
+        status.warn(format_args!(
+            "all changes after entry {} of the journal are lost, also new channels",
+            restored.status.entry
+        ));
+    }
+    for LostRecords { channel, from, to, .. } in &restored.lost {
+        match to {
+            Some(to) => status.warn(format_args!("{channel}: {}", lost((*from, *to)))),
+            None => status.warn(format_args!("{channel}: any records from offset {from} on may be lost")),
+        }
+    }
+    if restored.lacks_state {
+        status.warn("cursors, groups and the places of senders may be missing or outdated: check them before their programs start");
+    }
 }
 
 /// Shows how much was fetched: as a bar on a terminal, or else in a line from time to time.

@@ -225,3 +225,31 @@ fn wrong_options_and_wrong_buckets_are_errors() {
     assert_fails(&dir, &format!("restore {url} --data-dir other"), 1, &url);
     assert_eq!(dir.run(&format!("{ALL} --data-dir other")).success().lines(), ["other"]);
 }
+
+#[test]
+fn a_restore_that_misses_an_object_names_the_salvage_which_names_the_lost_offsets() {
+    let dir = TestDir::new();
+    let (node, _) = serve(&dir, SAFE, "serving");
+    dir.run_with_stdin("send debug", ("x".repeat(1 << 20) + "\n").as_bytes()).success();
+    dir.run_with_stdin("send debug", b"after\n").success();
+    dir.run_with_stdin("send app", b"whole\n").success();
+    stop(node).success();
+    let objects = fs::read_dir(dir.path("mount/bucket/data")).unwrap().map(|object| object.unwrap().path());
+    objects
+        .filter(|path| path.metadata().unwrap().len() >= 1 << 20)
+        .for_each(|path| fs::remove_file(path).unwrap());
+
+    let restore = |options: &str| dir.run(&format!("restore {} {options}", url(&dir)));
+    assert!(restore("--salvage").code(1).stderr.contains("--data-dir"));
+    fs::remove_dir_all(dir.path("data")).unwrap();
+    assert!(restore("").code(1).stderr.contains("--salvage"));
+    let salvaged = restore("--salvage --json").code(3);
+    assert!(salvaged.stderr.contains("debug: the record at offset 0 is lost"), "{}", salvaged.stderr);
+    let result: Value = serde_json::from_slice(&salvaged.stdout).unwrap();
+    assert_eq!(result["lost"], serde_json::json!([{"channel": "debug", "from": 0, "to": 1}]));
+    assert_eq!(dir.run(ALL).success().lines(), ["whole"]);
+    assert_eq!(dir.run("recv debug --from 0 --no-follow").code(3).lines(), ["after"]);
+    restore("--channel app --data-dir one").success();
+    assert!(restore("--at 1s --data-dir then").code(1).stderr.contains("--bucket-history"));
+    restore("--salvage --newest").code(2);
+}

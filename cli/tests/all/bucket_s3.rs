@@ -320,3 +320,31 @@ fn a_backup_acknowledges_while_its_bucket_is_away_and_catches_up() {
     restored.restore().wait().success();
     assert_same(&restored.dir.run(ALL).success().stdout, &sent, "the restored channel");
 }
+
+#[test]
+fn each_time_of_the_history_is_restored_after_deletes_and_takeovers() {
+    let Some(minio) = Minio::start() else { return };
+    let (before, mut states) = (jiff::Timestamp::now(), Vec::new());
+    for (round, history) in ["--bucket-history 1h", "", "", ""].into_iter().enumerate() {
+        // Each start cleans up.
+        let machine = Machine::new(&minio);
+        let node = machine.serving(&format!("--bucket-mode safe --takeover-after 10m {history}"));
+        if round == 2 {
+            machine.dir.run("rm app --yes").success();
+        }
+        machine.dir.run_with_stdin("send app", format!("{round}\n").repeat(1000).as_bytes()).success();
+        let records = machine.dir.run(ALL).success().stdout;
+        stop(node);
+        states.push((jiff::Timestamp::now(), records));
+    }
+    for (time, records) in states {
+        let machine = Machine::new(&minio);
+        machine.spawn(&format!("restore {} --at {time} --channel app", machine.url)).wait().success();
+        assert_same(&machine.dir.run(ALL).success().stdout, &records, "the channel");
+    }
+    let machine = Machine::new(&minio);
+    assert_fails(
+        machine.spawn(&format!("restore {} --at {before}", machine.url)),
+        "its history reaches from",
+    );
+}

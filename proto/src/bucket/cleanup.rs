@@ -26,14 +26,7 @@ impl Manifest {
     /// or a mostly unused data object from being deleted.
     #[must_use]
     pub fn joins(&self, files: &[FileName], max_len: u32) -> Vec<Join> {
-        let mut used: BTreeMap<Object, u64> = BTreeMap::new();
-        for extent in self.segments.values().flatten() {
-            *used.entry(extent.object).or_default() += u64::from(extent.len);
-        }
-        let must_move = |extent: &Extent| {
-            matches!(extent.object, Object::Entry(_))
-                || used.get(&extent.object).is_some_and(|used| used * 2 < extent.object_len.into())
-        };
+        let must_move = self.pins();
         let stays = |extent: &Extent| extent.len >= max_len / 4 && !must_move(extent);
         let mut joins = Vec::new();
         for &file in files {
@@ -52,12 +45,32 @@ impl Manifest {
         }
         joins
     }
+
+    /// The extents of `files` that keep an entry or a mostly unused data object from being deleted.
+    pub fn pinning<'a>(&'a self, files: &'a [FileName]) -> impl Iterator<Item = (FileName, Extent)> + 'a {
+        let pins = self.pins();
+        let extents = files
+            .iter()
+            .flat_map(|&file| self.extents_from(file, 0).iter().map(move |extent| (file, *extent)));
+        extents.filter(move |(_, extent)| pins(extent))
+    }
+
+    fn pins(&self) -> impl Fn(&Extent) -> bool + use<> {
+        let mut used: BTreeMap<Object, u64> = BTreeMap::new();
+        for extent in self.segments.values().flatten() {
+            *used.entry(extent.object).or_default() += u64::from(extent.len);
+        }
+        move |extent: &Extent| {
+            matches!(extent.object, Object::Entry(_))
+                || used.get(&extent.object).is_some_and(|used| used * 2 < extent.object_len.into())
+        }
+    }
 }
 
 /// The objects that neither a stored checkpoint nor any later entry needs. That stays true whoever owns the bucket.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
-    checkpoint: u64,
+    pub(super) checkpoint: u64,
     /// The term and the number of the first data object that a later entry may name.
     next_data: (u64, u64),
     needed: BTreeSet<Object>,
@@ -70,6 +83,12 @@ impl Garbage {
             next_data: (checkpoint.term(), checkpoint.next_data),
             needed: checkpoint.needed(),
         }
+    }
+
+    /// The first entry, data object and checkpoint that are too new to be garbage.
+    pub(super) fn ends(&self) -> [Object; 3] {
+        let (term, number) = self.next_data;
+        [Object::Entry(self.checkpoint), Object::Data { term, number }, Object::Checkpoint(self.checkpoint)]
     }
 
     pub(super) fn has(&self, object: Object) -> bool {

@@ -40,6 +40,9 @@ impl Entry {
 }
 
 impl Manifest {
+    /// The bytes of a checkpoint that have the SHA-256 of its entry.
+    pub(super) const HASH_RANGE: std::ops::Range<u64> = 32..64;
+
     /// The checkpoint of this manifest.
     #[must_use]
     pub fn encode(&self) -> Bytes {

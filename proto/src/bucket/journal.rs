@@ -6,26 +6,29 @@
 //! ```
 //!
 //! Clocks only decide when to claim. Who owns the bucket is decided by who creates an entry first.
+//!
+//! This file claims and appends. `reading` catches up with the entries of others, and `cleaning` deletes what is no longer needed.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod cleaning;
+mod reading;
+
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::cleanup::Garbage;
+use self::cleaning::{Cleaner, Cleaning};
+pub use self::reading::Wanted;
+use self::reading::{Reader, Reading};
 use super::entry::{Change, Entry, EntryKind};
+use super::history::{Search, Stamp};
 use super::manifest::Manifest;
 use super::names::Object;
 use super::requests::{Reply, Request, RequestId, Requests};
 use super::status::{BucketError, BucketStatus};
-use crate::types::Instant;
-
-/// Listed entries that are read at a time.
-const READ_AHEAD: u64 = 16;
-/// The most names in one request to delete.
-const MAX_DELETED: usize = 1000;
+use crate::types::{Instant, Timestamp};
 
 /// The state of a [`Journal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,20 +69,14 @@ enum Purpose {
     Probe {
         is_second: bool,
     },
-    ListEntries,
-    /// Without a newer checkpoint, the error holds.
-    ListCheckpoints(Option<BucketError>),
-    ReadCheckpoint(u64),
-    ReadEntry(u64),
+    Read(Reading),
+    Clean(Cleaning),
+    /// Reads the hash in the candidate of a search, and then, with that, its entry.
+    Date(Search, Option<Bytes>),
     Create(Entry, [u8; 32]),
     CheckClaim(Entry, [u8; 32]),
     Store(u64),
     Fetch,
-    WriteCheckpoint(Garbage),
-    /// With the objects that the listing must have.
-    ListGarbage(BTreeSet<Object>),
-    /// With the names to delete next.
-    Delete(Vec<String>),
 }
 
 /// The journal in a bucket, as one node sees it. The caller sends its requests, passes in the replies, and handles its events.
@@ -93,52 +90,58 @@ pub struct Journal {
     requests: Requests<Purpose>,
     events: VecDeque<Event>,
     created: u64,
-
-    /// The newest entry in the last listing, and the newest that was asked for.
-    listed: u64,
-    asked: u64,
-    /// Entries that arrived before their turn; `None` for absent ones.
-    arrived: BTreeMap<u64, Option<Bytes>>,
-    /// Since when the owner has been silent, and whether an outage of the bucket has moved that time.
-    silent_since: Instant,
-    is_excused: bool,
-
-    /// The newest checkpoint that this node knows of.
-    checkpoint: u64,
-    /// The garbage of that checkpoint. It is deleted by the next clean-up, so that readers of older ones can finish.
-    garbage: Option<Garbage>,
-    deleting: Garbage,
-    /// An object that the last clean-up did not find.
-    missing: Option<Object>,
+    /// The stamp of the manifest's entry.
+    stamp: Option<Stamp>,
+    /// The history that this node is to keep. `None` for that of the previous owner.
+    history: Option<Duration>,
+    time: Timestamp,
+    reader: Reader,
+    cleaner: Cleaner,
 }
 
 impl Journal {
     /// Begins to read a bucket. A node that may claim it passes a random `writer`, and first tests the server.
     #[must_use]
     pub fn new(writer: Option<[u8; 16]>, now: Instant) -> Journal {
-        let mut journal = Journal {
-            writer: writer.unwrap_or_default(),
+        let Some(writer) = writer else { return Journal::restoring(Wanted::default(), now) };
+        let mut journal = Journal::empty(writer, None, now);
+        journal.probe(false, now);
+        journal
+    }
+
+    /// Begins to read one state of a bucket. It does not go on to entries that are created meanwhile.
+    #[must_use]
+    pub fn restoring(wanted: Wanted, now: Instant) -> Journal {
+        let mut journal = Journal::empty([0; 16], Some(wanted), now);
+        journal.reload(now);
+        journal
+    }
+
+    fn empty(writer: [u8; 16], wanted: Option<Wanted>, now: Instant) -> Journal {
+        Journal {
+            writer,
             stage: Stage::Reading,
             since: now,
             manifest: Manifest::default(),
             requests: Requests::new(),
             events: VecDeque::new(),
             created: 0,
-            listed: 0,
-            asked: 0,
-            arrived: BTreeMap::new(),
-            silent_since: now,
-            is_excused: false,
-            checkpoint: 0,
-            garbage: None,
-            deleting: Garbage::default(),
-            missing: None,
-        };
-        match writer {
-            Some(_) => journal.probe(false, now),
-            None => journal.reload(now),
+            stamp: None,
+            history: None,
+            time: Timestamp::MIN,
+            reader: Reader::new(wanted, now),
+            cleaner: Cleaner::default(),
         }
-        journal
+    }
+
+    /// Sets how long this node keeps earlier states as the owner. With `None` it does as the previous owner.
+    pub fn set_history(&mut self, history: Option<Duration>) {
+        self.history = history;
+    }
+
+    /// Sets the time of day, which a history goes by.
+    pub fn set_time(&mut self, time: Timestamp) {
+        self.time = time;
     }
 
     /// The files after the newest known entry.
@@ -164,6 +167,20 @@ impl Journal {
         self.requests.poll(now)
     }
 
+    /// The names between which a listing is needed, if not all are.
+    #[must_use]
+    pub fn names_wanted(&self, id: RequestId) -> Option<Range<String>> {
+        match self.requests.purpose(id)? {
+            Purpose::Read(Reading::Entries { checkpoint }) => {
+                Some(Object::Entry(*checkpoint).to_string()..Object::Entry(u64::MAX).to_string())
+            }
+            Purpose::Clean(Cleaning::ListGarbage { end: Some(end), .. }) => {
+                Some(format!("{}/", end.folder())..end.to_string())
+            }
+            _ => None,
+        }
+    }
+
     /// The next event.
     pub fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
@@ -178,33 +195,13 @@ impl Journal {
     /// The reason why a request is still being tried, or that somebody has deleted an object.
     #[must_use]
     pub fn trouble(&self, now: Instant) -> Option<BucketError> {
-        self.requests.trouble(now).or_else(|| Some(self.missing?.damaged("it is missing")))
+        self.requests.trouble(now).or_else(|| Some(self.cleaner.missing?.damaged("it is missing")))
     }
 
     /// Fills in the counts of entries and requests.
     pub fn count(&self, status: &mut BucketStatus) {
         (status.entry, status.journal_puts) = (self.manifest.number, self.created);
         self.requests.count(status);
-    }
-
-    /// Reads the entries that are new since it was caught up.
-    pub fn read(&mut self, now: Instant) {
-        self.enter(Stage::Reading, now);
-        self.asked = self.manifest.number;
-        self.read_ahead(now);
-    }
-
-    /// As [`read`](Self::read), but from the newest checkpoint if that is ahead: the next entry may have been deleted.
-    pub fn reload(&mut self, now: Instant) {
-        self.enter(Stage::Reading, now);
-        self.requests.add(Purpose::ListEntries, Request::List { folder: "journal" }, now);
-    }
-
-    /// True if the owner allows a takeover, and had stopped or been silent for long enough when this node caught up.
-    #[must_use]
-    pub fn is_vacant(&self) -> bool {
-        let has_stopped = self.manifest.kind == EntryKind::Release;
-        self.manifest.takeover.is_some_and(|time| has_stopped || self.since.since(self.silent_since) >= time)
     }
 
     /// Tries to become the owner of the journal with this identity, when it is caught up.
@@ -239,33 +236,6 @@ impl Journal {
         self.requests.add(Purpose::Fetch, Request::Get { name: object.to_string(), range: Some(range) }, now)
     }
 
-    /// The number of entries after the newest checkpoint.
-    #[must_use]
-    pub fn entries_since_checkpoint(&self) -> u64 {
-        self.manifest.number - self.checkpoint
-    }
-
-    /// Deletes what the last checkpoint has made garbage, and writes the next one. Only the owner does so.
-    pub fn clean_up(&mut self, now: Instant) {
-        let is_deleting =
-            self.requests.has(|purpose| matches!(purpose, Purpose::ListGarbage(_) | Purpose::Delete(_)));
-        if let Some(garbage) = self.garbage.take_if(|_| !is_deleting) {
-            (self.deleting, self.missing) = (garbage, None);
-            let mut data = self.manifest.needed();
-            let entries = data.split_off(&Object::Entry(0));
-            for (folder, needed) in [("journal", entries), ("data", data), ("checkpoint", BTreeSet::new())] {
-                self.requests.add(Purpose::ListGarbage(needed), Request::List { folder }, now);
-            }
-        }
-        if self.entries_since_checkpoint() > 0 {
-            self.checkpoint = self.manifest.number;
-            let (name, bytes) = (Object::Checkpoint(self.checkpoint).to_string(), self.manifest.encode());
-            self.requests.cancel(|purpose| matches!(purpose, Purpose::WriteCheckpoint(_)));
-            let purpose = Purpose::WriteCheckpoint(Garbage::before(&self.manifest));
-            self.requests.add(purpose, Request::Create { name, bytes }, now);
-        }
-    }
-
     /// True if any request has no outcome yet.
     #[must_use]
     pub fn is_busy(&self) -> bool {
@@ -277,10 +247,14 @@ impl Journal {
         if let Some((purpose, outcome)) = self.requests.handle(id, reply, now)
             && let Err(error) = self.handle_outcome(id, purpose, outcome, now)
         {
-            self.enter(Stage::Ended, now);
-            self.requests.cancel(|_| true);
-            self.events.push_back(Event::Failed(error));
+            self.fail(error, now);
         }
+    }
+
+    fn fail(&mut self, error: BucketError, now: Instant) {
+        self.enter(Stage::Ended, now);
+        self.requests.cancel(|_| true);
+        self.events.push_back(Event::Failed(error));
     }
 
     fn handle_outcome(
@@ -295,23 +269,15 @@ impl Journal {
             Purpose::Probe { is_second: false } if is_created => self.probe(true, now),
             Purpose::Probe { .. } if is_created => return Err(BucketError::IgnoresConditions),
             Purpose::Probe { .. } => self.reload(now),
-            Purpose::ListEntries => {
-                self.listed = newest(&outcome);
-                self.list_checkpoints(None, now);
+            Purpose::Read(reading) => self.handle_read(reading, outcome, now)?,
+            Purpose::Clean(cleaning) => self.handle_cleaned(cleaning, outcome, now)?,
+            Purpose::Date(search, None) => {
+                let entry = Object::Entry(search.candidate().unwrap_or_default());
+                self.get(Purpose::Date(search, Some(bytes(outcome).unwrap_or_default())), entry, now);
             }
-            Purpose::ListCheckpoints(suspected) => match newest(&outcome) {
-                number if number > self.manifest.number => {
-                    self.get(Purpose::ReadCheckpoint(number), Object::Checkpoint(number), now);
-                }
-                _ => suspected.map_or(Ok(()), Err).map(|()| self.read(now))?,
-            },
-            Purpose::ReadCheckpoint(number) => match bytes(outcome) {
-                Some(bytes) => self.load(number, &bytes, now)?,
-                None => self.list_checkpoints(None, now),
-            },
-            Purpose::ReadEntry(number) => {
-                self.arrived.insert(number, bytes(outcome));
-                self.apply_arrived(now)?;
+            Purpose::Date(mut search, Some(hash)) => {
+                search.date(entry_with_hash(outcome, &hash).as_ref());
+                self.search(search, now)?;
             }
             Purpose::Create(entry, hash) => match (entry.kind, is_created) {
                 (EntryKind::Claim, true) => {
@@ -334,14 +300,6 @@ impl Journal {
                 return Err(object.damaged("it exists with other contents"));
             }
             Purpose::Fetch => self.events.push_back(Event::Fetched(id, bytes(outcome))),
-            Purpose::WriteCheckpoint(garbage) => self.garbage = is_created.then_some(garbage),
-            Purpose::ListGarbage(needed) => {
-                self.missing =
-                    self.missing.or(needed.difference(&objects(&outcome).collect()).next().copied());
-                let garbage = objects(&outcome).filter(|object| self.deleting.has(*object));
-                self.delete(garbage.map(|object| object.to_string()).collect(), now);
-            }
-            Purpose::Delete(rest) => self.delete(rest, now),
         }
         Ok(())
     }
@@ -364,63 +322,17 @@ impl Journal {
         self.requests.add(purpose, Request::Get { name: object.to_string(), range: None }, now);
     }
 
-    fn list_checkpoints(&mut self, suspected: Option<BucketError>, now: Instant) {
-        self.requests.cancel(|purpose| matches!(purpose, Purpose::ReadEntry(_)));
-        self.arrived.clear();
-        self.requests.add(Purpose::ListCheckpoints(suspected), Request::List { folder: "checkpoint" }, now);
-    }
-
-    fn load(&mut self, number: u64, checkpoint: &[u8], now: Instant) -> Result<(), BucketError> {
-        let object = Object::Checkpoint(number);
-        self.manifest = Manifest::decode(checkpoint).map_err(|what| object.damaged(what))?;
-        if self.manifest.number != number {
-            return Err(object.damaged("it belongs to another entry"));
-        }
-        (self.checkpoint, self.garbage) = (number, Some(Garbage::before(&self.manifest)));
-        (self.silent_since, self.is_excused) = (now, false);
-        self.read(now);
-        Ok(())
-    }
-
-    fn read_ahead(&mut self, now: Instant) {
-        let last = self.listed.clamp(self.manifest.number + 1, self.manifest.number + READ_AHEAD);
-        while self.asked < last {
-            self.asked += 1;
-            self.get(Purpose::ReadEntry(self.asked), Object::Entry(self.asked), now);
-        }
-    }
-
-    fn apply_arrived(&mut self, now: Instant) -> Result<(), BucketError> {
-        while let Some((number, found)) = self.arrived.remove_entry(&(self.manifest.number + 1)) {
-            let damaged = |what| Object::Entry(number).damaged(what);
-            let Some(bytes) = found else {
-                if number > self.listed {
-                    self.catch_up(now);
-                } else {
-                    self.list_checkpoints(Some(damaged("it is missing")), now);
-                }
-                return Ok(());
-            };
-            let entry = Entry::decode(&bytes).map_err(damaged)?;
-            if !self.manifest.is_next(&entry) {
-                // One of the two may be a void claim.
-                self.list_checkpoints(Some(damaged("it does not follow the entry before it")), now);
-                return Ok(());
+    /// Takes the next step of a search for a checkpoint: that of a restore, or of the owner's clean-up.
+    fn search(&mut self, search: Search, now: Instant) -> Result<(), BucketError> {
+        match search.candidate() {
+            Some(number) => {
+                let (name, range) = (Object::Checkpoint(number).to_string(), Some(Manifest::HASH_RANGE));
+                self.requests.add(Purpose::Date(search, None), Request::Get { name, range }, now);
             }
-            self.manifest.apply(entry, Sha256::digest(&bytes).into()).map_err(damaged)?;
-            (self.since, self.silent_since, self.is_excused) = (now, now, false);
+            None if self.stage == Stage::Reading => self.go_back_to(&search, now)?,
+            None => self.clean_up_before(search.found, now),
         }
-        self.read_ahead(now);
         Ok(())
-    }
-
-    fn catch_up(&mut self, now: Instant) {
-        // The bucket was away, perhaps for the owner too. Only once, or a slow bucket would prevent every takeover.
-        if !self.is_excused && self.manifest.takeover.is_some_and(|time| now.since(self.since) >= time / 2) {
-            (self.silent_since, self.is_excused) = (now, true);
-        }
-        self.enter(Stage::CaughtUp, now);
-        self.events.push_back(Event::CaughtUp);
     }
 
     fn next(&self, kind: EntryKind, takeover: Option<Duration>) -> Entry {
@@ -436,7 +348,12 @@ impl Journal {
         }
     }
 
-    fn create(&mut self, entry: Entry, now: Instant) {
+    fn create(&mut self, mut entry: Entry, now: Instant) {
+        let history = self.history.or(self.stamp.map(|stamp| stamp.history)).unwrap_or_default();
+        if !history.is_zero() {
+            let time = self.stamp.map_or(self.time, |previous| previous.time.max(self.time));
+            entry.data = Stamp { time, history }.after(&entry.data);
+        }
         let (name, bytes) = (Object::Entry(entry.number).to_string(), entry.encode());
         self.requests.add(
             Purpose::Create(entry, Sha256::digest(&bytes).into()),
@@ -453,18 +370,13 @@ impl Journal {
         now: Instant,
     ) -> Result<(), BucketError> {
         let object = Object::Entry(entry.number);
+        self.stamp = Stamp::of(&entry);
+        self.reader.drop_entries();
         self.manifest.apply(entry, hash).map_err(|what| object.damaged(what))?;
         self.created += 1;
         self.enter(Stage::Idle, now);
         self.events.push_back(event);
         Ok(())
-    }
-
-    fn delete(&mut self, mut rest: Vec<String>, now: Instant) {
-        let names = rest.split_off(rest.len().saturating_sub(MAX_DELETED));
-        if !names.is_empty() {
-            self.requests.add(Purpose::Delete(rest), Request::Delete { names }, now);
-        }
     }
 }
 
@@ -472,15 +384,25 @@ fn bytes(outcome: Reply) -> Option<Bytes> {
     if let Reply::Bytes(bytes) = outcome { Some(bytes) } else { None }
 }
 
+/// The entry that a checkpoint belongs to. A void claim may have its number.
+fn entry_with_hash(outcome: Reply, hash: &[u8]) -> Option<Entry> {
+    Entry::decode(&bytes(outcome).filter(|bytes| Sha256::digest(bytes)[..] == *hash)?).ok()
+}
+
 fn objects(listing: &Reply) -> impl Iterator<Item = Object> {
     let names = if let Reply::Names(names) = listing { &names[..] } else { &[] };
     names.iter().filter_map(|name| Object::parse(name))
 }
 
-/// The highest number in a listing of entries or checkpoints; 0 if it is empty.
+/// The numbers in a listing of entries or checkpoints.
+fn numbers(listing: &Reply) -> impl Iterator<Item = u64> {
+    objects(listing).filter_map(|object| match object {
+        Object::Entry(number) | Object::Checkpoint(number) => Some(number),
+        Object::Data { .. } => None,
+    })
+}
+
+/// The highest of them; 0 if there is none.
 fn newest(listing: &Reply) -> u64 {
-    match objects(listing).max() {
-        Some(Object::Entry(number) | Object::Checkpoint(number)) => number,
-        _ => 0,
-    }
+    numbers(listing).max().unwrap_or(0)
 }

@@ -11,6 +11,7 @@
 //! | `encoding` | entries and checkpoints as bytes |
 //! | `requests` | requests, which are repeated until their outcome is known |
 //! | `cleanup` | which bytes to move, and which objects to delete |
+//! | `history` | the times of entries, and the search for the checkpoint of a time |
 //! | `journal` | the state machine: reads, claims, appends |
 //!
 //! The hidden items are for netchan-store, which connects the state machine to the files. They are no public API.
@@ -18,6 +19,7 @@
 mod cleanup;
 mod encoding;
 mod entry;
+mod history;
 mod journal;
 mod manifest;
 mod names;
@@ -30,7 +32,8 @@ pub use self::status::{BucketError, BucketMode, BucketRole, BucketStatus};
 pub use self::{
     cleanup::Join,
     entry::{Change, Entry, EntryKind, Extent},
-    journal::{Event, Journal, Stage},
+    history::Stamp,
+    journal::{Event, Journal, Stage, Wanted},
     manifest::Manifest,
     names::{FileKind, FileName, Object},
     requests::RequestId,

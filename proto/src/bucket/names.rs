@@ -119,6 +119,15 @@ impl Object {
         }
     }
 
+    /// The part of its name before the slash.
+    pub(super) fn folder(self) -> &'static str {
+        match self {
+            Object::Data { .. } => "data",
+            Object::Entry(_) => "journal",
+            Object::Checkpoint(_) => "checkpoint",
+        }
+    }
+
     /// The error for this object if `what` is wrong with it.
     #[must_use]
     pub fn damaged(self, what: &'static str) -> BucketError {

@@ -119,6 +119,10 @@ impl<T> Requests<T> {
         self.open.values().any(|open| is_meant(&open.purpose))
     }
 
+    pub(super) fn purpose(&self, id: RequestId) -> Option<&T> {
+        self.open.get(&id).map(|open| &open.purpose)
+    }
+
     /// Ignores the replies to these requests.
     pub(super) fn cancel(&mut self, is_meant: impl Fn(&T) -> bool) {
         self.open.retain(|_, open| !is_meant(&open.purpose));

@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::types::Timestamp;
+
 /// The meaning of "durable" for a node with a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -168,4 +170,16 @@ pub enum BucketError {
     /// An operation on the data directory failed.
     #[error("{0}")]
     Disk(String),
+    /// The time to restore is before the bucket's history, which begins at this time.
+    #[error("its history reaches from {0} until now; choose a time in this range")]
+    BeforeHistory(Timestamp),
+    /// A time is to be restored, and the owner keeps no history.
+    #[error("it keeps no history, so only its newest state can be restored")]
+    NoHistory,
+    /// No channel matches this pattern.
+    #[error("it has no channel that matches {0}")]
+    NoMatch(String),
+    /// An earlier state, some channels or a salvage would replace the channels of the directory.
+    #[error("this restore needs a new data directory")]
+    NeedsNewDirectory,
 }

@@ -1,14 +1,17 @@
 //! Stores with a bucket that loses answers, creates objects late and goes away, on hosts that are killed, wiped, frozen and cut off.
 //!
 //! Of three seeds, two have three hosts in safe mode. The third has one in backup mode, whose directory is also used without the bucket.
+//! Those with an odd number keep a history.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `objects` | the bucket |
+//! | `history` | what the bucket had at each time |
 //! | `world` | time, requests on their way, and faults |
 //! | `oracle` | what was acknowledged, and whether a store has it |
 //! | `program` | what runs on a host |
 
+mod history;
 mod objects;
 mod oracle;
 mod program;
@@ -80,6 +83,7 @@ impl Simulation {
         for round in 1..=ROUNDS {
             self.run_until(|world| world.elapsed() >= ROUND * round)?;
             self.check_bucket(is_safe)?;
+            lock(&self.world).check_history()?;
         }
         self.run_until(|world| world.has_finished)?;
         self.check_bucket(true)

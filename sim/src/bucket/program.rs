@@ -7,7 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use netchan_proto::{ChannelName, Durability, Offset, RecordRef};
 use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, Replica, mend};
-use netchan_store::{Clock, Log, LogError, LogOptions, MIN_SEGMENT_BYTES, Store, StoreError};
+use netchan_store::{Clock, Log, LogError, LogOptions, MIN_SEGMENT_BYTES, Retention, Store, StoreError};
 
 use super::oracle::{self, CHANNELS, Fact};
 use super::{Simulation, lock};
@@ -97,11 +97,16 @@ impl Program {
         }
         let mut options = BucketOptions::new(Arc::clone(&world.objects))
             .mode(world.mode)
+            .clock(Arc::clone(&world.clock) as _)
             .takeover(Duration::from_millis(400))
             .interval(Duration::from_millis(self.random.u64(..100)))
             .scaled(1024 << self.random.u8(..5), self.random.u64(2..20));
         if self.random.u8(..3) == 0 {
             options = options.local_size(self.random.u64(..60_000));
+        }
+        // A successor inherits the history.
+        if self.term == 0 || world.mode == BucketMode::Backup || self.random.bool() {
+            options = options.history(world.history);
         }
         let simulation = Arc::downgrade(simulation);
         let pump = Box::new(move || simulation.upgrade().iter().for_each(Simulation::tick));
@@ -179,8 +184,14 @@ impl Program {
         let Some(log) = store.open_existing(&name)? else {
             let durability = [Durability::Sync, Durability::Sync, Durability::Interval, Durability::Os]
                 [self.random.usize(..4)];
-            let options =
-                LogOptions { durability, segment_bytes: MIN_SEGMENT_BYTES, ..LogOptions::default() };
+            let max_bytes = (self.random.u8(..4) == 0).then_some(2 * MIN_SEGMENT_BYTES);
+            let retention = Retention { max_bytes, ..Retention::default() };
+            let options = LogOptions {
+                durability,
+                segment_bytes: MIN_SEGMENT_BYTES,
+                retention,
+                ..LogOptions::default()
+            };
             self.acknowledge(simulation, &store.create_or_open(&name, &options)?, Fact::Exists);
             return Ok(());
         };
@@ -208,6 +219,9 @@ impl Program {
                 let mut payload = value.to_le_bytes().to_vec();
                 payload.resize(8 << self.random.u8(..9), 0);
                 let at = log.append(&RecordRef { payload: &payload, key: None, headers: &[] })?;
+                if log.settings()?.options.retention.max_bytes.is_some() {
+                    lock(&simulation.oracle).may_truncate(log.id(), at);
+                }
                 self.sent.push((log, at, value));
                 return Ok(());
             }

@@ -9,8 +9,9 @@ use netchan_proto::Instant;
 use netchan_proto::bucket::RequestId;
 use netchan_store::bucket::{BucketMode, Engine, Reply, Request};
 use netchan_store::disk::SimDisk;
-use netchan_store::{Commit, StoreOptions};
+use netchan_store::{Clock, Commit, StoreOptions};
 
+use super::history::Archive;
 use super::objects::Objects;
 use super::{RECOVERY, ROUND, ROUNDS};
 use crate::clock::WallClock;
@@ -44,6 +45,9 @@ pub(super) struct World {
     pub(super) clock: Arc<WallClock>,
     pub(super) mode: BucketMode,
     pub(super) objects: Arc<Objects>,
+    /// Zero if none is kept.
+    pub(super) history: Duration,
+    archive: Archive,
     pub(super) hosts: Vec<Host>,
     messages: BTreeMap<Instant, Vec<Message>>,
     /// Each of the three faults of requests hits one in so many.
@@ -67,6 +71,8 @@ impl World {
         };
         World {
             hosts: (0..hosts).map(|_| host(random.u64(..))).collect(),
+            history: Duration::from_millis(seed % 2 * random.u64(500..6000)),
+            archive: Archive::default(),
             requests_per_fault: 16 << random.u32(..5),
             random,
             now: Instant(0),
@@ -108,6 +114,16 @@ impl World {
     pub(super) fn note(&mut self, host: usize, what: &'static str) {
         *self.report.counts.entry(what).or_default() += 1;
         self.trace(format_args!("host {host}: {what}"));
+    }
+
+    /// Restores a random time of the history, or one shortly before it.
+    pub(super) fn check_history(&mut self) -> Result<(), String> {
+        if !self.history.is_zero() {
+            let ago = self.history.mul_f64(1.25 * self.random.f64());
+            let outcome = self.archive.check(&self.objects, self.history, ago, self.clock.now())?;
+            *self.report.counts.entry(outcome).or_default() += 1;
+        }
+        Ok(())
     }
 
     /// Ends the run, and with it all waiting.
@@ -202,6 +218,7 @@ impl World {
     }
 
     fn send(&mut self, request: Request, asker @ (host, ..): Asker) {
+        self.archive.see_sent(&request, self.clock.now());
         let fault = if self.has_faults() { self.random.u32(..self.requests_per_fault) } else { u32::MAX };
         match fault {
             _ if self.now < self.hosts[host].cut_until => {}
@@ -228,17 +245,21 @@ impl World {
                 if let Request::Delete { names } = &request {
                     *self.report.counts.entry("deleted objects").or_default() += names.len() as u64;
                 }
+                self.archive.see_arrived(&request, self.clock.now());
                 let reply = self.objects.apply(request.clone());
                 self.trace(format_args!("{asker:?} {request:?}: {reply:?}"));
                 if let Some(asker) = asker {
                     self.post(2, Message::Reply(reply, asker));
                 }
             }
-            Message::Reply(reply, asker @ (host, process, id)) => {
+            Message::Reply(mut reply, asker @ (host, process, id)) => {
                 let host = &mut self.hosts[host];
                 if self.now < host.frozen_until {
                     self.messages.entry(host.frozen_until).or_default().push(Message::Reply(reply, asker));
                 } else if let Some(engine) = host.engine.as_mut().filter(|_| host.process == process) {
+                    if let (Reply::Names(names), Some(wanted)) = (&mut reply, engine.names_wanted(id)) {
+                        names.retain(|name| wanted.start < *name && *name < wanted.end);
+                    }
                     engine.handle_reply(id, reply, self.now);
                 }
             }

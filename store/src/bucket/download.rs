@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,8 +17,9 @@ use crate::link::tombstones;
 use crate::log::segment::HEAD_LEN;
 use crate::meta;
 
-/// Objects that are fetched at a time.
-const PARALLEL: usize = 8;
+/// Objects that are fetched at a time, and the bytes on their way from which no further one is asked for.
+const PARALLEL: usize = 64;
+const MAX_ASKED: u64 = 64 << 20;
 /// A quick comparison reads this much at the end of a log, where recovery would take damage for a torn tail.
 const TAIL: u64 = 16 << 20;
 
@@ -84,10 +86,13 @@ pub(super) struct Download {
 
     suspects: BTreeMap<FileName, u64>,
     wanted: BTreeMap<Object, Vec<(FileName, Extent)>>,
-    /// With the byte of the object at which the reply begins.
-    asked: BTreeMap<RequestId, (u64, Vec<(FileName, Extent)>)>,
-    /// An object that was not found. The owner may have moved its bytes.
-    missing: Option<Object>,
+    /// With the range of the object that the reply has.
+    asked: BTreeMap<RequestId, (Range<u64>, Vec<(FileName, Extent)>)>,
+    /// The objects that this round has newly found missing, and earlier ones. The owner may have moved their bytes.
+    missing: BTreeSet<Object>,
+    was_missing: BTreeSet<Object>,
+    /// Set for a salvage, which takes what an object has, and zeros for the rest: the damaged objects of this round, with their files.
+    pub(super) damage: Option<BTreeSet<(Object, FileName)>>,
     pub(super) bytes_left: u64,
     pub(super) bytes_fetched: u64,
 }
@@ -111,7 +116,9 @@ impl Download {
             suspects: BTreeMap::new(),
             wanted: BTreeMap::new(),
             asked: BTreeMap::new(),
-            missing: None,
+            missing: BTreeSet::new(),
+            was_missing: BTreeSet::new(),
+            damage: None,
             bytes_left: 0,
             bytes_fetched: 0,
         })
@@ -156,14 +163,14 @@ impl Download {
         let stays = |file: &FileName| !removed.contains(file) && !removed.contains(&file.meta());
         plan.replace.retain(|(file, _)| stays(file));
         plan.fetch.retain(|(file, _)| stays(file));
-        match self
-            .missing
-            .take()
-            .filter(|missing| plan.fetch.iter().any(|(_, extent)| extent.object == *missing))
-        {
-            Some(object) => Err(object.damaged("it is missing")),
-            None => Ok(plan),
+        self.was_missing.append(&mut self.missing);
+        let needed = plan.fetch.iter().map(|(_, extent)| extent.object);
+        self.was_missing = needed.filter(|object| self.was_missing.contains(object)).collect();
+        match (&mut self.damage, self.was_missing.first()) {
+            (None, Some(object)) => return Err(object.damaged("it is missing")),
+            (damage, _) => damage.iter_mut().for_each(BTreeSet::clear),
         }
+        Ok(plan)
     }
 
     fn compare(&mut self, manifest: &Manifest, file: FileName, plan: &mut Plan) -> Result<(), BucketError> {
@@ -215,36 +222,60 @@ impl Download {
     }
 
     /// Asks for more objects, or says how the round has ended.
-    pub(super) fn poll(&mut self, journal: &mut Journal, now: Instant) -> Option<Round> {
+    pub(super) fn poll(&mut self, journal: &mut Journal, now: Instant) -> Result<Option<Round>, BucketError> {
         while self.asked.len() < PARALLEL
+            && self.asked.values().map(|(range, _)| range.end - range.start).sum::<u64>() < MAX_ASKED
             && let Some((object, extents)) = self.wanted.pop_first()
         {
+            if let Some(entry) = journal.kept(object) {
+                self.take(extents, 0, Some(entry))?;
+                continue;
+            }
             let ranges = extents.iter().map(|(_, extent)| extent.range());
             let range = ranges.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or_default();
-            self.asked.insert(journal.fetch(object, range.clone(), now), (range.start, extents));
+            self.asked.insert(journal.fetch(object, range.clone(), now), (range, extents));
         }
         if !self.asked.is_empty() {
-            return None;
+            return Ok(None);
         }
-        if self.missing.is_some() || !self.suspects.is_empty() {
-            self.has_cleared_suspects |= self.missing.is_none();
-            return Some(Round::Again);
+        if !self.missing.is_empty() || !self.suspects.is_empty() {
+            self.has_cleared_suspects |= self.missing.is_empty();
+            return Ok(Some(Round::Again));
         }
         self.local.iter_mut().for_each(|(file, same)| *same = journal.manifest().len_of(*file));
-        Some(Round::Done)
+        Ok(Some(Round::Done))
     }
 
     pub(super) fn handle_fetched(&mut self, id: RequestId, reply: Option<&[u8]>) -> Result<(), BucketError> {
-        let Some((start, extents)) = self.asked.remove(&id) else { return Ok(()) };
+        self.asked.remove(&id).map_or(Ok(()), |(range, extents)| self.take(extents, range.start, reply))
+    }
+
+    /// Takes extents from the bytes of their object, which begin at `start`.
+    fn take(
+        &mut self,
+        extents: Vec<(FileName, Extent)>,
+        start: u64,
+        reply: Option<&[u8]>,
+    ) -> Result<(), BucketError> {
         for (file, extent) in extents {
             self.bytes_left -= u64::from(extent.len);
-            let Some(reply) = reply else {
-                self.missing = Some(extent.object);
+            if reply.is_none() && !self.was_missing.contains(&extent.object) {
+                self.missing.insert(extent.object);
                 continue;
-            };
-            let range = (extent.range().start - start) as usize..(extent.range().end - start) as usize;
-            let bytes = reply.get(range).filter(|bytes| extent.matches(bytes));
-            let bytes = bytes.ok_or_else(|| extent.object.damaged("its checksum is wrong"))?;
+            }
+            let rest = reply
+                .and_then(|reply| reply.get((extent.range().start - start) as usize..))
+                .unwrap_or_default();
+            let bytes = &rest[..rest.len().min(extent.len as usize)];
+            if !extent.matches(bytes) {
+                let damage =
+                    self.damage.as_mut().ok_or_else(|| extent.object.damaged("its checksum is wrong"))?;
+                damage.insert((extent.object, file));
+                // Each batch has checksums of its own.
+                let padded = [bytes, &vec![0; extent.len as usize - bytes.len()]].concat();
+                self.write(file, extent.pos, &padded).map_err(failed("writing", file))?;
+                continue;
+            }
             match self.suspects.get(&file) {
                 Some(intact) => {
                     self.check(file, extent.pos, &bytes[..bytes.len().min((intact - extent.pos) as usize)])?

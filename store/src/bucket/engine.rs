@@ -1,5 +1,6 @@
 //! A node's use of its bucket as a state machine. It has a disk, but its caller brings the time and sends the requests.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use netchan_proto::bucket::{
 use super::follower::{Follower, Goal};
 use super::options::BucketOptions;
 use super::owner::{Owner, track_files};
+use super::salvage::Restored;
+use super::selection::Selection;
 use crate::StoreError;
 use crate::disk::Disk;
 use crate::link::{Hook, Link, Tracker};
@@ -56,6 +59,7 @@ impl Engine {
         disk: Arc<dyn Disk>,
         options: &BucketOptions,
         goal: Goal,
+        selection: Option<Selection>,
         (wake, pump): (Hook, Option<Hook>),
         now: Instant,
     ) -> Result<Engine, StoreError> {
@@ -66,12 +70,21 @@ impl Engine {
             return Err(StoreError::Bucket { url: status.url, source });
         }
         let tracker = Arc::new(Tracker::new(status, options.local_size, lock_directory(&*disk)?, wake, pump));
-        let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, Link::load_durably(&*disk)?);
+        let mut journal = match goal {
+            Goal::Serve(writer) => Journal::new(Some(writer), now),
+            _ => Journal::restoring(
+                selection.as_ref().map(|selection| selection.wanted).unwrap_or_default(),
+                now,
+            ),
+        };
+        journal.set_history(options.history);
+        let link = Link::load_durably(&*disk)?;
+        let follower = Follower::new(Arc::clone(&disk), options.clone(), goal, selection, link, now);
         Ok(Engine {
             disk,
             tracker,
             options: options.clone(),
-            journal: Journal::new(if let Goal::Serve(writer) = goal { Some(writer) } else { None }, now),
+            journal,
             side: Side::Follower(Box::new(follower)),
             role: BucketRole::Starting,
             started: now,
@@ -84,6 +97,18 @@ impl Engine {
     /// The next request to send, after a [`step`](Self::step).
     pub fn poll_request(&mut self, now: Instant) -> Option<(RequestId, Request)> {
         if self.role.is_final() { None } else { self.journal.poll_request(now) }
+    }
+
+    /// The names between which a listing is needed, if not all are.
+    pub fn names_wanted(&self, id: RequestId) -> Option<Range<String>> {
+        self.journal.names_wanted(id)
+    }
+
+    pub(super) fn take_restored(&mut self) -> Restored {
+        match &mut self.side {
+            Side::Follower(follower) => std::mem::take(&mut follower.restored),
+            Side::Owner(_) => Restored::default(),
+        }
     }
 
     /// Takes the reply to a request. A [`step`](Self::step) must follow.
@@ -99,6 +124,7 @@ impl Engine {
     /// Does what is due. Returns when to call it again at the latest; `None` once the role is final.
     pub fn step(&mut self, now: Instant) -> Option<Instant> {
         if !self.role.is_final() {
+            self.journal.set_time(self.options.clock.now());
             let role = self.handle_events(now).and_then(|()| self.advance(now));
             self.describe(now);
             self.enter(role);
@@ -116,7 +142,7 @@ impl Engine {
             let manifest = self.journal.manifest();
             match (event, &mut self.side) {
                 (Event::Failed(error), _) => return Err(error),
-                (Event::CaughtUp, Side::Follower(follower)) => follower.handle_caught_up(manifest, now)?,
+                (Event::CaughtUp, Side::Follower(follower)) => follower.handle_caught_up(manifest)?,
                 (Event::Fetched(id, reply), Side::Follower(follower)) => {
                     follower.handle_fetched(id, reply.as_deref())?
                 }
@@ -132,9 +158,7 @@ impl Engine {
                         self.journal.clean_up(now); // what interrupted first uploads have left
                     }
                 }
-                (Event::Fetched(id, reply), Side::Owner(owner)) => {
-                    owner.reads.handle_fetched(&self.tracker, id, reply)
-                }
+                (Event::Fetched(id, reply), Side::Owner(owner)) => owner.handle_fetched(id, reply),
                 (Event::Stored(number), Side::Owner(owner)) => {
                     owner.upload.handle_stored(number);
                     self.progress = now;
@@ -241,7 +265,7 @@ impl Engine {
             Side::Follower(follower) if follower.is_in_use => {
                 (status.lag_bytes, status.lag) = (0, now.since(self.started))
             }
-            Side::Follower(follower) => follower.describe(self.journal.manifest(), status, now),
+            Side::Follower(follower) => follower.describe(&self.journal, status, now),
             Side::Owner(owner) => owner.describe(status, now),
         }
     }

@@ -9,12 +9,16 @@ use netchan_proto::{Instant, LogId};
 use super::download::{Closed, Comparison, Download, Round};
 use super::files::{self, disk_error, failed};
 use super::options::BucketOptions;
+use super::salvage::{Restored, salvage};
+use super::selection::Selection;
 use crate::disk::Disk;
 use crate::link::{Link, Standing, tombstones};
 
 /// A follower asks this many times for the next entry in the takeover time.
 const POLLS: u32 = 20;
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// After reading for so long, a follower cannot tell that it is up to date.
+const SLOW_READ: Duration = Duration::from_secs(2);
 
 /// The purpose of making the directory match the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,9 +36,16 @@ pub(super) struct Follower {
     options: BucketOptions,
     goal: Goal,
     link: Option<Link>,
+    /// Set for a restore whose result is not the bucket's newest state.
+    selection: Option<Selection>,
+    /// The result of such a restore.
+    pub(super) restored: Restored,
     download: Option<Download>,
-    /// The time when the current round of the download began.
-    round: Option<Instant>,
+    /// A round of the download is under way.
+    is_fetching: bool,
+    /// The start of the current read of the journal, and of the last one whose files the directory has.
+    read_at: Instant,
+    current_at: Instant,
     next_read: Option<Instant>,
     /// It waits for another node to end.
     pub(super) is_waiting: bool,
@@ -47,15 +58,21 @@ impl Follower {
         disk: Arc<dyn Disk>,
         options: BucketOptions,
         goal: Goal,
+        selection: Option<Selection>,
         link: Option<Link>,
+        now: Instant,
     ) -> Follower {
         Follower {
             disk,
             options,
             goal,
             link,
+            selection,
+            restored: Restored::default(),
             download: None,
-            round: None,
+            is_fetching: false,
+            read_at: now,
+            current_at: now,
             next_read: None,
             is_waiting: false,
             is_in_use: false,
@@ -72,7 +89,9 @@ impl Follower {
     }
 
     /// Begins a round of the download.
-    pub(super) fn handle_caught_up(&mut self, manifest: &Manifest, now: Instant) -> Result<(), BucketError> {
+    pub(super) fn handle_caught_up(&mut self, manifest: &Manifest) -> Result<(), BucketError> {
+        let selected = self.select(manifest)?;
+        let manifest = selected.as_ref().unwrap_or(manifest);
         let link = self.relate(manifest)?;
         let comparison = match (link.standing, self.goal) {
             (Standing::Copy, _) => Comparison::Copy,
@@ -91,6 +110,9 @@ impl Follower {
             Some(download) => download,
             None => Download::new(Arc::clone(&self.disk), comparison, closed)?,
         };
+        if self.selection.as_ref().is_some_and(|selection| selection.wanted.salvages) {
+            download.damage.get_or_insert_default();
+        }
         let plan = download.plan(manifest)?;
         if !self.is_in_use {
             self.save(Link { is_mending: link.is_mending || plan.writes_segments(), ..link })?;
@@ -100,8 +122,20 @@ impl Follower {
                 "{file} lacks bytes that the bucket has; restart the node"
             )));
         }
-        (self.download, self.round) = (Some(download), Some(now));
+        (self.download, self.is_fetching) = (Some(download), true);
         Ok(())
+    }
+
+    /// The files that a selective restore fetches.
+    fn select(&self, manifest: &Manifest) -> Result<Option<Manifest>, BucketError> {
+        let Some(selection) = self.selection.as_ref().filter(|_| manifest.changed > 0) else {
+            return Ok(None);
+        };
+        let is_new = match &self.link {
+            Some(link) => link.standing == Standing::Copy,
+            None => !self.has_channels()?,
+        };
+        if is_new { selection.files_of(manifest).map(Some) } else { Err(BucketError::NeedsNewDirectory) }
     }
 
     /// The link between the directory and this journal. Makes the directory a copy if it is empty, or another node has gone on.
@@ -161,15 +195,19 @@ impl Follower {
     /// Says whether a restore or a mend is complete.
     pub(super) fn step(&mut self, journal: &mut Journal, now: Instant) -> Result<bool, BucketError> {
         if self.next_read.take_if(|due| *due <= now).is_some() {
+            self.read_at = now;
             journal.read(now);
         }
-        let (Some(download), Some(link), Some(_)) = (&mut self.download, self.link.clone(), self.round)
+        let (Some(download), Some(link), true) = (&mut self.download, self.link.clone(), self.is_fetching)
         else {
             return Ok(false);
         };
         debug_assert_eq!(journal.stage(), Stage::CaughtUp);
-        let Some(round) = download.poll(journal, now) else { return Ok(false) };
-        self.round = None;
+        let Some(round) = download.poll(journal, now)? else { return Ok(false) };
+        self.is_fetching = false;
+        if matches!(round, Round::Done) {
+            self.current_at = self.read_at;
+        }
         let manifest = journal.manifest();
         // A directory that has all of the bucket need not wait for itself, nor for an owner that keeps no time.
         let is_entitled = link.standing == Standing::Owner(manifest.term())
@@ -199,6 +237,13 @@ impl Follower {
             }
             (Round::Done, Goal::Restore) => {
                 download.sync(manifest)?;
+                if let Some(selection) = &self.selection {
+                    let (files, damage) =
+                        (selection.files_of(manifest)?, download.damage.take().unwrap_or_default());
+                    self.restored = salvage(&*self.disk, journal, &files, &damage).map_err(disk_error)?;
+                    // The bucket would take the result for a directory that has lost files, and put them back.
+                    return Link::remove(&*self.disk).map(|()| true).map_err(disk_error);
+                }
                 let standing = if link.standing == Standing::Copy {
                     Standing::Restored(manifest.number)
                 } else {
@@ -233,11 +278,14 @@ impl Follower {
         self.download.as_ref().map_or(0, |download| download.bytes_fetched)
     }
 
-    pub(super) fn describe(&self, manifest: &Manifest, status: &mut BucketStatus, now: Instant) {
-        status.lag_bytes = self.download.as_ref().map_or(0, |download| download.bytes_left);
-        status.lag = now.since(self.round.unwrap_or(now));
+    pub(super) fn describe(&self, journal: &Journal, status: &mut BucketStatus, now: Instant) {
+        status.lag_bytes = match journal.stage() {
+            Stage::Reading => journal.appended().max((now.since(self.read_at) >= SLOW_READ).into()),
+            _ => self.download.as_ref().map_or(0, |download| download.bytes_left),
+        };
+        status.lag = if status.lag_bytes > 0 { now.since(self.current_at) } else { Duration::ZERO };
         status.fetched_bytes = self.bytes_fetched();
-        if self.is_waiting && manifest.takeover.is_none() {
+        if self.is_waiting && journal.manifest().takeover.is_none() {
             let what = "this node will not take over: the owner is in backup mode, or has not finished its first upload";
             status.error.get_or_insert_with(|| what.to_owned());
         }

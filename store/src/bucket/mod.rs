@@ -8,11 +8,13 @@
 //! | `options` | the trait of a bucket, and how to use one |
 //! | `files` | reads the directory's files, and compares them with the bucket's |
 //! | `download` | makes the directory match the bucket |
+//! | `selection`, `salvage` | the files of a selective restore; repairs them, and reports the losses |
 //! | `upload` | turns changes into data objects and entries |
-//! | `reads`, `upkeep` | fetches evicted segments for readers; evicts and cleans up |
+//! | `reads`, `unpin`, `upkeep` | fetches evicted segments for readers, and to move them; evicts and cleans up |
 //! | `follower`, `owner` | a node before and after its claim |
 //! | `engine` | all of that as a state machine, which has a disk but no clock, thread or network |
 //! | `replica` | runs the engine in a thread; restores and mends |
+//! | `restore` | the options of a restore |
 
 mod download;
 mod engine;
@@ -22,6 +24,10 @@ mod options;
 mod owner;
 mod reads;
 mod replica;
+mod restore;
+mod salvage;
+mod selection;
+mod unpin;
 mod upkeep;
 mod upload;
 
@@ -30,3 +36,5 @@ pub use engine::Engine;
 pub use netchan_proto::bucket::{BucketError, BucketMode, BucketRole, BucketStatus, Reply, Request};
 pub use options::{Bucket, BucketOptions};
 pub use replica::{Replica, linked_url, mend, restore, restore_newest};
+pub use restore::Restore;
+pub use salvage::{LostRecords, Restored};

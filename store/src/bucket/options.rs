@@ -8,6 +8,8 @@ use std::time::Duration;
 use netchan_proto::bucket::{BucketMode, Reply, Request};
 use netchan_proto::limits::MAX_EXTENT;
 
+use crate::{Clock, SystemClock};
+
 /// The limits of the takeover time. The upper one is also that of the time between entries.
 const MIN_TAKEOVER: Duration = Duration::from_millis(100);
 const MAX_TIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -43,7 +45,7 @@ impl<B: Bucket + ?Sized> Bucket for Arc<B> {
 }
 
 /// A bucket, and how a node uses it.
-#[derive(Clone, Debug)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
 pub struct BucketOptions {
     pub(super) bucket: Arc<dyn Bucket>,
@@ -51,6 +53,9 @@ pub struct BucketOptions {
     pub(super) local_size: Option<u64>,
     interval: Option<Duration>,
     pub(super) takeover: Duration,
+    pub(super) history: Option<Duration>,
+    #[debug(skip)]
+    pub(super) clock: Arc<dyn Clock>,
     /// The largest extent. The sizes of objects follow from it.
     pub(super) extent_len: u32,
     /// The entries between two checkpoints.
@@ -66,6 +71,8 @@ impl BucketOptions {
             local_size: None,
             interval: None,
             takeover: Duration::from_secs(5),
+            history: None,
+            clock: Arc::new(SystemClock),
             extent_len: MAX_EXTENT,
             checkpoint_entries: 1000,
         }
@@ -95,6 +102,19 @@ impl BucketOptions {
     pub fn takeover(mut self, time: Duration) -> BucketOptions {
         self.takeover = time.clamp(MIN_TAKEOVER, MAX_TIME);
         self
+    }
+
+    /// Keeps what is deleted or changed for this long, so that [`Restore::at`](super::Restore::at) can bring back any moment of it. Zero
+    /// ends the history. By default the node goes on as the bucket's previous owner did, and a new bucket keeps none.
+    pub fn history(mut self, time: Duration) -> BucketOptions {
+        self.history = Some(time);
+        self
+    }
+
+    /// Sets the clock of the history, for simulations.
+    #[doc(hidden)]
+    pub fn clock(self, clock: Arc<dyn Clock>) -> BucketOptions {
+        BucketOptions { clock, ..self }
     }
 
     /// Makes objects small and checkpoints frequent, for simulations.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use netchan_proto::Instant;
-use netchan_proto::bucket::{BucketError, BucketStatus, EntryKind, Journal, Manifest, Stage};
+use netchan_proto::bucket::{BucketError, BucketStatus, EntryKind, Journal, Manifest, RequestId, Stage};
 
 use super::files::{self, failed};
 use super::options::BucketOptions;
@@ -85,6 +86,9 @@ impl Owner {
             return Ok(true);
         }
         self.reads.step(&self.tracker, journal, now);
+        if hurries {
+            self.upkeep.unpin.stop();
+        }
         self.upkeep.step(&self.options, &mut self.upload, journal, now);
         let is_tidy = !self.upkeep.is_busy() && !journal.is_busy();
         if may_end && (is_tidy || journal.trouble(now).is_some()) {
@@ -96,6 +100,11 @@ impl Owner {
             }
         }
         self.upload.step(journal, hurries, now).map(|()| false)
+    }
+
+    pub(super) fn handle_fetched(&mut self, id: RequestId, reply: Option<Bytes>) {
+        self.upkeep.unpin.handle_fetched(id, reply.as_deref());
+        self.reads.handle_fetched(&self.tracker, id, reply);
     }
 
     /// True if a follower may have taken over.

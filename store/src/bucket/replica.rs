@@ -6,11 +6,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use netchan_proto::Instant;
-use netchan_proto::bucket::{BucketRole, BucketStatus, Reply, RequestId};
+use netchan_proto::bucket::{BucketRole, BucketStatus, Reply, Request, RequestId};
 
 use super::engine::Engine;
 use super::follower::Goal;
 use super::options::{Bucket, BucketOptions};
+use super::salvage::Restored;
+use super::selection::Selection;
 use crate::disk::{Disk, DiskLock};
 use crate::link::{Hook, Link, Tracker};
 use crate::meta::failed;
@@ -38,10 +40,13 @@ impl Replica {
     /// # Errors
     /// [`StoreError::Locked`] if another store or replica has the directory; [`StoreError::Io`], [`StoreError::Damaged`].
     pub fn start(disk: Arc<dyn Disk>, options: &BucketOptions) -> Result<Replica, StoreError> {
-        let driver = Driver::new(Arc::clone(&disk), options, Goal::Serve(Identities::new(None).next()))?;
+        let driver =
+            Driver::new(Arc::clone(&disk), options, Goal::Serve(Identities::new(None).next()), None)?;
         let tracker = Arc::clone(&driver.engine.tracker);
         let thread = std::thread::Builder::new().name("netchan-bucket".to_owned());
-        thread.spawn(move || driver.run(|| ())).map_err(failed("starting a thread for", "the bucket"))?;
+        thread
+            .spawn(move || drop(driver.run(|| ())))
+            .map_err(failed("starting a thread for", "the bucket"))?;
         Ok(Replica { disk, tracker })
     }
 
@@ -57,8 +62,14 @@ impl Replica {
         pump: Box<dyn Fn() + Send + Sync>,
         now: Instant,
     ) -> Result<(Replica, Engine), StoreError> {
-        let engine =
-            Engine::new(Arc::clone(&disk), options, Goal::Serve(writer), (Box::new(|| ()), Some(pump)), now)?;
+        let engine = Engine::new(
+            Arc::clone(&disk),
+            options,
+            Goal::Serve(writer),
+            None,
+            (Box::new(|| ()), Some(pump)),
+            now,
+        )?;
         Ok((Replica { disk, tracker: Arc::clone(&engine.tracker) }, engine))
     }
 
@@ -188,7 +199,7 @@ pub fn restore(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, &BucketOptions::new(bucket), Goal::Restore, progress)
+    download(disk, &BucketOptions::new(bucket), Goal::Restore, None, progress).map(|restored| restored.status)
 }
 
 /// As [`restore`], but leaves the closed segments of channels in the bucket, as if they were [evicted](BucketOptions::local_size).
@@ -201,7 +212,8 @@ pub fn restore_newest(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, &BucketOptions::new(bucket).local_size(0), Goal::Restore, progress)
+    download(disk, &BucketOptions::new(bucket).local_size(0), Goal::Restore, None, progress)
+        .map(|restored| restored.status)
 }
 
 /// Compares every byte of a data directory with its bucket, and fetches what is damaged or missing. Blocks, and calls `progress`
@@ -214,7 +226,7 @@ pub fn mend(
     bucket: Arc<dyn Bucket>,
     progress: &mut dyn FnMut(&BucketStatus),
 ) -> Result<BucketStatus, StoreError> {
-    download(disk, &BucketOptions::new(bucket), Goal::Mend, progress)
+    download(disk, &BucketOptions::new(bucket), Goal::Mend, None, progress).map(|mended| mended.status)
 }
 
 /// The URL of the bucket that a data directory was last used with. May run beside a store.
@@ -225,16 +237,17 @@ pub fn linked_url(disk: &dyn Disk) -> Result<Option<String>, StoreError> {
     Ok(Link::load(disk)?.map(|link| link.url))
 }
 
-fn download(
+pub(super) fn download(
     disk: Arc<dyn Disk>,
     options: &BucketOptions,
     goal: Goal,
+    selection: Option<Selection>,
     progress: &mut dyn FnMut(&BucketStatus),
-) -> Result<BucketStatus, StoreError> {
-    let driver = Driver::new(Arc::clone(&disk), options, goal)?;
+) -> Result<Restored, StoreError> {
+    let driver = Driver::new(Arc::clone(&disk), options, goal, selection)?;
     let replica = Replica { disk, tracker: Arc::clone(&driver.engine.tracker) };
-    driver.run(|| progress(&replica.status()));
-    replica.error().map_or(Ok(replica.status()), Err)
+    let restored = driver.run(|| progress(&replica.status()));
+    replica.error().map_or(Ok(Restored { status: replica.status(), ..restored }), Err)
 }
 
 /// A reply, or `None` for news from the store.
@@ -247,24 +260,34 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(disk: Arc<dyn Disk>, options: &BucketOptions, goal: Goal) -> Result<Driver, StoreError> {
+    fn new(
+        disk: Arc<dyn Disk>,
+        options: &BucketOptions,
+        goal: Goal,
+        selection: Option<Selection>,
+    ) -> Result<Driver, StoreError> {
         let (sender, inputs) = mpsc::channel();
         let waker = sender.clone();
         let wake: Hook = Box::new(move || drop(waker.send(None)));
-        Ok(Driver { engine: Engine::new(disk, options, goal, (wake, None), Instant(0))?, sender, inputs })
+        Ok(Driver {
+            engine: Engine::new(disk, options, goal, selection, (wake, None), Instant(0))?,
+            sender,
+            inputs,
+        })
     }
 
     /// Runs until the role is final.
-    fn run(mut self, mut after_step: impl FnMut()) {
+    fn run(mut self, mut after_step: impl FnMut()) -> Restored {
         let began = std::time::Instant::now();
         let now = || Instant(0).plus(began.elapsed());
         while let Some(deadline) = self.engine.step(now()) {
             while let Some((id, request)) = self.engine.poll_request(now()) {
-                let sender = self.sender.clone();
-                self.engine
-                    .options
-                    .bucket
-                    .send(request, Box::new(move |reply| drop(sender.send(Some((id, reply))))));
+                let (sender, bucket) = (self.sender.clone(), &self.engine.options.bucket);
+                let done = Box::new(move |reply| drop(sender.send(Some((id, reply)))));
+                match (request, self.engine.names_wanted(id)) {
+                    (Request::List { folder }, Some(names)) => bucket.list_between(folder, names, done),
+                    (request, _) => bucket.send(request, done),
+                }
             }
             after_step();
             let first = self.inputs.recv_timeout(deadline.since(now())).ok();
@@ -273,5 +296,6 @@ impl Driver {
             }
         }
         self.engine.tracker.lock().ended = Some(std::time::Instant::now());
+        self.engine.take_restored()
     }
 }

@@ -8,6 +8,7 @@ use netchan_proto::bucket::{FileName, Journal, Manifest};
 use netchan_proto::{Instant, LogId};
 
 use super::options::BucketOptions;
+use super::unpin::Unpin;
 use super::upload::Upload;
 use crate::disk::{Disk, if_found};
 use crate::link::Tracker;
@@ -31,6 +32,7 @@ pub(super) struct Upkeep {
     disk: Arc<dyn Disk>,
     tracker: Arc<Tracker>,
     job: Option<Job>,
+    pub(super) unpin: Unpin,
     next_check: Instant,
     /// The first clean-up is due at once: a program may never run for long.
     next_clean_up: Instant,
@@ -39,7 +41,15 @@ pub(super) struct Upkeep {
 
 impl Upkeep {
     pub(super) fn new(disk: Arc<dyn Disk>, tracker: Arc<Tracker>, now: Instant) -> Upkeep {
-        Upkeep { disk, tracker, job: None, next_check: now, next_clean_up: now, extra_entries: 0 }
+        Upkeep {
+            disk,
+            tracker,
+            job: None,
+            unpin: Unpin::default(),
+            next_check: now,
+            next_clean_up: now,
+            extra_entries: 0,
+        }
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -62,11 +72,17 @@ impl Upkeep {
                 false => self.choose_evictions(journal.manifest()),
             };
             if !files.is_empty() {
-                upload.joins.extend(journal.manifest().joins(&files, options.extent_len));
+                let joins = journal.manifest().joins(&files, options.extent_len);
+                upload.joins.extend(joins.into_iter().map(|join| (join, None)));
+                if is_due {
+                    let evicted: Vec<_> = self.tracker.lock().evicted.keys().copied().collect();
+                    self.unpin.begin(journal.manifest(), &evicted);
+                }
                 self.job = Some(if is_due { Job::CleanUp } else { Job::Evict(files) });
             }
         }
-        match self.job.take_if(|_| !upload.is_joining()) {
+        let is_fetched = self.unpin.step(upload, journal, now);
+        match self.job.take_if(|_| is_fetched && !upload.is_joining()) {
             Some(Job::Evict(files)) => {
                 files.into_iter().for_each(|file| self.evict(file, journal.manifest()))
             }

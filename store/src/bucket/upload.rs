@@ -75,7 +75,8 @@ pub(super) struct Upload {
     /// Finished drafts, of which the first `appending` are in the entry on its way.
     drafts: VecDeque<Draft>,
     appending: usize,
-    pub(super) joins: VecDeque<Join>,
+    /// With their bytes if the disk does not have them.
+    pub(super) joins: VecDeque<(Join, Option<Vec<u8>>)>,
 
     /// Each entry with a cut moves this on by the interval.
     paid_until: Instant,
@@ -280,12 +281,14 @@ impl Upload {
     /// Makes a draft of the joins that fit one object.
     fn draft_joins(&mut self, journal: &mut Journal, now: Instant) {
         while self.buffer.len() < self.object_len()
-            && let Some(Join { file, extents }) = self.joins.pop_front()
+            && let Some((Join { file, extents }, fetched)) = self.joins.pop_front()
         {
             let (Some(first), Some(last)) = (extents.first(), extents.last()) else { continue };
-            let read = files::read(&*self.disk, file, first.pos, (last.end() - first.pos) as usize);
+            let read = || files::read(&*self.disk, file, first.pos, (last.end() - first.pos) as usize).ok();
             // The segment may be gone by now.
-            let Some(bytes) = read.ok().filter(|_| self.lens.contains_key(&file)) else { continue };
+            let Some(bytes) = fetched.or_else(read).filter(|_| self.lens.contains_key(&file)) else {
+                continue;
+            };
             let part = |extent: &Extent| &bytes[(extent.pos - first.pos) as usize..][..extent.len as usize];
             if extents.iter().all(|extent| extent.matches(part(extent))) {
                 let extent = self.buffer(first.pos, &bytes);

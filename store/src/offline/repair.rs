@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use netchan_proto::{ChannelName, LogId, Timestamp};
+use netchan_proto::{ChannelName, LogId, Offset, Timestamp};
 
 use super::close_notes::close_notes;
 use super::files::segment_bytes;
@@ -95,6 +95,20 @@ pub fn repair(
         each(repair.report);
     }
     Ok(())
+}
+
+/// Repairs one log, whose records before `durable` were durable. The caller has locked the data directory.
+pub(crate) fn repair_durable(
+    disk: &dyn Disk,
+    dir: &str,
+    meta: &Meta,
+    durable: Offset,
+) -> Result<RepairReport, StoreError> {
+    let mut closed = close_notes(disk).map_err(failed("reading", "state"))?.remove(dir).unwrap_or_default();
+    closed.durable = closed.durable.max(durable);
+    let mut repair = Repair { is_dry_run: false, progress: &mut |_| (), report: RepairReport::default() };
+    LogRepair { disk, dir, meta, closed, repair: &mut repair }.run()?;
+    Ok(repair.report)
 }
 
 /// A log of the data directory.

@@ -126,12 +126,15 @@ impl ExampleHost {
         }
         if example.contains("netchan restore file://$PWD/backup") && !self.dir.path("backup").exists() {
             let mut node = self.dir.spawn_with(
-                "serve --listen none --bucket",
+                "serve --listen none --bucket-history 1h --bucket",
                 &format!("file://{}", self.dir.path("backup").display()),
             );
             node.wait_for_line("serving");
             node.signal("TERM");
             node.wait().success();
+            if example.contains("--at 1s") {
+                std::thread::sleep(std::time::Duration::from_secs(1));
+            }
         }
         if example.contains("netchan retire --gone") {
             let join = format!("--join {}", self.node(example));

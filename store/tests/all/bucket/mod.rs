@@ -1,9 +1,12 @@
 //! Stores with a bucket in memory, on real threads. Faults at random moments are in `sim/`.
 
 mod backup;
+mod distance;
 mod format;
+mod history;
 mod refusals;
 mod safe;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,7 +14,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netchan_proto::Durability;
-use netchan_store::bucket::{Bucket, BucketError, BucketOptions, Replica, Reply, Request, restore};
+use netchan_store::bucket::{
+    Bucket, BucketError, BucketOptions, Replica, Reply, Request, Restore, Restored, restore,
+};
 use netchan_store::disk::SimDisk;
 use netchan_store::{Log, Store, StoreError, StoreOptions};
 
@@ -46,6 +51,21 @@ impl Memory {
         restore(Arc::new(disk.clone()), Arc::new(self.for_another_node()), &mut |_| ()).map(drop)
     }
 
+    fn restore_with(
+        &self,
+        options: impl FnOnce(Restore) -> Restore,
+    ) -> Result<(SimDisk, Restored), StoreError> {
+        let disk = SimDisk::new(9);
+        let restored =
+            options(Restore::new(self.for_another_node())).onto(Arc::new(disk.clone()), &mut |_| ())?;
+        disk.lose_all();
+        Ok((disk, restored))
+    }
+
+    fn size(&self) -> usize {
+        self.objects().values().map(Bytes::len).sum()
+    }
+
     fn restored(&self) -> SimDisk {
         let disk = SimDisk::new(9);
         self.restore(&disk).unwrap();
@@ -68,10 +88,8 @@ impl Bucket for Memory {
                 Reply::Done
             }
             Request::Get { name, range } => objects.get(&name).map_or(Reply::Absent, |bytes| {
-                Reply::Bytes(
-                    range
-                        .map_or(bytes.clone(), |range| bytes.slice(range.start as usize..range.end as usize)),
-                )
+                let (range, within) = (range.unwrap_or(0..u64::MAX), |at: u64| bytes.len().min(at as usize));
+                Reply::Bytes(bytes.slice(within(range.start)..within(range.end)))
             }),
             Request::List { folder } => {
                 Reply::Names(objects.keys().filter(|name| name.starts_with(folder)).cloned().collect())

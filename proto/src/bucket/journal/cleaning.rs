@@ -1,0 +1,154 @@
+//! The owner's clean-up: writes a checkpoint, and deletes the garbage of an earlier one.
+//!
+//! That is the previous checkpoint, so that readers of older ones can finish. With a history it is the newest one from before that.
+
+use std::collections::BTreeSet;
+
+use super::{Journal, Purpose, bytes, numbers, objects};
+use crate::bucket::cleanup::Garbage;
+use crate::bucket::history::Search;
+use crate::bucket::{BucketError, Manifest, Object, Reply, Request};
+use crate::types::{Instant, Timestamp};
+
+/// The most names in one request to delete.
+const MAX_DELETED: usize = 1000;
+
+/// The purpose of a request of a clean-up.
+#[derive(Debug)]
+pub(super) enum Cleaning {
+    WriteCheckpoint(Garbage),
+    /// Lists the checkpoints up to `last`, to find the one with which the history begins at `start`.
+    ListHistory {
+        start: Timestamp,
+        last: u64,
+    },
+    ReadOldest,
+    /// Lists a folder up to `end`. It must have the `needed` objects.
+    ListGarbage {
+        needed: BTreeSet<Object>,
+        end: Option<Object>,
+    },
+    /// With the names to delete next.
+    Delete(Vec<String>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Cleaner {
+    /// The newest checkpoint that this node knows of, and its garbage once it is stored.
+    pub(super) checkpoint: u64,
+    pub(super) garbage: Option<Garbage>,
+    /// The garbage that is being deleted, or was deleted last.
+    deleting: Garbage,
+    /// An object that the last clean-up did not find.
+    pub(super) missing: Option<Object>,
+}
+
+impl Journal {
+    /// The number of entries after the newest checkpoint.
+    #[must_use]
+    pub fn entries_since_checkpoint(&self) -> u64 {
+        self.manifest.number - self.cleaner.checkpoint
+    }
+
+    /// Deletes what earlier checkpoints have made garbage, and writes the next one. Only the owner does so.
+    pub fn clean_up(&mut self, now: Instant) {
+        let is_writing = |purpose: &Purpose| matches!(purpose, Purpose::Clean(Cleaning::WriteCheckpoint(_)));
+        if !self
+            .requests
+            .has(|purpose| matches!(purpose, Purpose::Clean(_) | Purpose::Date(..)) && !is_writing(purpose))
+        {
+            self.find_garbage(now);
+        }
+        if self.entries_since_checkpoint() > 0 {
+            self.cleaner.checkpoint = self.manifest.number;
+            let (name, bytes) =
+                (Object::Checkpoint(self.manifest.number).to_string(), self.manifest.encode());
+            self.requests.cancel(is_writing);
+            let purpose = Purpose::Clean(Cleaning::WriteCheckpoint(Garbage::before(&self.manifest)));
+            self.requests.add(purpose, Request::Create { name, bytes }, now);
+        }
+    }
+
+    fn find_garbage(&mut self, now: Instant) {
+        let Some(stamp) = self.stamp else {
+            return self
+                .cleaner
+                .garbage
+                .take()
+                .into_iter()
+                .for_each(|garbage| self.list_garbage(garbage, now));
+        };
+        let last = self.cleaner.garbage.as_ref().map_or(0, |garbage| garbage.checkpoint);
+        if last > self.cleaner.deleting.checkpoint {
+            let purpose = Purpose::Clean(Cleaning::ListHistory { start: stamp.start(self.time), last });
+            self.requests.add(purpose, Request::List { folder: "checkpoint" }, now);
+        }
+    }
+
+    /// Deletes the garbage of the checkpoint with which the history begins, if that is a new one.
+    pub(super) fn clean_up_before(&mut self, checkpoint: Option<u64>, now: Instant) {
+        if let Some(number) = checkpoint {
+            self.get(Purpose::Clean(Cleaning::ReadOldest), Object::Checkpoint(number), now);
+        }
+    }
+
+    fn list_garbage(&mut self, garbage: Garbage, now: Instant) {
+        let all_needed = self.manifest.needed();
+        for end in garbage.ends() {
+            // The objects of a history are too many to list each time.
+            let (folder, end) = (end.folder(), self.stamp.map(|_| end));
+            let is_listed =
+                |object: &Object| object.folder() == folder && end.is_none_or(|end| *object < end);
+            let needed = all_needed.iter().copied().filter(is_listed).collect();
+            self.requests.add(
+                Purpose::Clean(Cleaning::ListGarbage { needed, end }),
+                Request::List { folder },
+                now,
+            );
+        }
+        (self.cleaner.deleting, self.cleaner.missing) = (garbage, None);
+    }
+
+    pub(super) fn handle_cleaned(
+        &mut self,
+        cleaning: Cleaning,
+        outcome: Reply,
+        now: Instant,
+    ) -> Result<(), BucketError> {
+        let cleaner = &mut self.cleaner;
+        match cleaning {
+            Cleaning::WriteCheckpoint(garbage) => {
+                cleaner.garbage = (outcome == Reply::Done).then_some(garbage)
+            }
+            Cleaning::ListHistory { start, last } => {
+                let uncleaned = cleaner.deleting.checkpoint + 1..=last;
+                self.search(
+                    Search::new(start, numbers(&outcome).filter(|number| uncleaned.contains(number))),
+                    now,
+                )?;
+            }
+            Cleaning::ReadOldest => {
+                // The garbage of a damaged one goes with that of the next.
+                if let Some(Ok(oldest)) = bytes(outcome).map(|bytes| Manifest::decode(&bytes)) {
+                    self.list_garbage(Garbage::before(&oldest), now);
+                }
+            }
+            Cleaning::ListGarbage { needed, .. } => {
+                cleaner.missing =
+                    cleaner.missing.or(needed.difference(&objects(&outcome).collect()).next().copied());
+                let garbage = objects(&outcome).filter(|object| cleaner.deleting.has(*object));
+                let names = garbage.map(|object| object.to_string()).collect();
+                self.delete(names, now);
+            }
+            Cleaning::Delete(rest) => self.delete(rest, now),
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, mut rest: Vec<String>, now: Instant) {
+        let names = rest.split_off(rest.len().saturating_sub(MAX_DELETED));
+        if !names.is_empty() {
+            self.requests.add(Purpose::Clean(Cleaning::Delete(rest)), Request::Delete { names }, now);
+        }
+    }
+}

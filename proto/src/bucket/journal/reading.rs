@@ -1,0 +1,324 @@
+//! Reads the journal: from a checkpoint to the newest entry, or to the last one before a time.
+//!
+//! A follower asks for entries that may not exist yet, and for more of them while it finds some. It thus keeps up with a busy owner from afar. Such an
+//! entry may have been created by the time that it is found absent, but then a claim finds its number taken.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+
+use super::{Event, Journal, Purpose, Stage, bytes, entry_with_hash, newest, numbers};
+use crate::bucket::cleanup::Garbage;
+use crate::bucket::history::{Search, Stamp};
+use crate::bucket::{BucketError, Change, Entry, EntryKind, Manifest, Object, Reply, Request};
+use crate::types::{Instant, Timestamp};
+
+/// Entries that are read at a time.
+const READ_AHEAD: u64 = 64;
+/// Bytes of entries that are kept until the next read, so that their bytes of segments need no second request.
+const MAX_KEPT: usize = 32 << 20;
+
+/// The state of a bucket that a restore reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    /// That of this time, or else the newest.
+    pub at: Option<Timestamp>,
+    /// It passes over damaged checkpoints, and ends before a damaged entry.
+    pub salvages: bool,
+}
+
+/// The purpose of a request of a reader.
+#[derive(Debug)]
+pub(super) enum Reading {
+    /// With an error that holds unless there is a newer checkpoint.
+    Checkpoints(Option<BucketError>),
+    /// Lists the entries after a checkpoint, which is 0 if there is none.
+    Entries {
+        checkpoint: u64,
+    },
+    Checkpoint(u64),
+    /// Reads the entry of the checkpoint.
+    Stamp,
+    Entry(u64),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// `None` for a node that follows the journal.
+    wanted: Option<Wanted>,
+    /// The newest entry that is known to exist, and the newest that was asked for.
+    listed: u64,
+    asked: u64,
+    /// The entries that the previous read has found, and this one so far.
+    found: (u64, u64),
+    /// Entries that arrived before their turn; `None` for absent ones.
+    arrived: BTreeMap<u64, Option<Bytes>>,
+    /// Entries of this read, and the sum of their sizes.
+    kept: BTreeMap<Object, Bytes>,
+    kept_len: usize,
+    /// By how much this read has made segments grow.
+    appended: u64,
+    /// Since when the owner has been silent, and whether an outage of the bucket has moved that time.
+    silent_since: Instant,
+    is_excused: bool,
+    /// The checkpoints that a salvage does without, and the entry before which it has ended.
+    passed_over: BTreeSet<u64>,
+    cut_off_at: Option<Object>,
+}
+
+impl Reader {
+    pub(super) fn new(wanted: Option<Wanted>, now: Instant) -> Reader {
+        Reader { wanted, silent_since: now, ..Reader::default() }
+    }
+
+    pub(super) fn drop_entries(&mut self) {
+        (self.kept, self.kept_len, self.appended) = Default::default();
+    }
+
+    fn at(&self) -> Option<Timestamp> {
+        self.wanted?.at
+    }
+
+    fn salvages(&self) -> bool {
+        self.wanted.is_some_and(|wanted| wanted.salvages)
+    }
+}
+
+impl Journal {
+    /// Reads the entries that are new since it was caught up.
+    pub fn read(&mut self, now: Instant) {
+        self.enter(Stage::Reading, now);
+        let reader = &mut self.reader;
+        reader.drop_entries();
+        (reader.asked, reader.found, reader.cut_off_at) = (self.manifest.number, (reader.found.1, 0), None);
+        self.read_ahead(now);
+    }
+
+    /// As [`read`](Self::read), but from the newest checkpoint if that is ahead: the next entry may have been deleted.
+    pub fn reload(&mut self, now: Instant) {
+        self.enter(Stage::Reading, now);
+        match self.reader.at() {
+            Some(_) if self.manifest.number > 0 => self.catch_up(now),
+            _ => self.list_checkpoints(None, now),
+        }
+    }
+
+    /// True if the owner allows a takeover, and had stopped or been silent for long enough when this node caught up.
+    #[must_use]
+    pub fn is_vacant(&self) -> bool {
+        let has_stopped = self.manifest.kind == EntryKind::Release;
+        self.manifest
+            .takeover
+            .is_some_and(|time| has_stopped || self.since.since(self.reader.silent_since) >= time)
+    }
+
+    /// The bytes of an entry of the last read, if they were kept.
+    #[must_use]
+    pub fn kept(&self, object: Object) -> Option<&Bytes> {
+        self.reader.kept.get(&object)
+    }
+
+    /// By how many bytes the last read has made segments grow.
+    #[must_use]
+    pub fn appended(&self) -> u64 {
+        self.reader.appended
+    }
+
+    /// The damaged entry before which a salvage has ended. All later changes are lost.
+    #[must_use]
+    pub fn cut_off_at(&self) -> Option<Object> {
+        self.reader.cut_off_at
+    }
+
+    /// The damaged checkpoints that a salvage has done without.
+    pub fn passed_over(&self) -> impl Iterator<Item = Object> {
+        self.reader.passed_over.iter().copied().map(Object::Checkpoint)
+    }
+
+    pub(super) fn handle_read(
+        &mut self,
+        reading: Reading,
+        outcome: Reply,
+        now: Instant,
+    ) -> Result<(), BucketError> {
+        match reading {
+            Reading::Checkpoints(suspected) => {
+                let usable = numbers(&outcome).filter(|number| !self.reader.passed_over.contains(number));
+                let usable: Vec<u64> = usable.collect();
+                let checkpoint = usable.iter().copied().max().unwrap_or(0);
+                match (suspected, self.reader.at()) {
+                    (None, Some(time)) => self.search(Search::new(time, usable.into_iter()), now)?,
+                    (None, None) => self.list_entries(checkpoint, now),
+                    (Some(_), None) if checkpoint > self.manifest.number => self.begin_at(checkpoint, now),
+                    (Some(_), _) if self.reader.salvages() && self.manifest.changed > 0 => {
+                        self.reader.cut_off_at = Some(Object::Entry(self.manifest.number + 1));
+                        self.catch_up(now);
+                    }
+                    (Some(error), _) => return Err(error),
+                }
+            }
+            Reading::Entries { checkpoint } => {
+                self.reader.listed = self.reader.passed_over.iter().copied().fold(newest(&outcome), u64::max);
+                self.begin_at(checkpoint, now);
+            }
+            Reading::Checkpoint(number) => match bytes(outcome).map(|bytes| decode(number, &bytes)) {
+                Some(Ok(manifest)) => self.load(manifest, now),
+                Some(Err(error)) if !self.reader.salvages() => return Err(error),
+                damaged => {
+                    self.reader.passed_over.extend(damaged.map(|_| number));
+                    self.list_checkpoints(None, now);
+                }
+            },
+            Reading::Stamp => {
+                self.stamp = entry_with_hash(outcome, &self.manifest.hash).as_ref().and_then(Stamp::of);
+                self.read(now);
+            }
+            Reading::Entry(number) => {
+                self.reader.arrived.insert(number, bytes(outcome));
+                self.apply_arrived(now)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn list_checkpoints(&mut self, suspected: Option<BucketError>, now: Instant) {
+        self.cancel_entries();
+        self.requests.add(
+            Purpose::Read(Reading::Checkpoints(suspected)),
+            Request::List { folder: "checkpoint" },
+            now,
+        );
+    }
+
+    fn list_entries(&mut self, checkpoint: u64, now: Instant) {
+        self.requests.add(
+            Purpose::Read(Reading::Entries { checkpoint }),
+            Request::List { folder: "journal" },
+            now,
+        );
+    }
+
+    fn cancel_entries(&mut self) {
+        self.requests.cancel(|purpose| matches!(purpose, Purpose::Read(Reading::Entry(_))));
+        self.reader.arrived.clear();
+    }
+
+    /// Begins at the checkpoint that a search has found for the wanted time.
+    pub(super) fn go_back_to(&mut self, search: &Search, now: Instant) -> Result<(), BucketError> {
+        match (search.found, search.later) {
+            (None, Some((_, start))) => return Err(BucketError::BeforeHistory(start)),
+            (Some(checkpoint), Some((later, _))) => {
+                self.reader.listed = later;
+                self.begin_at(checkpoint, now);
+            }
+            (checkpoint, None) => self.list_entries(checkpoint.unwrap_or(0), now),
+        }
+        Ok(())
+    }
+
+    fn begin_at(&mut self, checkpoint: u64, now: Instant) {
+        match checkpoint > self.manifest.number {
+            true => {
+                self.get(Purpose::Read(Reading::Checkpoint(checkpoint)), Object::Checkpoint(checkpoint), now)
+            }
+            false => self.read(now),
+        }
+    }
+
+    fn load(&mut self, checkpoint: Manifest, now: Instant) {
+        (self.cleaner.checkpoint, self.cleaner.garbage) =
+            (checkpoint.number, Some(Garbage::before(&checkpoint)));
+        (self.reader.silent_since, self.reader.is_excused) = (now, false);
+        self.get(Purpose::Read(Reading::Stamp), Object::Entry(checkpoint.number), now);
+        self.manifest = checkpoint;
+    }
+
+    fn read_ahead(&mut self, now: Instant) {
+        let (Reader { wanted, listed, found, .. }, number) = (&self.reader, self.manifest.number);
+        let last = match wanted {
+            Some(_) if number >= *listed => return self.catch_up(now),
+            Some(_) => *listed,
+            // It expects as many as last time, and reaches further ahead once there are more.
+            None => (number + 1 + found.0.abs_diff(found.1)).max(*listed),
+        };
+        while self.reader.asked < last.min(number + READ_AHEAD) {
+            self.reader.asked += 1;
+            self.get(Purpose::Read(Reading::Entry(self.reader.asked)), Object::Entry(self.reader.asked), now);
+        }
+    }
+
+    fn apply_arrived(&mut self, now: Instant) -> Result<(), BucketError> {
+        while let Some((number, found)) = self.reader.arrived.remove_entry(&(self.manifest.number + 1)) {
+            if found.is_none() && number > self.reader.listed {
+                self.catch_up(now);
+                return Ok(());
+            }
+            let (entry, bytes) = match self.decode_next(found) {
+                Ok(next) => next,
+                Err(what) => {
+                    self.list_checkpoints(Some(Object::Entry(number).damaged(what)), now);
+                    return Ok(());
+                }
+            };
+            if let Some(later) =
+                Stamp::of(&entry).filter(|stamp| self.reader.at().is_some_and(|at| stamp.time > at))
+            {
+                return self.stamp.ok_or(BucketError::BeforeHistory(later.time)).map(|_| self.catch_up(now));
+            }
+            self.apply(entry, bytes, now)?;
+        }
+        self.read_ahead(now);
+        Ok(())
+    }
+
+    fn decode_next(&self, found: Option<Bytes>) -> Result<(Entry, Bytes), &'static str> {
+        let bytes = found.ok_or("it is missing")?;
+        // One of the two may be a void claim.
+        let entry = Some(Entry::decode(&bytes)?).filter(|entry| self.manifest.is_next(entry));
+        Ok((entry.ok_or("it does not follow the entry before it")?, bytes))
+    }
+
+    fn apply(&mut self, entry: Entry, bytes: Bytes, now: Instant) -> Result<(), BucketError> {
+        let (reader, object) = (&mut self.reader, Object::Entry(entry.number));
+        for change in &entry.changes {
+            if let Change::Append(_, extent) = change {
+                reader.appended += u64::from(extent.len);
+            }
+        }
+        self.stamp = Stamp::of(&entry);
+        self.manifest.apply(entry, Sha256::digest(&bytes).into()).map_err(|what| object.damaged(what))?;
+        if reader.kept_len + bytes.len() <= MAX_KEPT {
+            reader.kept_len += bytes.len();
+            // A copy, since the reply may be a part of a larger buffer.
+            reader.kept.insert(object, Bytes::copy_from_slice(&bytes));
+        }
+        reader.found.1 += 1;
+        (self.since, reader.silent_since, reader.is_excused) = (now, now, false);
+        Ok(())
+    }
+
+    fn catch_up(&mut self, now: Instant) {
+        self.cancel_entries();
+        if self.reader.at().is_some() && self.stamp.is_none() && self.manifest.number > 0 {
+            return self.fail(BucketError::NoHistory, now);
+        }
+        // The bucket was away, perhaps for the owner too. Only once, or a slow bucket would prevent every takeover.
+        if !self.reader.is_excused
+            && self.manifest.takeover.is_some_and(|time| now.since(self.since) >= time / 2)
+        {
+            (self.reader.silent_since, self.reader.is_excused) = (now, true);
+        }
+        self.enter(Stage::CaughtUp, now);
+        self.events.push_back(Event::CaughtUp);
+    }
+}
+
+fn decode(number: u64, checkpoint: &[u8]) -> Result<Manifest, BucketError> {
+    match Manifest::decode(checkpoint) {
+        Ok(manifest) if manifest.number == number => Ok(manifest),
+        decoded => {
+            Err(Object::Checkpoint(number).damaged(decoded.err().unwrap_or("it belongs to another entry")))
+        }
+    }
+}

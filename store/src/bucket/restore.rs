@@ -1,0 +1,75 @@
+//! The options of a restore.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use netchan_proto::bucket::BucketStatus;
+use netchan_proto::{Pattern, Timestamp};
+
+use super::follower::Goal;
+use super::options::{Bucket, BucketOptions};
+use super::replica::download;
+use super::salvage::Restored;
+use super::selection::Selection;
+use crate::StoreError;
+use crate::disk::{Disk, RealDisk};
+use crate::meta::failed;
+
+/// Fetches a data directory from a bucket, and changes nothing there.
+///
+/// Without an option it is [`restore`](fn@super::restore). With one it needs a new directory, or that of an unfinished restore. The
+/// result then no longer belongs to the bucket: use it without one, or with a new prefix.
+#[derive(Clone, Debug)]
+#[must_use = "nothing happens before into_dir()"]
+pub struct Restore {
+    options: BucketOptions,
+    selection: Selection,
+}
+
+impl Restore {
+    /// Restores all channels, in their newest state.
+    pub fn new(bucket: impl Bucket + 'static) -> Restore {
+        Restore { options: BucketOptions::new(bucket), selection: Selection::default() }
+    }
+
+    /// Restores what the owner had begun to upload by this time of its clock. The time must be within the [history](BucketOptions::history).
+    pub fn at(mut self, time: impl Into<Timestamp>) -> Restore {
+        self.selection.wanted.at = Some(time.into());
+        self
+    }
+
+    /// Restores only the channels that match this pattern or that of another call, each with all its partitions.
+    pub fn channels(mut self, pattern: Pattern) -> Restore {
+        self.selection.patterns.push(pattern);
+        self
+    }
+
+    /// Goes on when objects are missing or damaged, and brings back the records that are whole. Look at [`Restored::is_whole`] then.
+    pub fn salvage(mut self) -> Restore {
+        self.selection.wanted.salvages = true;
+        self
+    }
+
+    /// Restores into a data directory, which is created if it is missing. Blocks.
+    ///
+    /// # Errors
+    /// [`StoreError::Bucket`], [`StoreError::Locked`], [`StoreError::Io`]. Another call continues.
+    pub fn into_dir(self, dir: impl AsRef<Path>) -> Result<Restored, StoreError> {
+        let disk =
+            RealDisk::new(dir.as_ref()).map_err(failed("creating", &dir.as_ref().display().to_string()))?;
+        self.onto(Arc::new(disk), &mut |_| ())
+    }
+
+    /// Like [`into_dir`](Self::into_dir), with any disk. Calls `progress` meanwhile.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn onto(
+        self,
+        disk: Arc<dyn Disk>,
+        progress: &mut dyn FnMut(&BucketStatus),
+    ) -> Result<Restored, StoreError> {
+        let selection = Some(self.selection).filter(|selection| *selection != Selection::default());
+        download(disk, &self.options, Goal::Restore, selection, progress)
+    }
+}

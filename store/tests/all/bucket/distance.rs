@@ -1,0 +1,76 @@
+//! A follower that is far from the bucket, in virtual time.
+
+use std::collections::VecDeque;
+use std::sync::mpsc;
+
+use netchan_proto::Instant;
+use netchan_proto::bucket::{Change, Extent, FileName, Journal, Object, Stage};
+use netchan_store::bucket::{BucketMode, BucketRole};
+
+use super::*;
+
+const TAKEOVER: Option<Duration> = Some(Duration::from_secs(5));
+const STEP: Duration = Duration::from_millis(20);
+
+fn ask(bucket: &Memory, request: Request) -> Reply {
+    let (done, reply) = mpsc::channel();
+    bucket.send(request, Box::new(move |reply| done.send(reply).unwrap()));
+    reply.recv().unwrap()
+}
+
+/// Appends a byte to a segment: in the entry itself, and every other time in a data object.
+fn upload(owner: &mut Journal, bucket: &Memory, now: Instant) {
+    let (file, data) = (FileName::parse("state/00000000000000000000.log").unwrap(), Bytes::from_static(b"x"));
+    let (pos, number) = (owner.manifest().len_of(file), owner.manifest().number + 1);
+    let append = |object| {
+        vec![Change::Append(
+            file,
+            Extent { pos, len: 1, hash: Extent::hash_of(b"x"), object, offset: 0, object_len: 1 },
+        )]
+    };
+    match owner.stage() {
+        Stage::CaughtUp => owner.claim([1; 16], TAKEOVER, now),
+        Stage::Idle if number % 2 == 0 => owner.append(append(Object::Entry(number)), data, TAKEOVER, now),
+        Stage::Idle => {
+            owner.store(number, data, now);
+            owner.append(append(Object::Data { term: 1, number }), Bytes::new(), TAKEOVER, now);
+        }
+        _ => {}
+    }
+    while let Some((id, request)) = owner.poll_request(now) {
+        owner.handle_reply(id, ask(bucket, request), now);
+    }
+}
+
+#[test]
+fn a_far_follower_keeps_up_with_fifty_entries_a_second_and_tells_its_lag() {
+    let (bucket, mut now) = (Memory::default(), Instant(0));
+    let mut owner = Journal::new(Some([1; 16]), now);
+    let (disk, options) = (Arc::new(SimDisk::new(1)), bucket.options().mode(BucketMode::Safe));
+    let (follower, mut engine) = Replica::simulate(disk, &options, [2; 16], Box::new(|| ()), now).unwrap();
+    let (mut replies, death) = (VecDeque::new(), now.plus(Duration::from_secs(300)));
+    let mut longest_lag = Duration::ZERO;
+    while follower.role() != BucketRole::Owner {
+        now = now.plus(STEP);
+        assert!(now.since(death) <= Duration::from_secs(7), "{:?}", follower.status());
+        if now < death {
+            upload(&mut owner, &bucket, now);
+        }
+        while replies.front().is_some_and(|(due, ..)| *due <= now) {
+            let (_, id, reply) = replies.pop_front().unwrap();
+            engine.handle_reply(id, reply, now);
+        }
+        engine.step(now).unwrap();
+        while let Some((id, request)) = engine.poll_request(now) {
+            replies.push_back((now.plus(Duration::from_millis(200)), id, ask(&bucket, request)));
+        }
+        let status = follower.status();
+        if status.role == BucketRole::Follower {
+            // Each entry after the claim has one byte.
+            assert_eq!(status.fetched_bytes + status.lag_bytes, status.entry - 1, "{status:?}");
+            assert!(owner.manifest().number - status.entry < 100, "{status:?}");
+            longest_lag = longest_lag.max(status.lag);
+        }
+    }
+    assert!(now.since(death) >= TAKEOVER.unwrap() && longest_lag >= Duration::from_millis(400));
+}

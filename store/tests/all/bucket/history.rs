@@ -1,0 +1,122 @@
+//! Restores of earlier times and of some channels, and what a bucket keeps.
+
+use std::num::NonZeroU16;
+
+use netchan_proto::Timestamp;
+use netchan_proto::bucket::{Entry, Stamp};
+use netchan_store::bucket::linked_url;
+use netchan_store::{Clock, LogOptions};
+
+use super::*;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+struct Hours(i64);
+
+impl Clock for Hours {
+    fn now(&self) -> Timestamp {
+        hour(self.0)
+    }
+}
+
+fn hour(hour: i64) -> Timestamp {
+    Timestamp(hour * 3_600_000_000_000)
+}
+
+/// Runs an owner at this hour. Each start cleans up.
+fn run(disk: &SimDisk, options: BucketOptions, hour: i64, work: impl FnOnce(&Store)) {
+    let owner = Owner::start(disk, &options.clock(Arc::new(Hours(hour)))).unwrap();
+    work(&owner.store);
+    owner.close();
+}
+
+fn last_entry(bucket: &Memory) -> Entry {
+    Entry::decode(bucket.objects().iter().rfind(|(name, _)| name.starts_with("journal")).unwrap().1).unwrap()
+}
+
+// NC-BKT-051 NC-BKT-052
+#[test]
+fn a_deleted_channel_can_be_restored_until_it_leaves_the_history() {
+    let (disk, bucket, _) = backed_up(50);
+    let at = |time| bucket.restore_with(|restore| restore.at(hour(time))).map(|(disk, _)| stored(&disk));
+    assert_eq!(refusal(at(5)), BucketError::NoHistory);
+    run(&disk, bucket.options().history(DAY), 10, |store| drop(send(store, 50..100)));
+    // The next owners are not told of it.
+    run(&disk, bucket.options(), 12, |store| drop(send(store, 100..101)));
+    run(&disk, bucket.options(), 14, |store| store.delete(&name("a")).unwrap());
+    for time in [15, 16, 17] {
+        run(&disk, bucket.options(), time, |_| ());
+    }
+    assert_eq!(refusal(at(9)), BucketError::BeforeHistory(hour(10)));
+    assert_eq!((at(11).unwrap(), at(13).unwrap()), (records(0..100), records(0..101)));
+
+    run(&disk, bucket.options(), 37, |_| ());
+    assert_eq!((refusal(at(11)), at(13).unwrap()), (BucketError::BeforeHistory(hour(12)), records(0..101)));
+    run(&disk, bucket.options(), 41, |_| ());
+    assert_eq!(refusal(at(13)), BucketError::BeforeHistory(hour(17)));
+    assert!(bucket.size() < 30_000, "{}", bucket.size());
+    run(&disk, bucket.options().history(Duration::ZERO), 42, |_| ());
+    assert_eq!(refusal(at(43)), BucketError::NoHistory);
+}
+
+// NC-BKT-050
+#[test]
+fn a_stamp_follows_the_bytes_of_segments_and_its_time_never_goes_back() {
+    let (disk, bucket, _) = backed_up(1);
+    assert_eq!(Stamp::of(&last_entry(&bucket)), None);
+    for time in [1, 0] {
+        run(&disk, bucket.options().history(DAY), time, |store| drop(send(store, 0..1)));
+        let entry = last_entry(&bucket);
+        assert!(entry.data.ends_with(b"NCSTAMP1\x00\xa0\xb8\x30\x46\x03\0\0\x00\x5c\x26\x05\0\0\0\0"));
+        assert_eq!(Stamp::of(&entry), Some(Stamp { time: hour(1), history: DAY }));
+    }
+}
+
+// NC-BKT-054
+#[test]
+fn some_channels_are_restored_with_all_partitions_into_a_new_directory_that_the_bucket_refuses() {
+    let (disk, bucket, _) = backed_up(3);
+    run(&disk, bucket.options(), 0, |store| {
+        let options = LogOptions { partitions: NonZeroU16::new(2), ..small(Durability::Sync) };
+        store.create_or_open(&name("b@0"), &options).unwrap();
+        store.create_or_open(&name("b@1"), &options).unwrap();
+        store.state().put(b"k", b"v").unwrap();
+    });
+    let only = |pattern: &str| bucket.restore_with(|restore| restore.channels(pattern.parse().unwrap()));
+    for (pattern, expected) in
+        [("a", [true, false, false]), ("b", [false, true, true]), ("*@1", [false, true, true])]
+    {
+        let (restored, _) = only(pattern).unwrap();
+        let store = open(&restored.fork(1));
+        assert_eq!(["a", "b@0", "b@1"].map(|text| store.has_channel(&name(text))), expected);
+        assert_eq!((store.state().get(b"k").unwrap(), linked_url(&restored).unwrap()), ("v".into(), None));
+        assert_eq!(refusal(Owner::start(&restored, &bucket.options())), BucketError::OtherDirectory);
+        Owner::start(&restored, &Memory::default().options()).unwrap().close();
+    }
+    assert_eq!(refusal(only("c*")), BucketError::NoMatch("c*".into()));
+    let in_place =
+        Restore::new(bucket.clone()).channels("b".parse().unwrap()).onto(Arc::new(disk.clone()), &mut |_| ());
+    assert_eq!((refusal(in_place), stored(&disk)), (BucketError::NeedsNewDirectory, records(0..3)));
+}
+
+#[test]
+fn evicted_records_do_not_keep_deleted_ones_in_the_bucket() {
+    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let store = open(&disk);
+    send(&store, 0..50);
+    let large = store.create_or_open(&name("large"), &small(Durability::Sync)).unwrap();
+    append(&large, &"x".repeat(1 << 20));
+    store.close();
+    // The first upload puts both into one object.
+    let owner = Owner::start(&disk, &bucket.options().local_size(0)).unwrap();
+    until(|| owner.replica.status().evicted_bytes > 40_000);
+    owner.store.delete(&name("large")).unwrap();
+    owner.close();
+    until(|| {
+        let owner = Owner::start(&disk, &bucket.options().local_size(0)).unwrap();
+        assert_eq!(texts(&send(&owner.store, 0..0)), records(0..50));
+        owner.close();
+        bucket.size() < 200_000
+    });
+    assert_eq!(stored(&bucket.restored()), records(0..50));
+}
