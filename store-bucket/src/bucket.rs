@@ -1,5 +1,6 @@
 //! The bucket's handle, and the thread that runs its requests.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::{io, thread};
 
@@ -8,7 +9,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::objects::Objects;
+use crate::objects::{Job, Objects};
 
 /// A prefix in an object store, or a folder, to which a data directory is uploaded. Returned by [`open`](crate::open()).
 ///
@@ -18,7 +19,7 @@ pub struct ObjectBucket {
     url: String,
     /// The store limits how many requests it has on their way.
     #[debug(skip)]
-    requests: mpsc::UnboundedSender<(Request, Answer)>,
+    requests: mpsc::UnboundedSender<(Job, Answer)>,
 }
 
 impl ObjectBucket {
@@ -44,15 +45,19 @@ impl Bucket for ObjectBucket {
     }
 
     fn send(&self, request: Request, done: Box<dyn FnOnce(Reply) + Send>) {
-        let _ = self.requests.send((request, Answer(Some(done))));
+        let _ = self.requests.send((Job::Request(request), Answer(Some(done))));
+    }
+
+    fn list_between(&self, folder: &'static str, names: Range<String>, done: Box<dyn FnOnce(Reply) + Send>) {
+        let _ = self.requests.send((Job::ListBetween(folder, names), Answer(Some(done))));
     }
 }
 
-async fn run(objects: Arc<Objects>, mut queue: mpsc::UnboundedReceiver<(Request, Answer)>) {
+async fn run(objects: Arc<Objects>, mut queue: mpsc::UnboundedReceiver<(Job, Answer)>) {
     let mut running = JoinSet::new();
-    while let Some((request, answer)) = queue.recv().await {
+    while let Some((job, answer)) = queue.recv().await {
         let objects = Arc::clone(&objects);
-        running.spawn(async move { answer.give(objects.answer(request).await) });
+        running.spawn(async move { answer.give(objects.answer(job).await) });
         while running.try_join_next().is_some() {}
     }
     while running.join_next().await.is_some() {}

@@ -4,8 +4,11 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use hyper::StatusCode;
+use hyper::Uri;
+use hyper::http::response::Parts;
 use netchan_store::bucket::Reply;
+
+use crate::quote;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
@@ -13,6 +16,8 @@ pub(crate) enum Failure {
     Unavailable(String),
     #[error("{0}")]
     Refused(String),
+    #[error("{0}")]
+    NeedsChecksum(String),
     #[error("the range begins after the end of the object")]
     AfterEnd,
 }
@@ -27,11 +32,12 @@ impl Failure {
         if let Some(failure) = cause.downcast_ref::<Failure>() {
             return failure.clone();
         }
+        let text = quote::line(&cause.to_string(), &[]);
         match cause.downcast_ref::<io::Error>().map(io::Error::kind) {
             Some(ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::NotADirectory) => {
-                Failure::Refused(cause.to_string())
+                Failure::Refused(text)
             }
-            _ => Failure::Unavailable(cause.to_string()),
+            _ => Failure::Unavailable(text),
         }
     }
 
@@ -40,19 +46,19 @@ impl Failure {
     }
 
     /// Returns `None` for success, and for answers that say whether the object exists.
-    ///
-    /// Only the error's code is quoted: the rest of the body may repeat the request, with its session token.
-    pub(crate) fn of_response(peer: &str, status: StatusCode, body: &[u8]) -> Option<Failure> {
+    pub(crate) fn of_response(peer: &str, head: &Parts, body: &[u8], secrets: &[String]) -> Option<Failure> {
+        let status = head.status;
         if status.is_success() {
             return None;
         }
         let code = error_code(body).or(status.canonical_reason()).unwrap_or_default();
-        let answer = format!("{peer} answered {} {code}", status.as_u16());
+        let message = quote::message(body, secrets).map(|text| format!(": {text}")).unwrap_or_default();
+        let answer = format!("{peer} answered {} {code}{message}", status.as_u16());
         let reason = match (status.as_u16(), code) {
             (304 | 412, _) | (404, "NoSuchKey" | "BlobNotFound") | (409, "BlobAlreadyExists") => return None,
             (416, _) => return Some(Failure::AfterEnd),
             (501, _) => "the server lacks a feature, such as conditional writes",
-            (307 | 408 | 409 | 429 | 499.., _)
+            (408 | 409 | 429 | 499.., _)
             | (_, "RequestTimeout" | "IncompleteBody" | "BadDigest" | "XAmzContentSHA256Mismatch") => {
                 return Some(Failure::Unavailable(answer));
             }
@@ -61,8 +67,10 @@ impl Failure {
             (_, "SignatureDoesNotMatch") => "the secret key is wrong",
             (_, "ExpiredToken") => "the session token has expired",
             (_, "RequestTimeTooSkewed") => "this machine's clock differs from the server's",
-            (_, "PermanentRedirect" | "AuthorizationHeaderMalformed") => {
-                "AWS_REGION is not the bucket's region"
+            (_, "AuthorizationHeaderMalformed") => "AWS_REGION is not the bucket's region",
+            (300..400, _) => &quote::line(&redirect(head), secrets),
+            (400, _) if message.contains("checksum") || message.contains("Content-MD5") => {
+                return Some(Failure::NeedsChecksum(answer));
             }
             (401 | 403, _) => "access is denied",
             _ => return Some(Failure::Refused(answer)),
@@ -72,7 +80,7 @@ impl Failure {
 
     pub(crate) fn into_reply(self) -> Reply {
         match self {
-            Failure::Refused(reason) => Reply::Refused(reason),
+            Failure::Refused(reason) | Failure::NeedsChecksum(reason) => Reply::Refused(reason),
             other => Reply::Unavailable(other.to_string()),
         }
     }
@@ -86,7 +94,18 @@ fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'sta
     error
 }
 
+/// A redirect is not followed: the signature holds for one host, and records go only where the user has said.
+fn redirect(head: &Parts) -> String {
+    let header = |name| head.headers.get(name)?.to_str().ok();
+    let location = header("location").and_then(|text| text.parse::<Uri>().ok());
+    let target = location.as_ref().and_then(Uri::host).map(|host| format!(" to {host}")).unwrap_or_default();
+    let region = header("x-amz-bucket-region").map(|name| format!(", in {name}")).unwrap_or_default();
+    format!(
+        "a redirect{target} is not followed; set AWS_REGION or AWS_ENDPOINT_URL to where the bucket is{region}"
+    )
+}
+
 fn error_code(body: &[u8]) -> Option<&str> {
-    let (code, _) = str::from_utf8(body).ok()?.split_once("<Code>")?.1.split_once("</Code>")?;
+    let code = quote::element(body, "Code")?;
     (code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric())).then_some(code)
 }

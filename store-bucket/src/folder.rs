@@ -1,21 +1,32 @@
-//! The check that tells a missing folder, such as an unmounted one, from an empty one.
+//! A folder as a bucket: writes private files, and tells a missing folder, such as an unmounted one, from an empty one.
 
-use std::io::ErrorKind;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use netchan_store::bucket::Reply;
 
 use crate::failure::Failure;
+
+/// The permissions within a data directory.
+const PRIVATE_FILE: u32 = 0o600;
+const PRIVATE_DIR: u32 = 0o700;
 
 /// The folder of a `file://` URL. Like a prefix it need not exist at first; its parent, like a bucket, must.
 pub(crate) struct Folder {
     path: PathBuf,
     has_existed: AtomicBool,
+    /// Held until a new directory is synced, so that no object in it is reported as durable before.
+    creating: Mutex<()>,
 }
 
 impl Folder {
     pub(crate) fn new(path: PathBuf) -> Arc<Folder> {
-        Arc::new(Folder { path, has_existed: AtomicBool::new(false) })
+        Arc::new(Folder { path, has_existed: AtomicBool::new(false), creating: Mutex::default() })
     }
 
     pub(crate) async fn check(self: &Arc<Self>) -> Result<(), Failure> {
@@ -23,6 +34,51 @@ impl Folder {
         tokio::task::spawn_blocking(move || folder.check_blocking())
             .await
             .map_err(|error| Failure::of(&error))?
+    }
+
+    /// Creates an object if its name is free. `object_store` would leave its permissions to the umask.
+    pub(crate) async fn create(self: &Arc<Self>, name: &str, bytes: Bytes) -> Reply {
+        let (folder, name) = (Arc::clone(self), object_store::path::Path::from(name));
+        let created =
+            tokio::task::spawn_blocking(move || folder.create_blocking(name.as_ref(), &bytes)).await;
+        created
+            .unwrap_or_else(|error| Err(error.into()))
+            .unwrap_or_else(|error| Failure::of(&error).into_reply())
+    }
+
+    fn create_blocking(&self, name: &str, bytes: &[u8]) -> io::Result<Reply> {
+        let mut dir = self.path.clone();
+        self.create_dir(&dir)?;
+        for part in Path::new(name).parent().into_iter().flatten() {
+            dir.push(part);
+            self.create_dir(&dir)?;
+        }
+        let path = self.path.join(name);
+        let (mut file, staged) = stage(&path)?;
+        let written = file.write_all(bytes).and_then(|()| file.sync_all());
+        drop(file);
+        // Unlike a rename, a link fails if the name is taken.
+        let reply =
+            written.map(|()| fs::hard_link(&staged, &path).map_or_else(link_failure, |()| Reply::Done));
+        let _ = fs::remove_file(&staged);
+        File::open(dir)?.sync_all()?;
+        reply
+    }
+
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
+        let Ok(found) = dir.metadata() else {
+            return match DirBuilder::new().mode(PRIVATE_DIR).create(dir) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+                _ => File::open(dir.join(".."))?.sync_all(),
+            };
+        };
+        // The top folder may have other uses. Those within it are ours, and may hold readable objects of an earlier version.
+        if dir != self.path && found.is_dir() && found.permissions().mode() & 0o077 != 0 {
+            // Some file systems have no permissions.
+            let _ = fs::set_permissions(dir, Permissions::from_mode(PRIVATE_DIR));
+        }
+        Ok(())
     }
 
     fn check_blocking(&self) -> Result<(), Failure> {
@@ -41,6 +97,43 @@ impl Folder {
                 }
                 None => Ok(()),
             },
+        }
+    }
+}
+
+/// Creates a file `PATH#NUMBER`. The listings of `object_store` leave such names out.
+fn stage(path: &Path) -> io::Result<(File, PathBuf)> {
+    for number in 1..=u16::MAX {
+        let mut staged = path.as_os_str().to_owned();
+        staged.push(format!("#{number}"));
+        match OpenOptions::new().write(true).create_new(true).mode(PRIVATE_FILE).open(&staged) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            opened => return Ok((opened?, staged.into())),
+        }
+    }
+    Err(ErrorKind::AlreadyExists.into())
+}
+
+fn link_failure(error: io::Error) -> Reply {
+    match error.kind() {
+        ErrorKind::AlreadyExists => Reply::Exists,
+        // The directory is writable, since the staged file is in it.
+        ErrorKind::PermissionDenied | ErrorKind::Unsupported => Reply::Refused(format!(
+            "the folder's file system has no hard links; use one that has, or s3:// ({error})"
+        )),
+        _ => Reply::Unavailable(format!("cannot create a hard link: {error}")),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_system_without_hard_links_is_refused_by_name() {
+        for (code, name) in [(1, "EPERM"), (38, "ENOSYS"), (95, "EOPNOTSUPP")] {
+            let reply = link_failure(io::Error::from_raw_os_error(code));
+            assert!(matches!(reply, Reply::Refused(text) if text.contains("no hard links")), "{name}");
         }
     }
 }

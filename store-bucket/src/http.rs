@@ -14,7 +14,7 @@ use futures_util::future::{Either, select};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::{HeaderValue, USER_AGENT};
-use hyper::{Method, Request, Uri};
+use hyper::{Method, Request, StatusCode, Uri};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector as Tcp;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
@@ -33,6 +33,7 @@ use tokio::time::timeout;
 
 use crate::error::OpenError;
 use crate::failure::Failure;
+use crate::quote;
 use crate::settings::Settings;
 
 /// Short enough to repeat an entry on a new connection before a follower takes over.
@@ -55,6 +56,7 @@ const RESERVED_BYTES: u64 = 16 << 20;
 pub(crate) struct Http {
     tls: Arc<ClientConfig>,
     proxy: Arc<Matcher>,
+    allows_imdsv1: bool,
     connections: Arc<Mutex<Connections>>,
 }
 
@@ -76,7 +78,12 @@ impl Http {
         let [proxy, exceptions] =
             ["https_proxy", "no_proxy"].map(|name| settings.get(name).unwrap_or_default());
         let proxy = Matcher::builder().https(proxy).no(exceptions).build();
-        Ok(Http { tls: Arc::new(tls), proxy: Arc::new(proxy), connections: Arc::default() })
+        Ok(Http {
+            tls: Arc::new(tls),
+            proxy: Arc::new(proxy),
+            allows_imdsv1: settings.is_on("imdsv1_fallback"),
+            connections: Arc::default(),
+        })
     }
 
     fn connections(&self) -> MutexGuard<'_, Connections> {
@@ -89,6 +96,10 @@ impl Http {
         let (mut head, body) = request.into_parts();
         head.headers
             .insert(USER_AGENT, HeaderValue::from_static(concat!("netchan/", env!("CARGO_PKG_VERSION"))));
+        let secrets = quote::secrets(&head);
+        // `object_store` must see the 403 of this request to go on without a metadata token.
+        let handles_denial =
+            self.allows_imdsv1 && head.headers.contains_key("x-aws-ec2-metadata-token-ttl-seconds");
         let rest = body.collect().await.map_err(|error| Failure::of(&error))?.to_bytes();
         let progress = Arc::new(Notify::new());
         let mut response =
@@ -102,7 +113,8 @@ impl Http {
         };
         let (head, body) = response.map_err(|error| Failure::of_connection(&peer, &error))?.into_parts();
         let body = self.download(&peer, body, patience.max(SLOW_TIMEOUT)).await?;
-        match Failure::of_response(&peer, head.status, &body) {
+        let is_handled = handles_denial && head.status == StatusCode::FORBIDDEN;
+        match Failure::of_response(&peer, &head, &body, &secrets).filter(|_| !is_handled) {
             Some(failure) => Err(failure),
             None => Ok(HttpResponse::from_parts(head, body.into())),
         }
@@ -162,7 +174,8 @@ impl Http {
 
 impl HttpConnector for Http {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
+        // Each client has its own pool, so that a silent source of credentials does not cost the bucket its connections.
+        Ok(HttpClient::new(Http { connections: Arc::default(), ..self.clone() }))
     }
 }
 

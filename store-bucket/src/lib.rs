@@ -8,6 +8,8 @@ mod folder;
 mod http;
 mod objects;
 mod open;
+mod quote;
+mod renewal;
 mod settings;
 
 pub use bucket::ObjectBucket;

@@ -1,6 +1,8 @@
 //! From a URL and settings to a bucket.
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key};
+use std::sync::Arc;
+
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, RetryConfig};
@@ -11,6 +13,7 @@ use crate::error::OpenError;
 use crate::folder::Folder;
 use crate::http::Http;
 use crate::objects::Objects;
+use crate::renewal::Renewing;
 use crate::settings::Settings;
 
 const EXPECTED: &str = "expected s3://BUCKET/PREFIX or file:///PATH";
@@ -44,23 +47,22 @@ fn open_url(text: &str, settings: &Settings) -> Result<ObjectBucket, OpenError> 
     }
     let prefix = Path::from_url_path(url.path())
         .map_err(|_| OpenError::url("its path has an empty part or an invalid character"))?;
-    let mut folder = None;
-    let store: Box<dyn ObjectStore> = match url.scheme() {
+    let objects = match url.scheme() {
         "file" => {
             let path = url.to_file_path().ok().filter(|path| path.parent().is_some());
             let path =
                 path.ok_or_else(|| OpenError::url("expected an absolute path, as in file:///mnt/backup"))?;
-            folder = Some(Folder::new(path));
-            Box::new(LocalFileSystem::new().with_fsync(true))
+            Objects::new(Box::new(LocalFileSystem::new().with_fsync(true)), prefix)
+                .in_folder(Folder::new(path))
         }
-        "s3" => s3(bucket_name(&url)?, settings)?,
-        "gs" => google(bucket_name(&url)?, settings)?,
-        "az" => azure(bucket_name(&url)?, settings)?,
+        "s3" => s3(bucket_name(&url)?, prefix, settings)?,
+        "gs" => Objects::new(google(bucket_name(&url)?, settings)?, prefix),
+        "az" => Objects::new(azure(bucket_name(&url)?, settings)?, prefix),
         "http" | "https" => return Err(address_in_url()),
         _ => return Err(OpenError::url(EXPECTED)),
     };
     let url = url.as_str().trim_end_matches('/').to_owned();
-    ObjectBucket::start(url, Objects { store, prefix, folder }).map_err(OpenError::Thread)
+    ObjectBucket::start(url, objects).map_err(OpenError::Thread)
 }
 
 fn has_extras(url: &Url) -> bool {
@@ -91,15 +93,16 @@ fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
-fn s3(bucket: &str, settings: &Settings) -> Result<Box<dyn ObjectStore>, OpenError> {
+fn s3(bucket: &str, prefix: Path, settings: &Settings) -> Result<Objects, OpenError> {
     let mut builder = settings.apply(AmazonS3Builder::new(), AmazonS3Builder::with_config);
     check_s3_headers(&builder)?;
+    check_s3_credentials(&builder, settings)?;
     let mut is_protected = true;
     if let Some(text) =
         [S3Key::S3Endpoint, S3Key::Endpoint].iter().find_map(|key| builder.get_config_value(key))
     {
         let endpoint = endpoint(&text)?;
-        is_protected = endpoint.scheme() == "https" || is_loopback(&endpoint);
+        is_protected = is_private(&endpoint);
         builder = builder.with_config(S3Key::S3Endpoint, endpoint.as_str().trim_end_matches('/'));
     }
     // Objects have checksums of their own, and a signed payload costs both ends a pass of SHA-256.
@@ -107,7 +110,52 @@ fn s3(bucket: &str, settings: &Settings) -> Result<Box<dyn ObjectStore>, OpenErr
         builder = builder.with_unsigned_payload(is_protected);
     }
     let http = Http::new(settings, settings.get("aws_ca_bundle"))?;
-    boxed(builder.with_bucket_name(bucket).with_retry(no_retries()).with_http_connector(http).build())
+    let builder = builder.with_bucket_name(bucket).with_retry(no_retries()).with_http_connector(http);
+    let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+    let builder = builder.with_credentials(Arc::new(Renewing::new(source)));
+    let is_express = bucket.ends_with("--x-s3") || bucket.ends_with("--xa-s3");
+    Ok(Objects::new(boxed(builder.clone().build())?, prefix)
+        .sorted(!is_express)
+        .with_checksummed(boxed(builder.with_checksum_algorithm(Checksum::SHA256).build())?))
+}
+
+/// Goes through the sources of credentials in the order of `object_store`, which takes the machine's role if none is complete.
+fn check_s3_credentials(builder: &AmazonS3Builder, settings: &Settings) -> Result<(), OpenError> {
+    const PROFILE: &str = "~/.aws is not read; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+    const WEB: &str = "a web identity needs both AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE";
+    const CONTAINER: &str = "a container's role needs both AWS_CONTAINER_CREDENTIALS_FULL_URI and AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+    const UNUSED: [(&str, &str); 7] = [
+        ("AWS_PROFILE", PROFILE),
+        ("AWS_DEFAULT_PROFILE", PROFILE),
+        ("AWS_ROLE_ARN", WEB),
+        ("AWS_WEB_IDENTITY_TOKEN_FILE", WEB),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", CONTAINER),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", CONTAINER),
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", CONTAINER),
+    ];
+    let has = |key| builder.get_config_value(&key).is_some();
+    if has(S3Key::AccessKeyId) || settings.is_on("skip_signature") {
+        return Ok(());
+    }
+    if has(S3Key::WebIdentityTokenFile) && has(S3Key::RoleArn) {
+        return match builder.get_config_value(&S3Key::StsEndpoint) {
+            Some(text) if !Url::parse(&text).is_ok_and(|url| is_private(&url)) => {
+                Err(OpenError::settings("AWS_ENDPOINT_URL_STS must be https://, since it hands out keys"))
+            }
+            _ => Ok(()),
+        };
+    }
+    if has(S3Key::ContainerCredentialsRelativeUri)
+        || has(S3Key::ContainerCredentialsFullUri) && has(S3Key::ContainerAuthorizationTokenFile)
+    {
+        return Ok(());
+    }
+    match UNUSED.iter().find(|(name, _)| settings.get(&name.to_ascii_lowercase()).is_some()) {
+        Some((name, reason)) => Err(OpenError::settings(format!(
+            "{name} is set, but {reason}. To use the machine's role, unset {name}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// `object_store` panics at a value that does not fit into a header.
@@ -137,12 +185,14 @@ fn endpoint(text: &str) -> Result<Url, OpenError> {
         })
 }
 
-fn is_loopback(url: &Url) -> bool {
-    url.host().is_some_and(|host| match host {
-        Host::Domain(name) => name == "localhost",
-        Host::Ipv4(address) => address.is_loopback(),
-        Host::Ipv6(address) => address.is_loopback(),
-    })
+/// Returns true if nobody on the network can read or change a request.
+fn is_private(url: &Url) -> bool {
+    url.scheme() == "https"
+        || url.host().is_some_and(|host| match host {
+            Host::Domain(name) => name == "localhost",
+            Host::Ipv4(address) => address.is_loopback(),
+            Host::Ipv6(address) => address.is_loopback(),
+        })
 }
 
 #[cfg(feature = "google")]
@@ -170,9 +220,12 @@ fn azure(_: &str, _: &Settings) -> Result<Box<dyn ObjectStore>, OpenError> {
 }
 
 fn boxed(built: object_store::Result<impl ObjectStore>) -> Result<Box<dyn ObjectStore>, OpenError> {
-    match built {
-        Ok(store) => Ok(Box::new(store)),
-        Err(object_store::Error::Generic { source, .. }) => Err(OpenError::settings(source)),
-        Err(error) => Err(OpenError::settings(error)),
+    Ok(Box::new(built.map_err(invalid)?))
+}
+
+fn invalid(error: object_store::Error) -> OpenError {
+    match error {
+        object_store::Error::Generic { source, .. } => OpenError::settings(source),
+        error => OpenError::settings(error),
     }
 }

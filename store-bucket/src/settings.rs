@@ -34,6 +34,12 @@ impl Settings {
         self.0.get(name).map(String::as_str)
     }
 
+    /// Reads a switch of S3 as `object_store` does. `name` lacks the optional `aws_`.
+    pub(crate) fn is_on(&self, name: &str) -> bool {
+        let value = self.get(name).or(self.get(&format!("aws_{name}"))).unwrap_or_default();
+        ["1", "true", "on", "yes", "y"].iter().any(|on| value.eq_ignore_ascii_case(on))
+    }
+
     /// Gives a builder the settings that it knows.
     pub(crate) fn apply<B, K: FromStr>(&self, builder: B, set: impl Fn(B, K, String) -> B) -> B {
         self.0.iter().fold(builder, |builder, (name, value)| match name.parse() {

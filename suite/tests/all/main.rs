@@ -16,6 +16,7 @@ mod member_messages;
 mod members;
 mod moved_values;
 mod object_bucket;
+mod object_bucket_s3;
 mod pairs;
 mod scenarios;
 mod sinks;

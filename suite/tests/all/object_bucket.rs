@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -13,22 +14,28 @@ use netchan_suite::{Minio, s3_env};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-fn begin(bucket: &ObjectBucket, request: Request) -> mpsc::Receiver<Reply> {
+pub(crate) fn begin(bucket: &ObjectBucket, request: Request) -> mpsc::Receiver<Reply> {
     let (done, reply) = mpsc::channel();
     bucket.send(request, Box::new(move |reply| drop(done.send(reply))));
     reply
 }
 
-fn ask(bucket: &ObjectBucket, request: Request) -> Reply {
+pub(crate) fn ask(bucket: &ObjectBucket, request: Request) -> Reply {
     begin(bucket, request).recv().unwrap()
 }
 
-fn create(name: &str, bytes: impl Into<Vec<u8>>) -> Request {
+pub(crate) fn create(name: &str, bytes: impl Into<Vec<u8>>) -> Request {
     Request::Create { name: name.into(), bytes: bytes.into().into() }
 }
 
-fn get(name: &str, range: Option<Range<u64>>) -> Request {
+pub(crate) fn get(name: &str, range: Option<Range<u64>>) -> Request {
     Request::Get { name: name.into(), range }
+}
+
+pub(crate) fn list_between(bucket: &ObjectBucket, start: &str, end: &str) -> Reply {
+    let (done, reply) = mpsc::channel();
+    bucket.list_between("journal", start.into()..end.into(), Box::new(move |reply| drop(done.send(reply))));
+    reply.recv().unwrap()
 }
 
 fn each_request() -> [Request; 5] {
@@ -43,7 +50,7 @@ fn each_request() -> [Request; 5] {
 }
 
 #[track_caller]
-fn assert_refused(reply: Reply, part: &str) {
+pub(crate) fn assert_refused(reply: Reply, part: &str) {
     assert!(matches!(&reply, Reply::Refused(text) if text.contains(part)), "{reply:?}");
 }
 
@@ -56,7 +63,7 @@ fn folder(path: &std::path::Path) -> ObjectBucket {
     netchan_store_bucket::open(&format!("file://{}", path.display())).unwrap()
 }
 
-fn env_with(address: SocketAddr, changes: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
+pub(crate) fn env_with(address: SocketAddr, changes: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
     s3_env(address)
         .into_iter()
         .chain(changes.iter().map(|(name, value)| (*name, value.to_string())))
@@ -70,7 +77,7 @@ fn server() -> (TcpListener, ObjectBucket) {
     (listener, bucket)
 }
 
-fn read_head(stream: impl Read) -> String {
+pub(crate) fn read_head(stream: impl Read) -> String {
     let lines = BufReader::with_capacity(1, stream).lines().map_while(Result::ok);
     lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }
@@ -117,6 +124,12 @@ fn keeps_objects(open: impl Fn(&str) -> ObjectBucket) {
     let race: Vec<_> = (0..4).map(|writer| begin(bucket, create("journal/1", [writer]))).collect();
     assert_eq!(race.iter().filter(|reply| reply.recv().unwrap() == Reply::Done).count(), 1);
 
+    for name in ["journal/3", "journal/2"] {
+        assert_eq!(ask(bucket, create(name, "")), Reply::Done);
+    }
+    assert_eq!(list_between(bucket, "journal/", "journal/2"), Reply::Names(vec!["journal/1".into()]));
+    assert_eq!(list_between(bucket, "journal/1", "journal/3"), Reply::Names(vec!["journal/2".into()]));
+
     for neighbour in ["ä bc", "ä b/data"] {
         assert_eq!(ask(&open(neighbour), create("data/3", "")), Reply::Done);
     }
@@ -130,6 +143,25 @@ fn a_folder_keeps_objects() {
     let dir = tempfile::tempdir().unwrap();
     keeps_objects(|prefix| folder(&dir.path().join(prefix)));
     assert_eq!(fs::read(dir.path().join("ä b/journal/1")).unwrap().len(), 1);
+}
+
+#[test]
+fn a_folder_is_as_private_as_a_data_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["old", "old/data"] {
+        fs::create_dir(dir.path().join(name)).unwrap();
+        fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    for (top, top_mode) in [("new", 0o700), ("old", 0o755)] {
+        let top = dir.path().join(top);
+        let mode = |name| top.join(name).metadata().unwrap().permissions().mode() & 0o777;
+        for name in ["probe", "data/1", "journal/1"] {
+            assert_eq!(ask(&folder(&top), create(name, "x")), Reply::Done);
+            assert_eq!(mode(name), 0o600);
+        }
+        assert_eq!(["", "data", "journal"].map(mode), [top_mode, 0o700, 0o700]);
+        assert_eq!(fs::read_dir(top.join("data")).unwrap().count(), 1);
+    }
 }
 
 #[test]
@@ -204,7 +236,7 @@ fn invalid_urls_and_settings_are_explained_without_secrets() {
 }
 
 #[test]
-fn an_error_is_reported_after_one_attempt_and_only_by_its_code() {
+fn an_error_is_reported_after_one_attempt_without_the_rest_of_its_body() {
     let (listener, bucket) = server();
     let answered = |request, status, code| {
         let reply = begin(&bucket, request);
