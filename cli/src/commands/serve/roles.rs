@@ -2,9 +2,10 @@
 
 use std::future::pending;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use netchan::{BucketMode, BucketRole, BucketStatus, Error, Node};
+use netchan_store::bucket::TroubleLog;
 use tokio::time::{sleep, timeout};
 
 use crate::terminal::status::Status;
@@ -16,17 +17,16 @@ const INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn report(node: &Node, dir: &Path, status: Status) -> Error {
     let place = node.local_addr().map_or_else(|| "to this machine".to_owned(), |addr| format!("on {addr}"));
     let serving = format!("serving {} {place}", dir.display());
-    let (mut before, mut was_owner, mut has_error) = (BucketRole::Starting, false, false);
-    while let Some(BucketStatus { url, mode, role, error, .. }) = node.own_bucket_status() {
+    let (mut before, mut was_owner) = (BucketRole::Starting, false);
+    let (mut trouble, started) = (TroubleLog::default(), Instant::now());
+    while let Some(BucketStatus { url, mode, role, error, failed_requests, .. }) = node.own_bucket_status() {
         let why = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
         match role {
             BucketRole::Starting | BucketRole::Follower | BucketRole::Owner if role == before => {
-                match (std::mem::replace(&mut has_error, error.is_some()), has_error) {
-                    (false, true) => {
-                        status.warn_often("bucket", format_args!("trouble with the bucket{why}"))
-                    }
-                    (true, false) => status.tell_often("bucket works", format_args!("{url} works again")),
-                    _ => {}
+                match trouble.observe(error.as_deref(), failed_requests, started.elapsed()) {
+                    Some(line) if error.is_some() => status.warn(line),
+                    Some(line) => status.tell(line),
+                    None => {}
                 }
             }
             _ if role == before => {}
