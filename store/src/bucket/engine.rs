@@ -14,6 +14,7 @@ use super::options::BucketOptions;
 use super::owner::{Owner, track_files};
 use super::salvage::Restored;
 use super::selection::Selection;
+use super::trouble::TroubleLog;
 use crate::StoreError;
 use crate::disk::Disk;
 use crate::link::{Hook, Link, Tracker};
@@ -26,8 +27,6 @@ const GO_AHEAD_AFTER: Duration = Duration::from_secs(2);
 /// The time that any other start waits for the first answer, and for each later one.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
 const LATER_PATIENCE: Duration = Duration::from_secs(60);
-/// Trouble is logged when it has lasted this long.
-const WARN_AFTER: Duration = Duration::from_secs(1);
 /// The longest URL: it is kept in a small file.
 const MAX_URL: usize = 2048;
 
@@ -50,8 +49,7 @@ pub struct Engine {
     /// The time when the node last got on, or had nothing to wait for.
     progress: Instant,
     stopping_since: Option<Instant>,
-    /// The time when the current trouble began, and whether it was logged.
-    trouble: Option<(Instant, bool)>,
+    trouble: TroubleLog,
 }
 
 impl Engine {
@@ -90,7 +88,7 @@ impl Engine {
             started: now,
             progress: now,
             stopping_since: None,
-            trouble: None,
+            trouble: TroubleLog::default(),
         })
     }
 
@@ -245,28 +243,24 @@ impl Engine {
     /// Brings the status up to date, and logs when trouble begins and ends.
     fn describe(&mut self, now: Instant) {
         let (trouble, url) = (self.trouble(now), self.options.bucket.url());
-        self.trouble = match (&trouble, self.trouble) {
-            (Some(error), Some((since, false))) if now.since(since) >= WARN_AFTER => {
-                tracing::warn!(url, %error, "cannot use the bucket; trying again");
-                Some((since, true))
-            }
-            (Some(_), known) => known.or(Some((now, false))),
-            (None, Some((_, true))) => {
-                tracing::info!(url, "the bucket works again");
-                None
-            }
-            (None, _) => None,
-        };
-        let tracked = &mut *self.tracker.lock();
+        let mut tracked = self.tracker.lock();
         let status = &mut tracked.status;
         self.journal.count(status);
-        status.error = trouble.map(|error| error.to_string());
+        status.error = trouble.as_ref().map(ToString::to_string);
+        let line =
+            self.trouble.observe(status.error.as_deref(), status.failed_requests, now.since(self.started));
         match &self.side {
             Side::Follower(follower) if follower.is_in_use => {
                 (status.lag_bytes, status.lag) = (0, now.since(self.started))
             }
             Side::Follower(follower) => follower.describe(&self.journal, status, now),
             Side::Owner(owner) => owner.describe(status, now),
+        }
+        drop(tracked);
+        match line {
+            Some(line) if trouble.is_some() => tracing::warn!(url, "{line}"),
+            Some(line) => tracing::info!(url, "{line}"),
+            None => {}
         }
     }
 

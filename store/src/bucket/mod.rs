@@ -12,6 +12,7 @@
 //! | `upload` | turns changes into data objects and entries |
 //! | `reads`, `unpin`, `upkeep` | fetches evicted segments for readers, and to move them; evicts and cleans up |
 //! | `follower`, `owner` | a node before and after its claim |
+//! | `trouble` | sums up failed requests for a log |
 //! | `engine` | all of that as a state machine, which has a disk but no clock, thread or network |
 //! | `replica` | runs the engine in a thread; restores and mends |
 //! | `restore` | the options of a restore |
@@ -27,6 +28,7 @@ mod replica;
 mod restore;
 mod salvage;
 mod selection;
+mod trouble;
 mod unpin;
 mod upkeep;
 mod upload;
@@ -38,3 +40,5 @@ pub use options::{Bucket, BucketOptions};
 pub use replica::{Replica, linked_url, mend, restore, restore_newest};
 pub use restore::Restore;
 pub use salvage::{LostRecords, Restored};
+#[doc(hidden)]
+pub use trouble::TroubleLog;

@@ -48,7 +48,7 @@ fn a_far_follower_keeps_up_with_fifty_entries_a_second_and_tells_its_lag() {
     let mut owner = Journal::new(Some([1; 16]), now);
     let (disk, options) = (Arc::new(SimDisk::new(1)), bucket.options().mode(BucketMode::Safe));
     let (follower, mut engine) = Replica::simulate(disk, &options, [2; 16], Box::new(|| ()), now).unwrap();
-    let (mut replies, death) = (VecDeque::new(), now.plus(Duration::from_secs(300)));
+    let (mut replies, death) = (VecDeque::<(Instant, _, _)>::new(), now.plus(Duration::from_secs(300)));
     let mut longest_lag = Duration::ZERO;
     while follower.role() != BucketRole::Owner {
         now = now.plus(STEP);
