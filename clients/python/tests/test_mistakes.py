@@ -8,7 +8,7 @@ import pytest
 from conftest import PATIENT, TOKEN, Node, background, fill, numbers, payloads, read
 
 import netchan
-from netchan import aio, blocking
+from netchan import _threaded, aio
 from netchan.core import batch
 
 
@@ -73,7 +73,7 @@ sender.send("1")
 
 def test_closing_within_another_method_is_an_error_and_no_deadlock(target, monkeypatch):
     with netchan.Sender(target, **PATIENT) as sender, monkeypatch.context() as patch:
-        patch.setattr(blocking, "_LOCK_TIMEOUT", 0.01)
+        patch.setattr(_threaded, "_LOCK_TIMEOUT", 0.01)
         patch.setattr(batch, "encode_record", lambda *_: sender.close())
         with pytest.raises(RuntimeError, match="signal handler"):
             sender.send(b"a")

@@ -2,57 +2,25 @@
 
 import logging
 import secrets
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Generic, Literal, TypeAlias, TypeVar, Unpack
+from typing import Literal, Unpack
 
 from ._endpoint import Endpoint, Options
+from ._handle import Handle
 from .core.batch import Bytes, Headers, Record
 from .core.caller import Call, CallerSession
 from .core.fields import Position, Start
 from .core.receiver import ReceiverSession
 from .core.sender import Durability, SenderSession
-from .core.session import Session
 from .core.worker import Assign, Later, Lease, Reject, WorkerSession
-from .errors import Timeout
 
-S = TypeVar("S", bound=Session)
-T = TypeVar("T")
-# A step that a front end repeats, with the lock held, until it returns something other than False.
-Poll: TypeAlias = Callable[[], T | Literal[False]]
-# Seconds for which a sender still waits for acknowledgements after Ctrl-C or cancellation.
-INTERRUPT_GRACE = 2.0
 logger = logging.getLogger("netchan")
 
 
 class HandlerTypeError(TypeError):
     """A handler for the other front end. It would fail every job, so it ends the worker."""
-
-
-class Handle(Generic[S]):
-    def _attach(self, endpoint: Endpoint, session: S) -> None:
-        self._endpoint, self._session = endpoint, session
-        self._lock = threading.Lock()
-        self._error_reported = False
-
-    def _check(self) -> None:
-        if self._session.finished:
-            self._error_reported = True
-            self._session.check()
-
-    def _poll_closed(self) -> bool:
-        if self._session.error and not self._error_reported:
-            self._check()
-        return self._session.finished
-
-    def _timeout(self, awaited: str) -> Timeout:
-        failure = self._session.failure
-        reason = f" (no connection: {str(failure) or 'no answer'})" if failure else ""
-        error = Timeout(f"{self._endpoint.target}: timed out waiting for {awaited}{reason}")
-        error.__cause__ = failure
-        return error
 
 
 class SenderBase(Handle[SenderSession]):
@@ -65,10 +33,14 @@ class SenderBase(Handle[SenderSession]):
         **options: Unpack[Options],
     ) -> None:
         """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created, and gets `durability`."""
-        endpoint, producer = Endpoint(target, options), secrets.token_bytes(16)
-        self._attach(
-            endpoint, SenderSession(endpoint.channel, producer, create=create, durability=durability)
-        )
+        endpoint = Endpoint(target, options)
+
+        def session() -> SenderSession:
+            return SenderSession(
+                endpoint.channel, secrets.token_bytes(16), create=create, durability=durability
+            )
+
+        self._attach(endpoint, session(), renew=session)
 
     @property
     def acknowledged(self) -> int:
@@ -179,9 +151,13 @@ class CallerBase(Handle[CallerSession]):
 
         With `in_memory` the node does not store the jobs: calls are faster, but fail with the connection.
         """
-        endpoint, identity = Endpoint(target, options), secrets.randbits(64)
-        session = CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory, create=create)
-        self._attach(endpoint, session)
+        endpoint = Endpoint(target, options)
+
+        def session() -> CallerSession:
+            identity = secrets.randbits(64)
+            return CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory, create=create)
+
+        self._attach(endpoint, session(), renew=session)
 
     @contextmanager
     def _calling(self, payload: Bytes, key: Bytes | None, headers: Headers) -> Iterator[Call]:

@@ -3,97 +3,29 @@
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from typing import Self
 
-from ._driver import Driver
 from ._handles import (
-    INTERRUPT_GRACE,
     CallerBase,
-    Handle,
     HandlerTypeError,
-    Poll,
     ReceiverBase,
-    S,
     SenderBase,
-    T,
     WorkerBase,
 )
+from ._on_loop import OnLoop
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
 from .core.receiver import ReceiverSession
 from .core.sender import SenderSession
 from .core.worker import Job, WorkerSession
-from .errors import Closed, Error
+from .errors import Closed
 
 __all__ = ["Caller", "Receiver", "Sender", "Worker"]
 _RECORDS_PER_TURN = 1024
 
 
-# All code of an object runs on one thread here, so it need not take the lock.
-class _Async(Handle[S]):
-    _driver: Driver | None = None
-
-    async def open(self) -> Self:
-        """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
-        if not self._driver:
-            self._changed = asyncio.Event()
-            loop = asyncio.get_running_loop()
-            self._driver = Driver(loop, self._endpoint, self._session, self._lock, self._changed.set)
-        try:
-            await self._wait(lambda: self._session.accepted, self._endpoint.open_timeout, "the node")
-        except BaseException:
-            await self._abort()
-            raise
-        return self
-
-    async def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
-        if not self._driver:
-            raise Closed("it is not open; use `async with`, or await `open()`")
-        try:
-            async with asyncio.timeout(timeout):
-                while (result := poll()) is False:
-                    self._check()
-                    self._changed.clear()
-                    await self._changed.wait()
-                return result
-        except TimeoutError:
-            raise self._timeout(awaited) from self._session.failure
-
-    async def _abort(self) -> None:
-        self._session.finish()
-        if self._driver:
-            await asyncio.wait([self._driver.task])
-
-    async def close(self) -> None:
-        """Wait up to `close_timeout` for the node to acknowledge all records or answers, and disconnect.
-
-        Cancelling this disconnects at once.
-        """
-        try:
-            if self._driver:
-                self._session.close()
-                await self._wait(self._poll_closed, self._endpoint.close_timeout, "the last acknowledgements")
-        finally:
-            await self._abort()
-
-    async def __aenter__(self) -> Self:
-        return await self.open()
-
-    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if not isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
-            return await self.close()
-        try:
-            with suppress(Error):  # the driver logs the loss
-                await self._wait(
-                    lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements"
-                )
-        finally:
-            await self._abort()
-
-
-class Sender(SenderBase, _Async[SenderSession]):
+class Sender(SenderBase, OnLoop[SenderSession]):
     """Sends records to a channel: in order and once, over reconnects and restarts of the node."""
 
     async def send(
@@ -122,7 +54,7 @@ class Sender(SenderBase, _Async[SenderSession]):
         await self._wait(self._session.seal().done, timeout, "the seal")
 
 
-class Receiver(ReceiverBase, _Async[ReceiverSession]):
+class Receiver(ReceiverBase, OnLoop[ReceiverSession]):
     """An asynchronous iterator over the records of a channel: in order and once, over reconnects."""
 
     async def recv(self, timeout: float | None = None) -> Record | None:
@@ -155,7 +87,7 @@ class Receiver(ReceiverBase, _Async[ReceiverSession]):
         raise StopAsyncIteration
 
 
-class Worker(WorkerBase, _Async[WorkerSession]):
+class Worker(WorkerBase, OnLoop[WorkerSession]):
     """Does a share of a channel's records as jobs. Each job is done at least once."""
 
     async def run(self, handler: Callable[[Job], Awaitable[Bytes | None]], *, concurrency: int = 1) -> None:
@@ -189,7 +121,7 @@ class Worker(WorkerBase, _Async[WorkerSession]):
         return super()._ends_worker(error)
 
 
-class Caller(CallerBase, _Async[CallerSession]):
+class Caller(CallerBase, OnLoop[CallerSession]):
     """Sends jobs to workers, and returns their results."""
 
     async def call(

@@ -1,0 +1,41 @@
+"""The base of all classes of both front ends: a session, and the node that it talks to."""
+
+import threading
+from collections.abc import Callable
+from typing import Generic, Literal, TypeAlias, TypeVar
+
+from ._endpoint import Endpoint
+from .core.session import Session
+from .errors import Timeout
+
+S = TypeVar("S", bound=Session)
+T = TypeVar("T")
+# A step that a front end repeats, with the lock held, until it returns something other than False.
+Poll: TypeAlias = Callable[[], T | Literal[False]]
+# Seconds for which a sender still waits for acknowledgements after Ctrl-C or cancellation.
+INTERRUPT_GRACE = 2.0
+
+
+class Handle(Generic[S]):
+    def _attach(self, endpoint: Endpoint, session: S, renew: Callable[[], S] | None = None) -> None:
+        """`renew` makes a session with another identity, if the object can go on as such after `fork`."""
+        self._endpoint, self._session, self._renew = endpoint, session, renew
+        self._lock = threading.Lock()
+        self._error_reported = False
+
+    def _check(self) -> None:
+        if self._session.finished:
+            self._error_reported = True
+            self._session.check()
+
+    def _poll_closed(self) -> bool:
+        if self._session.error and not self._error_reported:
+            self._check()
+        return self._session.finished
+
+    def _timeout(self, awaited: str) -> Timeout:
+        failure = self._session.failure
+        reason = f" (no connection: {str(failure) or 'no answer'})" if failure else ""
+        error = Timeout(f"{self._endpoint.target}: timed out waiting for {awaited}{reason}")
+        error.__cause__ = failure
+        return error
