@@ -101,7 +101,7 @@ pub enum StoreError {
     },
     /// The data directory is in safe mode, or lacks files that its bucket has. Nothing was changed.
     #[error(
-        "this data directory is not complete without its bucket {url}: serve it with that bucket, or restore the bucket into it"
+        "this data directory is not complete without its bucket {url}: serve it with that bucket, or restore the bucket into it. If a restore did not finish, repeat it with the same options"
     )]
     NeedsBucket {
         /// The bucket and the prefix in it.

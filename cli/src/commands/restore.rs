@@ -52,13 +52,16 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
     report_losses(&restored, status);
     if args.newest {
         status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
-    } else if at.is_some() || args.salvage || !args.channels.is_empty() {
+    } else if is_selective(args) {
         status.tell("this directory does not belong to the bucket: copy channels from it, or serve it with a new prefix");
     }
     if args.json {
         let lost = |lost: &LostRecords| json!({"channel": lost.channel.as_str(), "from": lost.from.0, "to": lost.to.map(|to| to.0)});
         let mut result =
             json!({"url": url, "directory": dir, "entry": entry, "fetched_bytes": fetched_bytes});
+        if let Some(at) = restored.uploaded_at {
+            result["uploaded_at_ns"] = at.0.into();
+        }
         if args.salvage {
             result["damaged"] = json!(restored.damaged);
             result["lost"] = restored.lost.iter().map(lost).collect();
@@ -67,14 +70,22 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
         }
         print(&[result.to_string()])?;
     } else {
-        let then = at.map(|at| format!(" as it was at {}", time::in_message(at))).unwrap_or_default();
+        let then = restored
+            .uploaded_at
+            .map(|at| format!(" up to its upload at {}", time::in_message(at)))
+            .unwrap_or_default();
         status.tell(format_args!("restored {dir} from {url}{then}: fetched {}", bytes(*fetched_bytes)));
     }
     Ok(if restored.is_whole() { Exit::Done } else { Exit::Gap })
 }
 
+fn is_selective(args: &args::Restore) -> bool {
+    args.at.is_some() || args.salvage || !args.channels.is_empty()
+}
+
 fn not_restored(error: StoreError, dir: &Path, args: &args::Restore) -> anyhow::Error {
     let advice = match &error {
+        StoreError::Locked { .. } if is_selective(args) => "; name a new directory with --data-dir",
         StoreError::Locked { .. } => return in_use(dir),
         StoreError::Bucket { source, .. } => match source {
             BucketError::Damaged { .. } if !args.salvage => "; --salvage restores all that is whole",
@@ -93,7 +104,8 @@ fn report_losses(restored: &Restored, status: Status) {
     if let [first, others @ ..] = &restored.damaged[..] {
         let others =
             if others.is_empty() { String::new() } else { format!(", and so are {} more", others.len()) };
-        status.warn(format_args!("the object {first} is missing or damaged{others}"));
+        let harm = if restored.is_whole() { ", but nothing is lost" } else { "" };
+        status.warn(format_args!("the object {first} is missing or damaged{others}{harm}"));
     }
     if restored.is_cut_short {
         status.warn(format_args!(

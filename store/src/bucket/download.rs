@@ -23,6 +23,9 @@ const MAX_ASKED: u64 = 64 << 20;
 /// A quick comparison reads this much at the end of a log, where recovery would take damage for a torn tail.
 const TAIL: u64 = 16 << 20;
 
+/// Extents of one object, each with its file.
+type Pieces = Vec<(FileName, Extent)>;
+
 /// The way in which a directory is compared with the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Comparison {
@@ -85,9 +88,9 @@ pub(super) struct Download {
     has_cleared_suspects: bool,
 
     suspects: BTreeMap<FileName, u64>,
-    wanted: BTreeMap<Object, Vec<(FileName, Extent)>>,
+    wanted: BTreeMap<Object, Pieces>,
     /// With the range of the object that the reply has.
-    asked: BTreeMap<RequestId, (Range<u64>, Vec<(FileName, Extent)>)>,
+    asked: BTreeMap<RequestId, (Range<u64>, Pieces)>,
     /// The objects that this round has newly found missing, and earlier ones. The owner may have moved their bytes.
     missing: BTreeSet<Object>,
     was_missing: BTreeSet<Object>,

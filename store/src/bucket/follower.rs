@@ -132,7 +132,7 @@ impl Follower {
             return Ok(None);
         };
         let is_new = match &self.link {
-            Some(link) => link.standing == Standing::Copy,
+            Some(link) => link.is_restoring,
             None => !self.has_channels()?,
         };
         if is_new { selection.files_of(manifest).map(Some) } else { Err(BucketError::NeedsNewDirectory) }
@@ -150,12 +150,18 @@ impl Follower {
             Goal::Restore | Goal::Mend if manifest.changed == 0 => return Err(BucketError::Empty),
             _ => {}
         }
+        let is_restoring =
+            self.goal == Goal::Restore && self.link.as_ref().is_none_or(|link| link.is_restoring);
         let may_copy = match self.link.as_ref().filter(|link| link.journal == manifest.journal) {
             Some(link) if manifest.number < link.entry() => return Err(BucketError::Behind),
             Some(link) if link.is_current(manifest) => return Ok(link.clone()),
             Some(link) if link.standing == Standing::Copy => {
                 let is_backup = matches!(self.goal, Goal::Serve(_)) && !self.options.is_safe();
-                return if is_backup { Err(BucketError::NotRestored) } else { Ok(link.clone()) };
+                return if is_backup {
+                    Err(BucketError::NotRestored)
+                } else {
+                    Ok(Link { is_restoring, ..link.clone() })
+                };
             }
             // Without safe mode, what it has beyond the bucket may have been acknowledged.
             Some(link) => self.options.is_safe() && (link.is_safe || !self.has_channels()?),
@@ -167,7 +173,7 @@ impl Follower {
         }
         files::set_aside(&*self.disk, manifest)?;
         tombstones::withdraw(&*self.disk, |_| true).map_err(failed("clearing", "replica"))?;
-        Ok(Link { evicts: self.evicts(), ..Link::new(url, manifest.journal, Standing::Copy) })
+        Ok(Link { evicts: self.evicts(), is_restoring, ..Link::new(url, manifest.journal, Standing::Copy) })
     }
 
     /// True if closed segments may be missing on the disk. Only a restore brings evicted ones back: they may not fit.

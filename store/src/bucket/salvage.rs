@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use netchan_proto::bucket::{BucketStatus, FileKind, FileName, Journal, Manifest, Object};
-use netchan_proto::{ChannelName, LogId, Offset};
+use netchan_proto::{ChannelName, LogId, Offset, Timestamp};
 
 use crate::StoreError;
 use crate::disk::{Disk, Open};
@@ -22,6 +22,8 @@ use crate::offline::repair::repair_durable;
 pub struct Restored {
     /// The entry that was restored, and the bytes that were fetched.
     pub status: BucketStatus,
+    /// The time of that entry, if the restore had an option and the bucket keeps a history.
+    pub uploaded_at: Option<Timestamp>,
     /// The names of the missing and damaged objects that a salvage has met.
     pub damaged: Vec<String>,
     /// The records that a salvage has not brought back, by channel and offset.
@@ -63,7 +65,8 @@ pub(super) fn salvage(
         damage.iter().map(|(object, _)| *object).chain(journal.passed_over()).chain(journal.cut_off_at());
     let damaged = BTreeSet::from_iter(objects).iter().map(Object::to_string).collect();
     let is_cut_short = journal.cut_off_at().is_some();
-    let mut restored = Restored { damaged, is_cut_short, ..Restored::default() };
+    let mut restored =
+        Restored { uploaded_at: journal.uploaded_at(), damaged, is_cut_short, ..Restored::default() };
     let damaged_logs: BTreeSet<LogId> = damage.iter().map(|(_, file)| file.log).collect();
 
     // The state log comes last: it says how the others ended.

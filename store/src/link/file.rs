@@ -32,11 +32,21 @@ pub(crate) struct Link {
     pub(crate) evicts: bool,
     /// Files are being fetched, and may have holes.
     pub(crate) is_mending: bool,
+    /// A restore has begun this copy in a new directory. That of a follower may be all that is left of a damaged bucket.
+    pub(crate) is_restoring: bool,
 }
 
 impl Link {
     pub(crate) fn new(url: &str, journal: [u8; 16], standing: Standing) -> Link {
-        Link { url: url.to_owned(), journal, standing, is_safe: false, evicts: false, is_mending: false }
+        Link {
+            url: url.to_owned(),
+            journal,
+            standing,
+            is_safe: false,
+            evicts: false,
+            is_mending: false,
+            is_restoring: false,
+        }
     }
 
     /// True if a store can only be opened through the bucket.
@@ -86,15 +96,13 @@ impl Link {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let standing = match self.standing {
-            Standing::Copy => 1,
-            Standing::Restored(_) => 2,
-            Standing::Owner(_) => 3,
+        let (standing, entry) = match self.standing {
+            Standing::Copy => (1, self.is_restoring.into()),
+            Standing::Restored(entry) => (2, entry),
+            Standing::Owner(entry) => (3, entry),
         };
         let flags = [standing, self.is_safe.into(), self.evicts.into(), self.is_mending.into()];
-        meta::seal(
-            [MAGIC, &self.journal[..], &self.entry().to_le_bytes(), &flags, self.url.as_bytes()].concat(),
-        )
+        meta::seal([MAGIC, &self.journal[..], &u64::to_le_bytes(entry), &flags, self.url.as_bytes()].concat())
     }
 
     fn decode(bytes: &[u8]) -> Option<Link> {
@@ -115,6 +123,7 @@ impl Link {
             is_safe: is_safe != 0,
             evicts: evicts != 0,
             is_mending: is_mending != 0,
+            is_restoring: standing == Standing::Copy && u64::from_le_bytes(entry) == 1,
         })
     }
 }

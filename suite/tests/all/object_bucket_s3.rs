@@ -241,11 +241,13 @@ fn credentials_stay_in_use_while_their_renewal_hangs_or_fails() {
     let token = || ask(&bucket, get("probe", None));
     let first = Reply::Bytes("first".into());
     answer.send(credentials("first")).unwrap();
-    while source.requests.load(SeqCst) < 2 {
+    let began = std::time::Instant::now();
+    let has_time = || began.elapsed().as_secs() < 120;
+    while source.requests.load(SeqCst) < 2 && has_time() {
         assert_eq!(token(), first);
     }
     answer.send(response(500, "")).unwrap();
     drop(answer);
-    let next = std::iter::repeat_with(token).take(100_000).find(|token| *token != first);
+    let next = std::iter::repeat_with(token).take_while(|_| has_time()).find(|token| *token != first);
     assert_eq!(next, Some(Reply::Bytes("second".into())));
 }

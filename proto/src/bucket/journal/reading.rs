@@ -18,6 +18,8 @@ use crate::types::{Instant, Timestamp};
 const READ_AHEAD: u64 = 64;
 /// Bytes of entries that are kept until the next read, so that their bytes of segments need no second request.
 const MAX_KEPT: usize = 32 << 20;
+/// Entries that are tried for the stamp of a checkpoint. Without one, the next owner would delete the history.
+const STAMP_TRIES: u64 = 8;
 
 /// The state of a bucket that a restore reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,8 +40,8 @@ pub(super) enum Reading {
         checkpoint: u64,
     },
     Checkpoint(u64),
-    /// Reads the entry of the checkpoint.
-    Stamp,
+    /// Reads the entry of the checkpoint, or one before it.
+    Stamp(u64),
     Entry(u64),
 }
 
@@ -125,6 +127,12 @@ impl Journal {
         self.reader.appended
     }
 
+    /// The time of the newest known entry, if its owner keeps a history.
+    #[must_use]
+    pub fn uploaded_at(&self) -> Option<Timestamp> {
+        self.stamp.map(|stamp| stamp.time)
+    }
+
     /// The damaged entry before which a salvage has ended. All later changes are lost.
     #[must_use]
     pub fn cut_off_at(&self) -> Option<Object> {
@@ -151,8 +159,15 @@ impl Journal {
                     (None, Some(time)) => self.search(Search::new(time, usable.into_iter()), now)?,
                     (None, None) => self.list_entries(checkpoint, now),
                     (Some(_), None) if checkpoint > self.manifest.number => self.begin_at(checkpoint, now),
-                    (Some(_), _) if self.reader.salvages() && self.manifest.changed > 0 => {
-                        self.reader.cut_off_at = Some(Object::Entry(self.manifest.number + 1));
+                    (Some(_), _) if self.reader.salvages() => {
+                        let next = Object::Entry(self.manifest.number + 1);
+                        if self.manifest.changed == 0 {
+                            let needed = self.passed_over().last().unwrap_or(next);
+                            return Err(
+                                needed.damaged("no whole checkpoint is left, so nothing can be salvaged")
+                            );
+                        }
+                        self.reader.cut_off_at = Some(next);
                         self.catch_up(now);
                     }
                     (Some(error), _) => return Err(error),
@@ -170,9 +185,18 @@ impl Journal {
                     self.list_checkpoints(None, now);
                 }
             },
-            Reading::Stamp => {
-                self.stamp = entry_with_hash(outcome, &self.manifest.hash).as_ref().and_then(Stamp::of);
-                self.read(now);
+            Reading::Stamp(number) => {
+                let entry = match number == self.manifest.number {
+                    true => entry_with_hash(outcome, &self.manifest.hash),
+                    false => bytes(outcome).and_then(|bytes| Entry::decode(&bytes).ok()),
+                };
+                self.stamp = entry.as_ref().and_then(Stamp::of);
+                match entry {
+                    None if number > 1 && self.manifest.number - number + 1 < STAMP_TRIES => {
+                        self.read_stamp(number - 1, now);
+                    }
+                    _ => self.read(now),
+                }
             }
             Reading::Entry(number) => {
                 self.reader.arrived.insert(number, bytes(outcome));
@@ -230,8 +254,12 @@ impl Journal {
         (self.cleaner.checkpoint, self.cleaner.garbage) =
             (checkpoint.number, Some(Garbage::before(&checkpoint)));
         (self.reader.silent_since, self.reader.is_excused) = (now, false);
-        self.get(Purpose::Read(Reading::Stamp), Object::Entry(checkpoint.number), now);
+        self.read_stamp(checkpoint.number, now);
         self.manifest = checkpoint;
+    }
+
+    fn read_stamp(&mut self, number: u64, now: Instant) {
+        self.get(Purpose::Read(Reading::Stamp(number)), Object::Entry(number), now);
     }
 
     fn read_ahead(&mut self, now: Instant) {

@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 
 use netchan_proto::Timestamp;
-use netchan_proto::bucket::{Entry, Stamp};
+use netchan_proto::bucket::{BucketMode, Entry, Stamp};
 use netchan_store::bucket::linked_url;
 use netchan_store::{Clock, LogOptions};
 
@@ -119,4 +119,34 @@ fn evicted_records_do_not_keep_deleted_ones_in_the_bucket() {
         bucket.size() < 200_000
     });
     assert_eq!(stored(&bucket.restored()), records(0..50));
+}
+
+// NC-BKT-050
+#[test]
+fn the_history_outlives_the_entry_of_the_newest_checkpoint() {
+    let (disk, bucket, _) = backed_up(5);
+    run(&disk, bucket.options().history(DAY), 1, |store| drop(send(store, 5..6)));
+    run(&disk, bucket.options(), 3, |store| store.delete(&name("a")).unwrap());
+    run(&disk, bucket.options(), 4, |_| ());
+    let newest = bucket.objects().keys().rfind(|name| name.starts_with("checkpoint")).cloned().unwrap();
+    let its_entry = newest.replace("checkpoint", "journal");
+    bucket.objects().retain(|name, _| !name.starts_with("journal") || *name < its_entry);
+
+    run(&bucket.restored(), bucket.options(), 5, |_| ());
+    assert_eq!(Stamp::of(&last_entry(&bucket)), Some(Stamp { time: hour(5), history: DAY }));
+    let (earlier, restored) = bucket.restore_with(|restore| restore.at(hour(2))).unwrap();
+    assert_eq!((stored(&earlier), restored.uploaded_at), (records(0..6), Some(hour(1))));
+}
+
+#[test]
+fn a_salvage_leaves_the_directory_of_a_follower_alone() {
+    let (disk, bucket, _) = backed_up(5);
+    let safe = bucket.options().mode(BucketMode::Safe).takeover(DAY / 24);
+    let (owner, copy) = (Owner::start(&disk, &safe).unwrap(), SimDisk::new(2));
+    let follower = Replica::start(Arc::new(copy.clone()), &safe).unwrap();
+    until(|| linked_url(&copy).is_ok_and(|url| url.is_some()));
+    let salvaged = Restore::new(bucket.clone()).salvage().onto(Arc::new(copy.fork(3)), &mut |_| ());
+    assert_eq!(refusal(salvaged), BucketError::NeedsNewDirectory);
+    drop(follower);
+    owner.close();
 }
