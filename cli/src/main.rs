@@ -128,7 +128,7 @@ fn run(command: Command, settled: &Settled, status: Status) -> Result<Exit> {
             Command::Load(args) => commands::load::run(args, status).await,
             Command::Work(args) => commands::work::run(args, status).await,
             Command::Call(args) => commands::call::run(args, status).await,
-            Command::Serve(args) => commands::serve::run(args, status).await,
+            Command::Serve(args) => commands::serve::run(*args, status).await,
             Command::Ls(args) => commands::channels::ls(args, status).await,
             Command::Info(args) => commands::channels::info(args, status).await,
             Command::Members(args) => commands::members::members(args, status).await,

@@ -69,6 +69,18 @@ impl Stop {
     }
 }
 
+/// Treats the end of stdin like SIGTERM.
+///
+/// # Errors
+/// No thread can be started.
+pub(crate) fn stop_at_end_of_input() -> io::Result<()> {
+    let wait = || {
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        let _ = kill_process(getpid(), Signal::TERM);
+    };
+    std::thread::Builder::new().name("stdin".to_owned()).spawn(wait).map(drop)
+}
+
 /// The signals that ask for a stop.
 struct Signals {
     interrupt: unix::Signal,

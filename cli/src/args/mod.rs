@@ -150,7 +150,7 @@ pub(crate) enum Command {
     Load(Load),
     Work(Work),
     Call(Call),
-    Serve(Serve),
+    Serve(Box<Serve>),
     Ls(Ls),
     Info(Info),
     Seal(Seal),

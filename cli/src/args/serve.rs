@@ -30,6 +30,7 @@ Examples:
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve --max-connections 20000 --max-per-address 100 --max-handshakes 1000
   netchan serve --max-peer-memory 256M --max-disk-jobs 32   # for many busy receivers
+  sleep 60 | netchan serve --supervised       # ends with the other program
   netchan serve -v --log info,netchan_store=debug --color never
   netchan recv app --last 10 --via 'ssh build7 netchan serve --stdio'";
 
@@ -59,6 +60,11 @@ pub(crate) struct Serve {
     /// because a user who can start the command can read the data directory anyway.
     #[arg(long, conflicts_with_all = ["listen", "advertise", "insecure", "metrics", "grant", "join", "lan"])]
     pub(crate) stdio: bool,
+    /// Run as the child of a program: print a line of JSON once started, and stop when stdin ends
+    ///
+    /// The field `address` is the one that the node listens on, or null. With a pipe as stdin, the node ends with its parent, even if that is killed.
+    #[arg(long, conflicts_with = "stdio", hide_short_help = true)]
+    pub(crate) supervised: bool,
     #[command(flatten, next_help_heading = DEFAULTS)]
     pub(crate) keeping: Keeping,
     #[command(flatten)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use netchan::{BucketOptions, ErrorKind, LogOptions, Node, Retention, Side};
 use rustix::event::Timespec;
+use serde_json::json;
 use tokio::io::{copy_bidirectional, join, stdin, stdout};
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
@@ -23,8 +24,9 @@ use crate::exit::Exit;
 use crate::output::closed;
 use crate::settings::node;
 use crate::settings::reload::{reload, reload_certificates};
-use crate::stop::{Hangup, Stop};
+use crate::stop::{Hangup, Stop, stop_at_end_of_input};
 use crate::terminal::status::{Status, fail};
+use crate::terminal::stdout::print;
 use crate::{args, metrics};
 
 /// How often to try a data directory that another program has open.
@@ -46,6 +48,9 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
     let Ok(bucket) = args.bucket.open().map_err(fail) else { return Ok(Exit::Usage) };
     let mut stop = Stop::listen()?;
+    if args.supervised {
+        stop_at_end_of_input()?;
+    }
     let mut hangup = Hangup::listen(true)?;
     let metrics = metrics::Endpoint::bind(&args.listen).await?;
     let dir = args.home.data_dir()?;
@@ -62,6 +67,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
     let _metrics = metrics.serve(&node, status);
     let is_holder = node.hold().await.map_err(node::listen_error)?;
+    if args.supervised {
+        // If the parent is gone, the end of stdin stops the node in order.
+        let _ = print(&[json!({"address": node.local_addr()}).to_string()]);
+    }
     let has_limits = created(&args).retention != Retention::default();
     let notice = has_limits.then(|| tokio::spawn(mention_unlimited(node.clone(), status)));
     if !is_holder {
