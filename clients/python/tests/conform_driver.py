@@ -3,6 +3,7 @@
 import asyncio
 import os
 import sys
+import threading
 import traceback
 from contextlib import contextmanager
 
@@ -32,13 +33,21 @@ def handle(job):
         raise ValueError("the job asks for it")
 
 
+def hold(job):
+    handle(job)
+    threading.Event().wait()
+
+
+HANDLERS = {"work": handle, "hold": hold}
+
+
 def run_blocking(profile, target, argument=None):
     if profile == "publish":
         with netchan.Sender(target, **OPTIONS) as sender:
             for line in sys.stdin.buffer:
                 sender.send(line.removesuffix(b"\n"))
-    elif profile == "work":
-        netchan.Worker(target, group=argument, **OPTIONS).run(handle)
+    elif profile in HANDLERS:
+        netchan.Worker(target, group=argument, **OPTIONS).run(HANDLERS[profile])
     else:
         with netchan.Receiver(target, start=argument, **OPTIONS) as receiver:
             while True:
@@ -53,8 +62,9 @@ async def run_asyncio(profile, target, argument=None):
         async with aio.Sender(target, **OPTIONS) as sender:
             while line := await asyncio.to_thread(sys.stdin.buffer.readline):
                 await sender.send(line.removesuffix(b"\n"))
-    elif profile == "work":
-        await aio.Worker(target, group=argument, **OPTIONS).run(lambda job: asyncio.to_thread(handle, job))
+    elif profile in HANDLERS:
+        handler = HANDLERS[profile]
+        await aio.Worker(target, group=argument, **OPTIONS).run(lambda job: asyncio.to_thread(handler, job))
     else:
         async with aio.Receiver(target, start=argument, **OPTIONS) as receiver:
             while True:
@@ -64,8 +74,7 @@ async def run_asyncio(profile, target, argument=None):
                     return
 
 
-if __name__ == "__main__":
-    front_end, profile, address, channel, *rest = sys.argv[1:]
+def main(front_end, profile, address, channel, *rest):
     try:
         if front_end == "blocking":
             run_blocking(profile, f"{address}/{channel}", *rest)
@@ -74,3 +83,7 @@ if __name__ == "__main__":
     except Exception as error:
         traceback.print_exc()
         sys.exit(1 if isinstance(error, netchan.Error) else 70)  # the kit takes 1 for an orderly error
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

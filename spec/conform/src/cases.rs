@@ -22,6 +22,7 @@ const FILES: &[(&str, &str)] = files![
     "receiver",
     "publisher",
     "worker",
+    "strict",
     "server-handshake",
     "server-receiving",
     "server-publishing",
@@ -44,13 +45,19 @@ pub struct Case {
     pub title: String,
     /// True if the kit sends something that the peer has to refuse, or to report as an error.
     pub is_negative: bool,
+    /// True if the case belongs to the [strict profile](crate::Options::strict).
+    pub is_strict: bool,
     pub(crate) steps: Vec<Line>,
 }
 
 impl Case {
-    /// The word `positive` or `negative`, and the name.
+    /// The word `positive`, `negative` or `strict`, and the name.
     pub fn listed(&self) -> String {
-        format!("{} {self}", if self.is_negative { "negative" } else { "positive" })
+        match (self.is_strict, self.is_negative) {
+            (true, _) => format!("strict {self}"),
+            (false, true) => format!("negative {self}"),
+            (false, false) => format!("positive {self}"),
+        }
     }
 }
 
@@ -117,13 +124,14 @@ impl Library {
                         steps,
                     });
                 }
-                (verb @ ("positive" | "negative"), [Word(statement), Literal(title)]) => {
+                (verb @ ("positive" | "negative" | "strict"), [Word(statement), Literal(title)]) => {
                     let title = String::from_utf8_lossy(title.bytes()?).into_owned();
                     self.cases.push(Case {
                         profile,
                         statement,
                         title,
                         is_negative: verb == "negative",
+                        is_strict: verb == "strict",
                         steps,
                     });
                 }

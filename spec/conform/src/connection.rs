@@ -43,6 +43,8 @@ pub(crate) struct Connection {
     unread: BTreeMap<u64, VecDeque<Item>>,
     /// The number of a worker's answers on its stream.
     answers: u64,
+    /// The kit sends Settled for each of them.
+    pub(crate) settles: bool,
     /// A worker's room.
     pub(crate) room: u64,
     /// The peer's ERROR on stream 0.
@@ -74,6 +76,7 @@ impl Connection {
             last_peer_stream: 0,
             unread: BTreeMap::new(),
             answers: 0,
+            settles: true,
             room: 0,
             error: None,
             is_closed: false,
@@ -239,7 +242,8 @@ impl Connection {
                 let is_probe = item.number("number")? == NONE;
                 let late =
                     is_probe.then(|| Item::new("Late").with("number", NONE).with("time", self.answers));
-                for message in late.into_iter().chain([Item::new("Settled").with("number", self.answers)]) {
+                let settled = self.settles.then(|| Item::new("Settled").with("number", self.answers));
+                for message in late.into_iter().chain(settled) {
                     self.stream(number)?.queue(&context.scope.message(message)?);
                 }
                 if item.name == "Returned" && !is_probe {

@@ -109,6 +109,8 @@ pub struct Options {
     pub only: Vec<String>,
     /// The features whose cases are skipped.
     pub without: Vec<Feature>,
+    /// Adds the cases of the strict profile, which a minimal client need not pass.
+    pub strict: bool,
     /// The time that a step waits for the peer.
     pub timeout: Duration,
     /// The time for which a step watches that the peer does nothing. Too short a time misses bugs, but fails no peer.
@@ -122,6 +124,7 @@ impl Default for Options {
         Options {
             only: Vec::new(),
             without: Vec::new(),
+            strict: false,
             timeout: Duration::from_secs(10),
             quiet: Duration::from_millis(100),
             jobs: const { NonZeroUsize::new(4).unwrap() },
@@ -130,10 +133,11 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns true if [`only`](Self::only) includes the case.
+    /// Returns true if [`only`](Self::only) and [`strict`](Self::strict) include the case.
     pub fn selects(&self, case: &Case) -> bool {
         let listed = case.listed();
-        self.only.is_empty() || self.only.iter().any(|part| listed.contains(part))
+        (self.strict || !case.is_strict)
+            && (self.only.is_empty() || self.only.iter().any(|part| listed.contains(part)))
     }
 }
 

@@ -20,6 +20,9 @@ struct Arguments {
     /// Select the cases whose lines in `list` contain TEXT, such as `positive receiver/` or `NC-HSK`; can be repeated
     #[arg(long, global = true, value_name = "TEXT")]
     only: Vec<String>,
+    /// Add the strict profile: a client keeps written records, renews leases and resends unsettled answers
+    #[arg(long, global = true)]
+    strict: bool,
     /// Also write the results to FILE as JUnit XML
     #[arg(long, global = true, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -66,7 +69,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<ExitCode, String> {
     let mut options = Options::default();
-    (options.only, options.jobs) = (arguments.only, arguments.jobs);
+    (options.only, options.strict, options.jobs) = (arguments.only, arguments.strict, arguments.jobs);
     if let Some(seconds) = arguments.timeout {
         options.timeout = Duration::from_secs(seconds.get());
     }

@@ -29,6 +29,7 @@ pub(crate) fn run(case: &Case, peer: &Peer, options: &Options) -> Verdict {
         driver: None,
         connections: Vec::new(),
         current: 0,
+        timeout: options.timeout,
         stack: Vec::new(),
     };
     if let Peer::Server { token, sample, .. } = peer {
@@ -58,6 +59,8 @@ struct Run<'a> {
     driver: Option<Driver>,
     connections: Vec<Connection>,
     current: usize,
+    /// The time that the running step waits, which `within` shortens.
+    timeout: Duration,
     /// The running step, after those that have called it.
     stack: Vec<&'a str>,
 }
@@ -76,7 +79,14 @@ impl<'a> Run<'a> {
         let scope = &mut self.context.scope;
         match (verb, positional) {
             ("send", [Word(name)]) => self.send(name, named)?,
-            ("expect", [Word(name)]) => self.expect(name, named)?,
+            ("expect", [Word(name)]) => self.expect(name, named, None)?,
+            ("before", [Word(later), Word("expect"), Word(name)]) => self.expect(name, named, Some(later))?,
+            ("within", [milliseconds, Word(inner), rest @ ..]) => {
+                let outer = self.timeout;
+                self.timeout = outer.min(Duration::from_millis(scope.evaluate(milliseconds)?.number()?));
+                self.step(inner, rest, named)?;
+                self.timeout = outer;
+            }
             ("let", []) => {
                 for (name, _, value) in named {
                     scope.set(name, scope.evaluate(value)?);
@@ -124,6 +134,7 @@ impl<'a> Run<'a> {
             ("write-size", [Number(size @ 1..)]) => self.connection()?.write_size = *size as usize,
             ("range-size", [Number(size @ 1..)]) => self.connection()?.range_size = *size as usize,
             ("has-room", []) => self.wait_on_connection("room", |run| Ok(run.connection()?.room > 0))?,
+            ("stop-settling", []) => self.connection()?.settles = false,
             ("closes", [] | [_]) => self.closes(values.first())?,
             ("gives-up", [] | [_]) => self.gives_up(values.first())?,
             ("pause", []) => self.pause()?,
@@ -201,7 +212,7 @@ impl<'a> Run<'a> {
     }
 
     /// Only the items of one stream have an order, so those of the others stay for later steps.
-    fn expect(&mut self, name: &str, patterns: &[Named]) -> Result<(), Stop> {
+    fn expect(&mut self, name: &str, patterns: &[Named], before: Option<&str>) -> Result<(), Stop> {
         let stream = match (TABLES.place(name), patterns.iter().find(|(field, ..)| *field == "stream")) {
             (Place::Opening, _) | (Place::Connection, None) => 0,
             (_, Some((_, _, stream))) => self.context.scope.evaluate(stream)?.number()?,
@@ -213,6 +224,7 @@ impl<'a> Run<'a> {
                 if item.name == name && context.scope.matches(&item, patterns)? {
                     return Ok(true);
                 }
+                ensure!(before != Some(item.name), "expected {name} before {}", item.name);
                 let refuses_filter = name == "OPENED" && item.number("code") == TABLES.codes.number("FILTER");
                 if refuses_filter && connection.stream(stream)?.has_filter() {
                     return Err(Stop::Skipped("the peer does not support filters".into()));
@@ -337,7 +349,7 @@ impl<'a> Run<'a> {
         what: &str,
         mut poll: impl FnMut(&mut Self) -> Result<Option<T>, Stop>,
     ) -> Result<T, Stop> {
-        let (began, timeout) = (Instant::now(), self.options.timeout);
+        let (began, timeout) = (Instant::now(), self.timeout);
         loop {
             if let Some(found) = poll(self)? {
                 return Ok(found);

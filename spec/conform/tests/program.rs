@@ -66,9 +66,9 @@ fn at_least_half_of_at_least_150_different_cases_are_negative() {
 fn every_file_of_cases_is_embedded() {
     for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/cases")).unwrap() {
         let text = fs::read_to_string(file.unwrap().path()).unwrap();
-        for head in
-            text.lines().filter_map(|line| line.strip_prefix("positive ").or(line.strip_prefix("negative ")))
-        {
+        for head in text.lines().filter_map(|line| {
+            ["positive ", "negative ", "strict "].iter().find_map(|word| line.strip_prefix(word))
+        }) {
             assert!(
                 cases().iter().any(|case| head == format!("{} \"{}\"", case.statement, case.title)),
                 "{head}"
@@ -131,8 +131,18 @@ fn a_silent_peer_fails_after_the_timeout() {
 
 #[test]
 fn a_driver_that_does_nothing_passes_no_case() {
-    let ended = kit(&["client", "--timeout", "120", "--", "sh", "-c", "echo sorry >&2; exit 1"]);
+    let ended = kit(&["client", "--strict", "--timeout", "120", "--", "sh", "-c", "echo sorry >&2; exit 1"]);
     assert_ends(ended, 1, &["\n0 passed", " 0 skipped", "stderr: sorry"]);
+}
+
+#[test]
+fn strict_cases_only_run_on_request() {
+    assert_ends(
+        kit(&["client", "--only", "strict publisher/", "--", "true"]),
+        2,
+        &["0 skipped", "no case ran"],
+    );
+    assert_ends(kit(&["client", "--strict", "--only", "strict publisher/", "--", "true"]), 1, &["2 failed"]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! library is not compiled into a further program for three runtimes.
 
 use std::time::Duration;
-use std::{env, io, process};
+use std::{env, future, io, process};
 
 use netchan_conform::Peer;
 use netchan_node::Node;
@@ -65,6 +65,7 @@ fn drive<Rt: TestRuntime>(verb: &str, address: &str, rest: &[String]) -> Result<
         }
         "publish" => publish(&node, target),
         "work" => work(&node, target, &rest[1]),
+        "hold" => hold(&node, target, &rest[1]),
         _ => panic!("unknown verb {verb}"),
     };
     Rt::wait(|| node.shutdown(Duration::from_secs(60)))?;
@@ -108,4 +109,15 @@ fn work<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result
         println!("job {} {} {}", job.offset, job.attempt(), String::from_utf8_lossy(&job.payload));
         Rt::wait(|| if job.payload == "fail" { job.failed("as asked") } else { job.done() })?;
     }
+}
+
+fn hold<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result<(), Error> {
+    // A renewal comes every 2 s, which leaves 8 s for a busy machine.
+    let worker = Rt::wait(|| node.worker(target).group(group).lease(Duration::from_secs(10)).open())?;
+    Rt::wait(|| {
+        worker.run(1, |job| {
+            println!("job {} {} {}", job.offset, job.attempt(), String::from_utf8_lossy(&job.payload));
+            future::pending::<Result<(), String>>()
+        })
+    })
 }

@@ -5,6 +5,7 @@ mod driver;
 mod shim;
 
 use std::net::SocketAddr;
+use std::thread;
 use std::time::Duration;
 
 use netchan_conform::{Options, Peer, Report, Verdict};
@@ -91,6 +92,19 @@ fn smol_conforms_as_a_client() {
 #[test]
 fn plain_threads_conform_as_a_client() {
     assert_passes(&driver::client("threads"), &patient());
+}
+
+/// NC-MIN-006, NC-MIN-007
+#[test]
+fn the_worker_of_each_adapter_is_strict() {
+    let mut options = patient();
+    (options.strict, options.only) = (true, vec!["strict worker/".into()]);
+    thread::scope(|threads| {
+        for runtime in ["tokio", "smol", "threads"] {
+            let options = &options;
+            threads.spawn(move || assert_passes(&driver::client(runtime), options));
+        }
+    });
 }
 
 #[test]
