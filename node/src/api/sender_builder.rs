@@ -41,6 +41,7 @@ pub struct SenderBuilder<Rt: Runtime> {
     producer: Option<ProducerId>,
     create: bool,
     in_cluster: bool,
+    resends_written: bool,
     content: Option<Wanted>,
     give_up: Option<GiveUp>,
 }
@@ -57,6 +58,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             producer: None,
             create: true,
             in_cluster: false,
+            resends_written: false,
             content: None,
             give_up: None,
         }
@@ -131,6 +133,14 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         SenderBuilder { in_cluster: true, ..self }
     }
 
+    /// Sends records again that another node had written, and has lost in a power failure. They may get other offsets then. By
+    /// default they are reported as lost, which cannot happen with [`Durability::Sync`].
+    ///
+    /// It covers the last 4 MiB since the last append. A sender with a [`producer`](Self::producer) leaves them to its next run.
+    pub fn resend_written(self) -> SenderBuilder<Rt> {
+        SenderBuilder { resends_written: true, ..self }
+    }
+
     /// Stops trying to reach the node of the channel after this time without a connection: at the start, and
     /// after each loss. The sender has then ended: its methods, and [`Sent`](crate::Sent) of records that were
     /// not acknowledged, return [`ErrorKind::Unreachable`](crate::ErrorKind::Unreachable) with the cause. By
@@ -180,6 +190,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             producer: self.producer,
             create: self.create,
             in_cluster: self.in_cluster,
+            resends_written: self.resends_written,
             content: self.content.clone(),
             give_up: self.give_up,
         }
@@ -262,7 +273,10 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             content: self.content.filter(|wanted| !wanted.trust).map(|wanted| wanted.content),
             ..PublisherOptions::new(name, producer)
         };
-        let (core, publisher) = PublisherCore::new(&node, publishing);
+        let (mut core, publisher) = PublisherCore::new(&node, publishing);
+        if self.resends_written {
+            core.resend_written();
+        }
         self.runtime.publish(core.keeping_to(route.chosen.clone()), connector);
         Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
     }

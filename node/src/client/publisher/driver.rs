@@ -88,6 +88,11 @@ impl PublisherCore {
         (core, Publisher::new(queue))
     }
 
+    /// See [`SenderBuilder::resend_written`](crate::SenderBuilder::resend_written). Call it before the first connection.
+    pub fn resend_written(&mut self) {
+        self.publication.resend_written();
+    }
+
     /// Accepts no more records from any handle. Ends when all are acknowledged.
     pub fn begin_close(&self) {
         self.queue.begin_close();

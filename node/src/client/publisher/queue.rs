@@ -447,8 +447,12 @@ impl SendQueue {
         self.advance(end, durable, range);
     }
 
-    /// Records before `end` are durable, at offsets that are not known.
+    /// Records before `end` are durable, at offsets that are not known. The log has none of the later ones.
     pub(super) fn acknowledge_until(&self, end: u64) {
+        lock(&self.state).acked.retain_mut(|range| {
+            range.count = range.count.min(end.saturating_sub(range.first));
+            range.count > 0
+        });
         self.advance(end, end, None);
     }
 

@@ -44,6 +44,33 @@ fn records_lost_by_the_node_are_reported() {
     assert_eq!(peer.published(), ["0", "1", "8"]);
 }
 
+/// NC-MIN-005
+#[test]
+fn written_records_are_sent_again_on_request_up_to_the_limit() {
+    for (size, expected) in [(1, 0..6), (1_000_000, 2..6)] {
+        let (mut core, handle, sender) = publisher(options());
+        core.resend_written();
+        let (mut peer, mut wire) = (ScriptedNode::new(), Wire::new());
+        peer.durability = Durability::Os;
+        let text = |number: u64| number.to_string().repeat(size);
+        let mut last = None;
+        for number in 0..6 {
+            last = Some(now(sender.send(text(number))).unwrap().unwrap());
+            wire.run(&mut core, &mut peer);
+        }
+        for _ in 0..2 {
+            peer.disconnect();
+            peer.lose_power();
+            wire.run(&mut core, &mut peer);
+        }
+        let lost = std::iter::from_fn(|| handle.events().try_next())
+            .find_map(|event| if let Event::RolledBack { to, .. } = event { Some(to) } else { None });
+        assert_eq!(lost.unwrap_or(0), expected.start);
+        assert_eq!(last.unwrap().offset(), Some(Offset(5 - expected.start)));
+        assert!(peer.published().into_iter().eq(expected.map(text)));
+    }
+}
+
 #[test]
 fn a_resuming_sender_ends_when_the_node_has_lost_written_records_and_the_next_one_sends_them() {
     let mut peer = ScriptedNode::new();

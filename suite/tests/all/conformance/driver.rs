@@ -90,7 +90,7 @@ fn receive<Rt: TestRuntime>(node: &Node<Rt>, target: String, start: Start) -> Re
 }
 
 fn publish<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error> {
-    let sender = Rt::wait(|| node.sender(target).open())?;
+    let sender = Rt::wait(|| node.sender(target).resend_written().open())?;
     for line in io::stdin().lines() {
         Rt::send(&sender, NewRecord::new(line.unwrap()))?;
     }

@@ -94,11 +94,11 @@ fn plain_threads_conform_as_a_client() {
     assert_passes(&driver::client("threads"), &patient());
 }
 
-/// NC-MIN-006, NC-MIN-007
+/// NC-MIN-005, NC-MIN-006, NC-MIN-007
 #[test]
-fn the_worker_of_each_adapter_is_strict() {
+fn the_clients_of_each_adapter_are_strict() {
     let mut options = patient();
-    (options.strict, options.only) = (true, vec!["strict worker/".into()]);
+    (options.strict, options.only) = (true, vec!["strict".into()]);
     thread::scope(|threads| {
         for runtime in ["tokio", "smol", "threads"] {
             let options = &options;

@@ -1,6 +1,6 @@
 //! Frames of a publisher's stream: the point at which to continue, acknowledgements, and errors.
 
-use super::{OpenedChannel, Outgoing, Publication, Stream};
+use super::{OpenedChannel, Outgoing, Publication, Stream, Written};
 use crate::client::{ClientError, PublisherEvent, Reconnect};
 use crate::conn::{Connection, ConnectionError, Event};
 use crate::wire::{AckLevel, ErrorFrame, PublishAck, PublishNote, PublishOpened};
@@ -76,6 +76,7 @@ impl Publication {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
         let is_forgotten = self.is_forgotten(&opened);
+        self.requeue_written(&opened);
         let first_unacked = self.outgoing.iter().find_map(Outgoing::batch).map(|batch| batch.first);
         let first_kept = first_unacked.unwrap_or(self.written);
         // Checked before the note, which a restore sets back too. No other program lowers the sequence.
@@ -115,6 +116,19 @@ impl Publication {
         Ok(PublisherEvent::Opened { opened, lost })
     }
 
+    /// Puts the kept records that the node has lost before the unacknowledged ones.
+    fn requeue_written(&mut self, opened: &PublishOpened) {
+        let Some(lost) = self.kept.as_mut().map(|kept| kept.take(opened.next_sequence)) else { return };
+        // A node that has forgotten this producer would store them twice.
+        let knows_all = opened.known.map_or(self.durable == 0, |known| known.from == Offset::ZERO);
+        if opened.next_sequence > 0 || knows_all {
+            for batch in lost.into_iter().rev() {
+                self.written = batch.first;
+                self.outgoing.push_front(Outgoing::Batch(batch));
+            }
+        }
+    }
+
     /// True if the log may have records of this producer although the node reports none.
     fn is_forgotten(&self, opened: &PublishOpened) -> bool {
         let Some(channel) = self.channel.filter(|_| opened.next_sequence == 0) else { return false };
@@ -147,6 +161,9 @@ impl Publication {
         let is_sync = self.channel.is_none_or(|channel| channel.durability == Durability::Sync);
         let done = if is_sync { self.durable } else { self.written };
         self.drop_acknowledged(done, self.sent);
+        if let Some(kept) = &mut self.kept {
+            kept.trim(self.durable);
+        }
         Ok(())
     }
 
@@ -160,7 +177,12 @@ impl Publication {
 
     fn drop_first(&mut self, count: usize) {
         self.sent = self.sent.saturating_sub(count);
-        self.freed += self.outgoing.drain(..count).filter_map(|item| Some(item.batch()?.cost)).sum::<usize>();
+        for item in self.outgoing.drain(..count) {
+            self.freed += item.batch().map_or(0, |batch| batch.cost);
+            if let Some(kept) = &mut self.kept {
+                kept.push(item);
+            }
+        }
     }
 
     /// Handles APPEND_REPLY. All records before its append are acknowledged, and nothing is sent after that.
@@ -187,6 +209,8 @@ impl Publication {
             _ => return Err(connection.close_with(ErrorCode::PROTOCOL, "APPEND_REPLY answers no append")),
         };
         self.drop_first(self.sent);
+        // The sequences of a refused append are used again.
+        self.kept = self.kept.take().map(|_| Written::default());
         Ok(event)
     }
 

@@ -1,11 +1,13 @@
 //! Sends batches and notes, keeps them until they are acknowledged, and sends them again on the next connection.
 
 mod frames;
+mod written;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use self::written::Written;
 use super::outbox::Queued;
 use super::stored_notes::StoredNotes;
 use crate::batch::{BatchBuilder, Stamp};
@@ -89,6 +91,8 @@ pub struct Publication {
     notes: StoredNotes,
     /// A later run finds out where to continue, so that this one can end where records are missing.
     can_resume: bool,
+    /// `None` if records are dropped once they are acknowledged.
+    kept: Option<Written>,
 }
 
 impl Publication {
@@ -109,7 +113,14 @@ impl Publication {
             needs_note: resume,
             notes: StoredNotes::default(),
             can_resume: resume,
+            kept: None,
         }
+    }
+
+    /// Keeps up to 4 MiB of written records until they are durable, to send them again after a power failure. A producer that
+    /// resumes leaves that to its next run.
+    pub fn resend_written(&mut self) {
+        self.kept = (!self.can_resume).then(Written::default);
     }
 
     /// The stream on the current connection.
