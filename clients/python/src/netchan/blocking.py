@@ -4,8 +4,8 @@ A thread of its own serves the connection, so records flow and leases are renewe
 """
 
 import inspect
+import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Self
 
@@ -98,16 +98,29 @@ class Worker(WorkerBase, Threaded[WorkerSession]):
                         raise HandlerTypeError("the handler is `async def`; use `netchan.aio.Worker` for it")
                     self._done(lease, result)
 
+        def work_beside() -> None:
+            try:
+                work()
+            except BaseException as error:
+                errors.append(error)
+
+        errors: list[BaseException] = []
+        threads: list[threading.Thread] = []  # an executor refuses work once the main thread has ended
         with self._lock:
             self._session.start(concurrency)
-        with self, ThreadPoolExecutor(concurrency, "netchan job") as pool:
+        with self:
             try:
-                others = [pool.submit(work) for _ in range(concurrency - 1)]
+                for number in range(1, concurrency):
+                    thread = threading.Thread(target=work_beside, name=f"netchan job {number}")
+                    thread.start()
+                    threads.append(thread)
                 work()
             finally:
                 self.stop()
-            for other in others:
-                other.result()
+                for thread in threads:
+                    thread.join()
+            if errors:
+                raise errors[0]
 
 
 class Caller(CallerBase, Threaded[CallerSession]):
