@@ -96,16 +96,28 @@ class WorkerBase(Handle[WorkerSession]):
         assign: Assign = "any",
         lease: float = 30,
         attempts: int = 5,
+        retry_delay: float = 0.5,
+        max_retry_delay: float | None = None,
         **options: Unpack[Options],
     ) -> None:
         """Share the records of `HOST:PORT/NAME` with the other workers of `group`.
 
         `assign` selects the worker of each job; "in_turn" and "by_key" go by `name`. A worker that is silent
         for `lease` seconds loses its jobs. After `attempts` failures a job is dead; with 0, never.
+        A failed job waits for `retry_delay` seconds. That doubles each time up to `max_retry_delay`, by
+        default 60 times as long, and varies by up to a quarter.
         """
         endpoint, identity = Endpoint(target, options), secrets.randbits(64)
         session = WorkerSession(
-            endpoint.channel, identity, group=group, name=name, assign=assign, lease=lease, attempts=attempts
+            endpoint.channel,
+            identity,
+            group=group,
+            name=name,
+            assign=assign,
+            lease=lease,
+            attempts=attempts,
+            retry_delay=retry_delay,
+            max_retry_delay=max_retry_delay,
         )
         self._attach(endpoint, session)
 

@@ -12,6 +12,7 @@ from .batch import Bytes, Record, encode_tagged
 from .connection import Connection
 from .fields import encode_channel, encode_cursor, encode_text
 from .frames import Frame, Numbers, Type, Why
+from .keys import xxh64
 from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
 from .stream import WINDOW, Stream
 
@@ -19,6 +20,7 @@ MAX_ROOM = 4096
 MAX_PROBES = 64
 MAX_WAITING_BYTES = 64 * 1024 * 1024
 MAX_SECONDS = 49 * 86_400  # fits a u32 of milliseconds
+RETRY_GROWTH = 60  # the longest delay by default, as a multiple of the first
 KEY_CONTACT_TIME = 5.0
 GATHER_TIME = 2.0
 _IN_MEMORY = 2**63  # the first number of a job that is not stored
@@ -83,6 +85,8 @@ class WorkerSession(MessageSession):
         assign: Assign = "any",
         lease: float = 30,
         attempts: int = 5,
+        retry_delay: float = 0.5,
+        max_retry_delay: float | None = None,
     ) -> None:
         super().__init__(identity)
         if assign not in _ASSIGNMENTS:
@@ -91,6 +95,12 @@ class WorkerSession(MessageSession):
             raise ValueError("lease must be between 0.1 seconds and 49 days")
         if not 0 <= attempts < 2**32:
             raise ValueError("attempts must be between 0 and 2**32 - 1")
+        if not (0 <= retry_delay <= MAX_SECONDS and 0 <= (max_retry_delay or 0) <= MAX_SECONDS):
+            raise ValueError("retry_delay and max_retry_delay must be between 0 seconds and 49 days")
+        if max_retry_delay is None:
+            max_retry_delay = min(RETRY_GROWTH * retry_delay, MAX_SECONDS)
+        self._attempts = attempts or math.inf
+        self._first_delay, self._max_delay = min(retry_delay, max_retry_delay), max_retry_delay
         self._opening = (
             struct.pack("<B?2xIIIQ", _ASSIGNMENTS[assign], True, 0, attempts, round(lease * 1000), WINDOW)
             + encode_channel(channel)
@@ -153,6 +163,8 @@ class WorkerSession(MessageSession):
 
     def failed(self, lease: Lease, error: BaseException) -> None:
         job = lease.job
+        if self._first_delay and job.attempt < self._attempts and not isinstance(error, Later | Reject):
+            error = Later(self._retry_delay(job))
         if isinstance(error, Later):
             self._answer(lease, encode(Kind.LATER, job.offset, round(error.seconds * 1000), job.attempt))
             return
@@ -181,6 +193,12 @@ class WorkerSession(MessageSession):
         if self._draining and not (is_open or self._running or self._unsent):
             self.finish()
         return super().transmit(now)
+
+    def _retry_delay(self, job: Job) -> float:
+        doubled = self._first_delay * (1 << min(max(job.attempt - 1, 0), 31))
+        # The jitter keeps jobs that have failed together from coming back together.
+        jitter = xxh64(struct.pack("<QQQ", self._identity, job.offset, job.attempt)) % 256 / (5 * 256)
+        return max(min(1.25 * doubled, self._max_delay) * (1 - jitter), self._first_delay)
 
     def _dequeue(self, lease: Lease) -> None:
         if self._waiting.get(lease.job.offset) is lease:
