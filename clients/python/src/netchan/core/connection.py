@@ -13,6 +13,7 @@ from .frames import Auth, Frame, Numbers, Reject, Type, Welcome
 
 VERSION = 1
 HANDSHAKE_TIMEOUT = 10.0
+MAX_ROUND_TRIP = 1.0
 PING_INTERVAL = PEER_TIMEOUT = 15.0
 
 
@@ -45,6 +46,8 @@ class Connection:
     ) -> None:
         self.deadline = now + HANDSHAKE_TIMEOUT
         self.retry_after = 0.0
+        self.now = self._began = now  # `now` is the time of the last `tick`
+        self.round_trip = 0.0  # from HELLO to WELCOME, which cannot wait behind data
         self._token, self._binding, self._verified = token, binding, verified
         self._input = bytearray()
         self._output = [frames.PREFACE]
@@ -91,6 +94,7 @@ class Connection:
         return b"".join(output)
 
     def tick(self, now: float) -> None:
+        self.now = now
         if now < self.deadline:
             return
         if self._pinged or not self.ready:
@@ -113,6 +117,8 @@ class Connection:
                 break
             payload = bytes(memoryview(self._input)[frames.HEADER_SIZE : end])
             del self._input[:end]
+            if self._expected == Type.WELCOME:
+                self.round_trip = min(now - self._began, MAX_ROUND_TRIP)
             if self._expected:
                 self._on_handshake(kind, stream, payload)
             elif kind not in frames.OF_STREAM and kind not in frames.OF_CONNECTION:

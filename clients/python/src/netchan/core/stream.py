@@ -5,6 +5,7 @@ import struct
 from ..errors import Code, ProtocolError
 from .connection import Connection
 from .frames import MAX_DATA, Data, Type
+from .window import Window
 
 WINDOW = 1024 * 1024
 
@@ -16,6 +17,7 @@ class Stream:
         self.number = connection.open(kind, payload)
         self.opened = self.closing = False
         self.input, self.output = bytearray(), bytearray()
+        self.window = Window(WINDOW)
         self._connection = connection
         self._received, self._granted = 0, granted
         self._sent = self._credit = 0
@@ -28,11 +30,12 @@ class Stream:
 
     def grant(self, held: int, needed: int) -> None:
         """Give credit while `held` bytes wait for the application, and `input` has to reach `needed`."""
-        if held >= WINDOW or self.closing:
+        taken, window = self._received - len(self.input), self.window
+        window.adapt(taken - held, self._connection.round_trip, self._connection.now)
+        if held >= window.size or self.closing:
             return
-        taken = self._received - len(self.input)
-        total = taken + max(WINDOW - held, needed)
-        if total >= self._granted + WINDOW // 4 or taken + needed > self._granted:
+        total = taken + max(window.size - held, needed)
+        if total >= self._granted + window.initial // 4 or taken + needed > self._granted:
             self._granted = total
             self._connection.send(Type.CREDIT, self.number, struct.pack("<Q", total))
 
