@@ -1,22 +1,17 @@
-import asyncio
 import json
 import shutil
-import struct
 import subprocess
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from conftest import PATIENT, fill, numbers, payloads
+from conftest import fill, numbers, payloads
 
 import netchan
 
 
 def test_python_reads_a_compressed_channel_of_the_program(api, node, target):
     lines = [b"line %0100d" % number for number in range(2000)]
-    # Neither the program nor the package can ask for LZ4, so this adds the setting to PUBLISH_OPEN.
-    creator = netchan.aio.Sender(target, **PATIENT)
-    creator._session._opening += struct.pack("<HHBBQ", 0x13, 10, 1, 4, 1)
-    asyncio.run(creator.open())
+    fill(target, [], settings=netchan.Settings(compression="lz4"))
     node.command("send", target, "--seal", input=b"\n".join(lines))
     assert json.loads(node.command("info", target, "--json"))["bytes"] < 100_000
     with api.Receiver(target, start="earliest") as receiver:

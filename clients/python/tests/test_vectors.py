@@ -22,9 +22,10 @@ VECTORS = json.loads((ROOT / "spec/vectors.json").read_text())
 PRODUCER = bytes.fromhex(VECTORS["producer"])
 ONLY_SENT = {"HELLO", "OPEN", "CLOSE", "PUBLISH_OPEN", "PUBLISH", "PUBLISH_CLOSE", "SEAL", "WORK", "CALL"}
 RECEIVED = {kind for kind in Type if kind.name not in {*ONLY_SENT, "CURSOR_TAKE", "CURSOR_COMMIT", "GREASE"}}
-RECEIVED -= {Type.CREATE, Type.DESCRIPTION}  # settings are neither sent nor read
+RECEIVED -= {Type.CREATE, Type.DESCRIPTION}  # settings are not read
+RECEIVED -= {Type.WATCH, Type.CURSOR_SET, Type.CURSORS, Type.APPEND, Type.SHARED_CREDIT}
 WORDS = {"Sync": 0, "Interval": 1, "Os": 2, "Retention": 1, "Written": 1, "Durable": 2, "Token": 1}
-WORDS |= {"Dialler": 1, "Listener": 2, "WATCH": 0x34, "STAT": 0x28, **Code.__members__, **Type.__members__}
+WORDS |= {"Dialler": 1, "Listener": 2, "STAT": 0x28, **Code.__members__, **Type.__members__}
 
 
 def raw(vector):
@@ -81,6 +82,10 @@ def expected_frame(vector):
             return fields["generation"], [
                 Position(**at | {"log": bytes.fromhex(at["log"])}) for at in fields["position"]
             ]
+        case Type.CURSORS_REPLY:
+            return fields["more"], [tuple(cursor["key"].values()) for cursor in fields["cursors"]]
+        case Type.WATCHED:
+            return fields["complete"], [(it["name"], bytes.fromhex(it["log"])) for it in fields["channels"]]
         case Type.SERVES:
             return kind, tuple(WORDS[name] for name in fields["types"])
         case Type.GOAWAY:

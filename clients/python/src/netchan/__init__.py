@@ -8,11 +8,14 @@ from ._endpoint import Options
 from .blocking import Caller, Receiver, Sender, Worker
 from .core.batch import Record
 from .core.fields import Position, Start
+from .core.settings import Settings
+from .core.values import NewRecord
 from .core.worker import Job, Later, Reject
 from .errors import (
     CallFailed,
     Closed,
     Code,
+    Conflict,
     Error,
     Gap,
     ProtocolError,
@@ -27,10 +30,12 @@ __all__ = [
     "Caller",
     "Closed",
     "Code",
+    "Conflict",
     "Error",
     "Gap",
     "Job",
     "Later",
+    "NewRecord",
     "Options",
     "Position",
     "ProtocolError",
@@ -39,6 +44,7 @@ __all__ = [
     "Refused",
     "Reject",
     "Sender",
+    "Settings",
     "Start",
     "Timeout",
     "Truncated",

@@ -1,19 +1,24 @@
 """The parts of the four classes that do not wait, and so are the same in both front ends."""
 
+import json
 import logging
 import secrets
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Literal, Unpack
+from typing import Any, Literal, Unpack, cast
 
 from ._endpoint import Endpoint, Options
 from ._handle import Handle
+from .core.append import Append
 from .core.batch import Bytes, Headers, Record
 from .core.caller import Call, CallerSession
 from .core.fields import Position, Start
-from .core.receiver import ReceiverSession
-from .core.sender import Durability, SenderSession
+from .core.publisher import PublisherSession
+from .core.session import Requests
+from .core.settings import Durability, Settings
+from .core.subscriber import SubscriberSession
+from .core.values import NewRecord, Value, delayed, to_json
 from .core.worker import Assign, Later, Lease, Reject, WorkerSession
 
 logger = logging.getLogger("netchan")
@@ -23,21 +28,37 @@ class HandlerTypeError(TypeError):
     """A handler for the other front end. It would fail every job, so it ends the worker."""
 
 
-class SenderBase(Handle[SenderSession]):
+def _payload(value: Value, as_json: bool) -> Bytes:
+    return to_json(value) if as_json else cast(Bytes, value)  # the session checks the type
+
+
+class SenderBase(Handle[PublisherSession]):
     def __init__(
         self,
         target: str,
         *,
         create: bool = True,
         durability: Durability | None = None,
+        settings: Settings | None = None,
+        json: bool = False,
         **options: Unpack[Options],
     ) -> None:
-        """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created, and gets `durability`."""
+        """Send to `HOST:PORT/NAME`. With `create`, a missing channel is created.
+
+        A new channel gets `durability` and `settings`; an existing one keeps its own. With `json`, each
+        payload is a value that is sent as JSON, and the channel declares that format.
+        """
+        self._json = json
         endpoint = Endpoint(target, options)
 
-        def session() -> SenderSession:
-            return SenderSession(
-                endpoint.channel, secrets.token_bytes(16), create=create, durability=durability
+        def session() -> PublisherSession:
+            return PublisherSession(
+                endpoint.channel,
+                secrets.token_bytes(16),
+                create=create,
+                durability=durability,
+                settings=settings,
+                json=json,
             )
 
         self._attach(endpoint, session(), renew=session)
@@ -47,33 +68,57 @@ class SenderBase(Handle[SenderSession]):
         """The number of this sender's records, from its first one on, that the node has acknowledged."""
         return self._session.acknowledged
 
+    def _new_append(self, records: Iterable[Value | NewRecord], if_next: int | None) -> Append:
+        def fields(record: Value | NewRecord) -> tuple[Bytes, Bytes | None, Headers]:
+            if not isinstance(record, NewRecord):
+                return _payload(record, self._json), None, ()
+            headers = record.headers if record.delay is None else delayed(record.headers, record.delay)
+            return _payload(record.payload, self._json), record.key, headers
 
-class ReceiverBase(Handle[ReceiverSession]):
+        if isinstance(records, Bytes | Mapping):
+            raise TypeError(f"append takes a list of records, not {type(records).__name__}")
+        return Append(map(fields, records), if_next)
+
+    def _poll_seal(self) -> Requests | Literal[False]:
+        return self._session.seal() or False
+
+
+class ReceiverBase(Handle[SubscriberSession]):
     def __init__(
         self,
         target: str,
         *,
-        start: Start = "latest",
+        start: Start | Mapping[str, Position] = "latest",
         filter: str | None = None,
         cursor: str | None = None,
         follow: bool = True,
         **options: Unpack[Options],
     ) -> None:
-        """Receive from `HOST:PORT/NAME`.
+        """Receive from `HOST:PORT/NAME`, with all its partitions. NAME may be a pattern, such as `logs/*`.
 
         `start` is "earliest", "latest", an offset, -N for the last N records, a datetime, a timedelta before
-        now, or a `Position`. The node evaluates `filter`. An existing `cursor` overrides `start`. Without
-        `follow`, receiving ends after the records that exist now, and a missing channel is an error.
+        now, or a saved `position` or `positions`. The node evaluates `filter`. An existing `cursor` overrides
+        `start`. Without `follow`, receiving ends after the records that exist now, and a missing channel is
+        an error.
         """
         endpoint = Endpoint(target, options)
-        session = ReceiverSession(endpoint.channel, start, filter=filter, cursor=cursor, follow=follow)
+        session = SubscriberSession(endpoint.channel, start, filter=filter, cursor=cursor, follow=follow)
         self._attach(endpoint, session)
 
     @property
     def position(self) -> Position | None:
-        """The position after the last record that was returned; None while the channel does not exist."""
+        """The position after the last record that was returned; None while the channel does not exist.
+
+        With a pattern or partitions this raises `ValueError`; use `positions`.
+        """
         with self._lock:
             return self._session.position
+
+    @property
+    def positions(self) -> dict[str, Position]:
+        """The position in each channel or partition, by its name."""
+        with self._lock:
+            return self._session.positions
 
     def _batch_from(self, first: Record | None) -> list[Record]:
         records, ready = [first] if first else [], self._session.ready
@@ -98,6 +143,7 @@ class WorkerBase(Handle[WorkerSession]):
         attempts: int = 5,
         retry_delay: float = 0.5,
         max_retry_delay: float | None = None,
+        json: bool = False,
         **options: Unpack[Options],
     ) -> None:
         """Share the records of `HOST:PORT/NAME` with the other workers of `group`.
@@ -105,8 +151,9 @@ class WorkerBase(Handle[WorkerSession]):
         `assign` selects the worker of each job; "in_turn" and "by_key" go by `name`. A worker that is silent
         for `lease` seconds loses its jobs. After `attempts` failures a job is dead; with 0, never.
         A failed job waits for `retry_delay` seconds. That doubles each time up to `max_retry_delay`, by
-        default 60 times as long, and varies by up to a quarter.
+        default 60 times as long, and varies by up to a quarter. With `json`, results are sent as JSON.
         """
+        self._json = json
         endpoint, identity = Endpoint(target, options), secrets.randbits(64)
         session = WorkerSession(
             endpoint.channel,
@@ -118,6 +165,7 @@ class WorkerBase(Handle[WorkerSession]):
             attempts=attempts,
             retry_delay=retry_delay,
             max_retry_delay=max_retry_delay,
+            json=json,
         )
         self._attach(endpoint, session)
 
@@ -128,9 +176,10 @@ class WorkerBase(Handle[WorkerSession]):
     def _poll_job(self) -> Lease | Literal[False] | None:
         return self._session.next_job(time.monotonic()) or (None if self._session.ended else False)
 
-    def _done(self, lease: Lease, result: Bytes | None) -> None:
+    def _done(self, lease: Lease, result: Value) -> None:
+        payload = None if result is None else _payload(result, self._json)
         with self._lock:
-            self._session.done(lease, result)
+            self._session.done(lease, payload)
 
     def _ends_worker(self, error: BaseException) -> bool:
         return isinstance(error, HandlerTypeError) or not isinstance(error, Exception)
@@ -157,24 +206,40 @@ class CallerBase(Handle[CallerSession]):
         group: str = "workers",
         in_memory: bool = False,
         create: bool = True,
+        settings: Settings | None = None,
+        json: bool = False,
         **options: Unpack[Options],
     ) -> None:
         """Call the workers of `group` on `HOST:PORT/NAME`. With `create`, a missing channel is created.
 
         With `in_memory` the node does not store the jobs: calls are faster, but fail with the connection.
+        A new channel gets `settings`. With `json`, jobs and results are values that are sent as JSON.
         """
+        self._json = json
         endpoint = Endpoint(target, options)
 
         def session() -> CallerSession:
             identity = secrets.randbits(64)
-            return CallerSession(endpoint.channel, identity, group=group, in_memory=in_memory, create=create)
+            return CallerSession(
+                endpoint.channel,
+                identity,
+                group=group,
+                in_memory=in_memory,
+                create=create,
+                settings=settings,
+                json=json,
+            )
 
         self._attach(endpoint, session(), renew=session)
 
+    def _result(self, payload: bytes) -> Any:
+        return json.loads(payload or b"null") if self._json else payload
+
     @contextmanager
-    def _calling(self, payload: Bytes, key: Bytes | None, headers: Headers) -> Iterator[Call]:
+    def _calling(self, payload: Value, key: Bytes | None, headers: Headers) -> Iterator[Call]:
+        data = _payload(payload, self._json)
         with self._lock:
-            call = self._session.call(payload, key, headers)
+            call = self._session.call(data, key, headers)
         try:
             yield call
         finally:

@@ -2,9 +2,9 @@
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import Self
+from typing import Any, Self
 
 from ._handles import (
     CallerBase,
@@ -16,8 +16,9 @@ from ._handles import (
 from ._on_loop import OnLoop
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
-from .core.receiver import ReceiverSession
-from .core.sender import SenderSession
+from .core.publisher import PublisherSession
+from .core.subscriber import SubscriberSession
+from .core.values import Duration, NewRecord, Value, delayed, to_json
 from .core.worker import Job, WorkerSession
 from .errors import Closed
 
@@ -25,36 +26,68 @@ __all__ = ["Caller", "Receiver", "Sender", "Worker"]
 _RECORDS_PER_TURN = 1024
 
 
-class Sender(SenderBase, OnLoop[SenderSession]):
+class Sender(SenderBase, OnLoop[PublisherSession]):
     """Sends records to a channel: in order and once, over reconnects and restarts of the node."""
 
+    _sends = 0
+
     async def send(
-        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+        self,
+        payload: Value,
+        *,
+        key: Bytes | None = None,
+        headers: Headers = (),
+        delay: Duration | None = None,
+        timeout: float | None = None,
     ) -> None:
         """Queue a record; text is sent as UTF-8. Wait while the queue is full.
 
+        `key` selects the partition. Workers get the record only after `delay`, in seconds or as a timedelta.
         After `Timeout` or cancellation, the record is not queued.
         """
-        if self._session.queued % _RECORDS_PER_TURN == 0:
+        data: Any = to_json(payload) if self._json else payload  # the session checks the type
+        if delay is not None:
+            headers = delayed(headers, delay)
+        self._sends += 1
+        if self._sends % _RECORDS_PER_TURN == 0:
             await asyncio.sleep(0)  # lets the driver run beside a loop that only sends
-        if not (self._driver and self._session.send(payload, key, headers)):
-            await self._wait(partial(self._session.send, payload, key, headers), timeout, "room in the queue")
+        if not (self._driver and self._session.send(data, key, headers)):
+            await self._wait(partial(self._session.send, data, key, headers), timeout, "room in the queue")
+
+    async def append(
+        self,
+        records: Iterable[Value | NewRecord],
+        *,
+        if_next: int | None = None,
+        timeout: float | None = None,
+    ) -> int | None:
+        """Store all records at consecutive offsets, or none of them, and wait until they are durable.
+
+        With `if_next`, raise `Conflict` unless the first record gets that offset. Return the first offset;
+        without `if_next` it is None if the answer was lost with a connection. `timeout` applies to queueing
+        and to the answer. After `Timeout` or cancellation, all records may still be stored.
+        """
+        append = self._new_append(records, if_next)
+        await self._wait(partial(self._session.append, append), timeout, "room in the queue")
+        await self._wait(append.done, timeout, "the answer to an append")
+        return append.offset
 
     async def flush(self, timeout: float | None = None) -> None:
         """Wait until the node has acknowledged all records so far. An early end leaves them queued."""
-        queued = self._session.queued
-        await self._wait(lambda: self.acknowledged >= queued, timeout, "acknowledgements")
+        submitted = self._session.submitted
+        await self._wait(lambda: self._session.settled >= submitted, timeout, "acknowledgements")
 
     async def seal(self, timeout: float | None = None) -> None:
-        """Flush, and then end the channel for good. `timeout` applies to each of the two steps.
+        """Flush, and then end the channel for good. `timeout` applies to each step.
 
         After `Timeout` or cancellation, the channel may still be sealed.
         """
         await self.flush(timeout)
-        await self._wait(self._session.seal().done, timeout, "the seal")
+        requests = await self._wait(self._poll_seal, timeout, "the node")
+        await self._wait(requests.done, timeout, "the seal")
 
 
-class Receiver(ReceiverBase, OnLoop[ReceiverSession]):
+class Receiver(ReceiverBase, OnLoop[SubscriberSession]):
     """An asynchronous iterator over the records of a channel: in order and once, over reconnects."""
 
     async def recv(self, timeout: float | None = None) -> Record | None:
@@ -73,8 +106,7 @@ class Receiver(ReceiverBase, OnLoop[ReceiverSession]):
 
         After `Timeout` or cancellation, the cursor may still move.
         """
-        if request := self._session.commit():
-            await self._wait(request.done, timeout, "the commit")
+        await self._wait(self._session.commit().done, timeout, "the commit")
 
     def __aiter__(self) -> Self:
         return self
@@ -90,7 +122,7 @@ class Receiver(ReceiverBase, OnLoop[ReceiverSession]):
 class Worker(WorkerBase, OnLoop[WorkerSession]):
     """Does a share of a channel's records as jobs. Each job is done at least once."""
 
-    async def run(self, handler: Callable[[Job], Awaitable[Bytes | None]], *, concurrency: int = 1) -> None:
+    async def run(self, handler: Callable[[Job], Awaitable[Value]], *, concurrency: int = 1) -> None:
         """Await `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
 
         The handler returns the job's result or None, or raises an exception to fail the attempt. Cancelling
@@ -125,8 +157,11 @@ class Caller(CallerBase, OnLoop[CallerSession]):
     """Sends jobs to workers, and returns their results."""
 
     async def call(
-        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
-    ) -> bytes:
-        """Return the job's result, or raise `CallFailed`. If the wait ends early, it may still be done."""
+        self, payload: Value, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+    ) -> Any:
+        """Return the job's result, or raise `CallFailed`. If the wait ends early, it may still be done.
+
+        The result is bytes, or with `json` the decoded value.
+        """
         with self._calling(payload, key, headers) as call:
-            return await self._wait(call.poll, timeout, "a result")
+            return self._result(await self._wait(call.poll, timeout, "a result"))

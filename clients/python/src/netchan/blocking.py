@@ -5,9 +5,9 @@ A thread of its own serves the connection, so records flow and leases are renewe
 
 import inspect
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Self
+from typing import Any, Self
 
 from ._handles import (
     CallerBase,
@@ -19,37 +19,68 @@ from ._handles import (
 from ._threaded import Threaded
 from .core.batch import Bytes, Headers, Record
 from .core.caller import CallerSession
-from .core.receiver import ReceiverSession
-from .core.sender import SenderSession
+from .core.publisher import PublisherSession
+from .core.subscriber import SubscriberSession
+from .core.values import Duration, NewRecord, Value, delayed, to_json
 from .core.worker import Job, WorkerSession
 
 
-class Sender(SenderBase, Threaded[SenderSession]):
+class Sender(SenderBase, Threaded[PublisherSession]):
     """Sends records to a channel: in order and once, over reconnects and restarts of the node."""
 
     def send(
-        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+        self,
+        payload: Value,
+        *,
+        key: Bytes | None = None,
+        headers: Headers = (),
+        delay: Duration | None = None,
+        timeout: float | None = None,
     ) -> None:
-        """Queue a record; text is sent as UTF-8. Wait while the queue is full. `Timeout` queues nothing."""
+        """Queue a record; text is sent as UTF-8. Wait while the queue is full. `Timeout` queues nothing.
+
+        `key` selects the partition. Workers get the record only after `delay`, in seconds or as a timedelta.
+        """
+        data: Any = to_json(payload) if self._json else payload  # the session checks the type
+        if delay is not None:
+            headers = delayed(headers, delay)
         with self._lock:
-            if self._session.send(payload, key, headers):
+            if self._session.send(data, key, headers):
                 return
-        self._wait(partial(self._session.send, payload, key, headers), timeout, "room in the queue")
+        self._wait(partial(self._session.send, data, key, headers), timeout, "room in the queue")
+
+    def append(
+        self,
+        records: Iterable[Value | NewRecord],
+        *,
+        if_next: int | None = None,
+        timeout: float | None = None,
+    ) -> int | None:
+        """Store all records at consecutive offsets, or none of them, and wait until they are durable.
+
+        With `if_next`, raise `Conflict` unless the first record gets that offset. Return the first offset;
+        without `if_next` it is None if the answer was lost with a connection. `timeout` applies to queueing
+        and to the answer. After `Timeout`, all records may still be stored.
+        """
+        append = self._new_append(records, if_next)
+        self._wait(partial(self._session.append, append), timeout, "room in the queue")
+        self._wait(append.done, timeout, "the answer to an append")
+        return append.offset
 
     def flush(self, timeout: float | None = None) -> None:
         """Wait until the node has acknowledged all records so far. After `Timeout` they are still queued."""
-        queued = self._session.queued
-        self._wait(lambda: self.acknowledged >= queued, timeout, "acknowledgements")
+        with self._lock:
+            submitted = self._session.submitted
+        self._wait(lambda: self._session.settled >= submitted, timeout, "acknowledgements")
 
     def seal(self, timeout: float | None = None) -> None:
-        """Flush, and then end the channel for good. `timeout` applies to each of the two steps."""
+        """Flush, and then end the channel for good. `timeout` applies to each step."""
         self.flush(timeout)
-        with self._lock:
-            request = self._session.seal()
-        self._wait(request.done, timeout, "the seal")
+        requests = self._wait(self._poll_seal, timeout, "the node")
+        self._wait(requests.done, timeout, "the seal")
 
 
-class Receiver(ReceiverBase, Threaded[ReceiverSession]):
+class Receiver(ReceiverBase, Threaded[SubscriberSession]):
     """An iterator over the records of a channel: in order and once, over reconnects."""
 
     def recv(self, timeout: float | None = None) -> Record | None:
@@ -63,9 +94,8 @@ class Receiver(ReceiverBase, Threaded[ReceiverSession]):
     def commit(self, timeout: float | None = None) -> None:
         """Move the cursor past all records that were returned, and wait until that is durable."""
         with self._lock:
-            request = self._session.commit()
-        if request:
-            self._wait(request.done, timeout, "the commit")
+            requests = self._session.commit()
+        self._wait(requests.done, timeout, "the commit")
 
     def __iter__(self) -> Self:
         return self
@@ -83,7 +113,7 @@ class Receiver(ReceiverBase, Threaded[ReceiverSession]):
 class Worker(WorkerBase, Threaded[WorkerSession]):
     """Does a share of a channel's records as jobs. Each job is done at least once."""
 
-    def run(self, handler: Callable[[Job], Bytes | None], *, concurrency: int = 1) -> None:
+    def run(self, handler: Callable[[Job], Value], *, concurrency: int = 1) -> None:
         """Call `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
 
         The handler returns the job's result or None, or raises an exception to fail the attempt. It runs on
@@ -127,8 +157,11 @@ class Caller(CallerBase, Threaded[CallerSession]):
     """Sends jobs to workers, and returns their results."""
 
     def call(
-        self, payload: Bytes, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
-    ) -> bytes:
-        """Return the job's result, or raise `CallFailed`. After `Timeout` the job may still be done."""
+        self, payload: Value, *, key: Bytes | None = None, headers: Headers = (), timeout: float | None = None
+    ) -> Any:
+        """Return the job's result, or raise `CallFailed`. After `Timeout` the job may still be done.
+
+        The result is bytes, or with `json` the decoded value.
+        """
         with self._calling(payload, key, headers) as call:
-            return self._wait(call.poll, timeout, "a result")
+            return self._result(self._wait(call.poll, timeout, "a result"))

@@ -83,23 +83,42 @@ class Closed(Error):
 class Gap(Error):
     """The records from `start` up to, but not including, `end` are gone. Receiving can continue."""
 
+    channel = ""
+    """The name of the channel or partition."""
+
     def __init__(self, start: int, end: int, reason: str) -> None:
         super().__init__(start, end, reason)
         self.start, self.end, self.reason = start, end, reason
 
     def __str__(self) -> str:
-        return f"records {self.start} to {self.end - 1} are gone ({self.reason}); receive again to continue"
+        text = f"records {self.start} to {self.end - 1} are gone ({self.reason}); receive again to continue"
+        return f"{self.channel}: {text}" if self.channel else text
 
 
 class Truncated(Error):
     """The channel was rolled back, and uses the offsets from `end` on again. Receiving can continue."""
+
+    channel = ""
+    """The name of the channel or partition."""
 
     def __init__(self, end: int) -> None:
         super().__init__(end)
         self.end = end
 
     def __str__(self) -> str:
-        return f"the channel was rolled back; discard what was received from offset {self.end} on"
+        text = f"the channel was rolled back; discard what was received from offset {self.end} on"
+        return f"{self.channel}: {text}" if self.channel else text
+
+
+class Conflict(Error):
+    """An append has stored nothing, because the channel's next offset was `next`. Sending can continue."""
+
+    def __init__(self, next: int) -> None:
+        super().__init__(next)
+        self.next = next
+
+    def __str__(self) -> str:
+        return f"nothing was appended: the channel's next offset is {self.next}; read up to it and try again"
 
 
 class Uncertain(Error):

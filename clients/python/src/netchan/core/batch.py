@@ -1,9 +1,10 @@
 """Records and their batches (spec/07-batch.md)."""
 
+import json
 import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from ..errors import Code, ProtocolError
 from .crc import crc32c
@@ -23,8 +24,25 @@ Bytes: TypeAlias = bytes | bytearray | memoryview | str
 Headers: TypeAlias = Mapping[str, Bytes] | Iterable[tuple[str, Bytes]]
 
 
+class Source(NamedTuple):
+    """The log that a record comes from, and the format that it declares for payloads."""
+
+    channel: str = ""
+    content: str | None = None
+
+
+_NO_SOURCE = Source()
+
+
+class _Sourced:
+    # This is no field of the dataclass, so a record equals its copy from another channel.
+    _source: Source
+    if not TYPE_CHECKING:  # mypy overlooks the slots that a dataclass inherits
+        __slots__ = ("_source",)
+
+
 @dataclass(slots=True)
-class Record:
+class Record(_Sourced):
     """A record of a channel. `time_ns` is the time at which the node took it, as in `time.time_ns`."""
 
     offset: int
@@ -32,6 +50,21 @@ class Record:
     payload: bytes
     key: bytes | None
     headers: tuple[tuple[str, bytes], ...]
+
+    @property
+    def channel(self) -> str:
+        """The name of the channel that the record was received from; for a partition, `NAME@3`."""
+        return getattr(self, "_source", _NO_SOURCE).channel
+
+    def json(self) -> Any:
+        """Decode the payload. Raise `ValueError` if it is not JSON, or its channel has another format."""
+        channel, content = getattr(self, "_source", _NO_SOURCE)
+        if content not in (None, "json"):
+            raise ValueError(f"{channel} has the content {content}, not json; decode `payload` instead")
+        try:
+            return json.loads(self.payload.decode())
+        except (ValueError, RecursionError) as error:
+            raise ValueError(f"record {self.offset} of {channel!r} is not JSON: {error}") from error
 
     def header(self, name: str) -> bytes | None:
         """Return the value of the first header with this name."""
@@ -148,7 +181,7 @@ def decode_header(log: bytes, data: bytes) -> Header:
     return header
 
 
-def decode_records(header: Header, body: bytes) -> list[Record]:
+def decode_records(header: Header, body: bytes, source: Source = _NO_SOURCE) -> list[Record]:
     if crc32c(body) != header.body_crc:
         raise ProtocolError(f"the batch at offset {header.offset} has a wrong checksum", Code.MALFORMED)
     invalid = ProtocolError(f"the batch at offset {header.offset} has an invalid record", Code.MALFORMED)
@@ -172,11 +205,13 @@ def decode_records(header: Header, body: bytes) -> list[Record]:
                 at = start + length
                 record = new(Record)
                 record.offset, record.time_ns, record.payload = offset, time + delta, body[start:at]
-                record.key, record.headers = None, ()
+                record.key, record.headers, record._source = None, (), source
                 records.append(record)
             elif length & _TAGGED:
                 at = start + length - _TAGGED
-                records.append(decode_tagged(offset, time + delta, body[start:at]))
+                record = decode_tagged(offset, time + delta, body[start:at])
+                record._source = source
+                records.append(record)
             else:
                 raise invalid
     except struct.error:

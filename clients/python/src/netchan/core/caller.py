@@ -5,12 +5,13 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Literal
 
-from ..errors import CallFailed, ProtocolError, Refused, printable
+from ..errors import CallFailed, Code, ProtocolError, Refused, printable
 from .batch import Bytes, Headers, encode_tagged, pairs
 from .connection import Connection
 from .fields import encode_channel, encode_cursor
-from .frames import Frame, Numbers, Type, unexpected
+from .frames import Frame, Numbers, PublishOpened, Type, unexpected
 from .messages import MAX_REASON, Kind, Message, MessageSession, encode, needed
+from .settings import Settings, checked, encode_opening
 from .stream import WINDOW, Stream
 
 MAX_CALLS = 16_384
@@ -40,15 +41,23 @@ class CallerSession(MessageSession):
         group: str = "workers",
         in_memory: bool = False,
         create: bool = False,
+        settings: Settings | None = None,
+        json: bool = False,
     ) -> None:
-        super().__init__(identity)
+        super().__init__(identity, json)
         self._opening = struct.pack("<Q", WINDOW) + encode_channel(channel) + encode_cursor(group)
         self._in_memory = in_memory
         self._count = 0
         self._unsent: OrderedDict[int, Call] = OrderedDict()
         self._sent: dict[int, Call] = {}
         self._end: int | None = None  # of the channel, as told on this stream
-        if create:
+        if settings is not None or json:
+            if (settings := checked(settings, create)).partitions:
+                raise ValueError("a caller cannot create partitions")
+            # Only PUBLISH_OPEN can declare a content.
+            opening = encode_opening(channel, 2 * identity.to_bytes(8), create, None, settings, json)
+            self._request(Type.PUBLISH_OPEN, opening)
+        elif create:
             self._request(Type.CREATE, encode_channel(channel) + bytes(1))  # no settings
 
     def call(self, payload: Bytes, key: Bytes | None = None, headers: Headers = ()) -> Call:
@@ -69,6 +78,12 @@ class CallerSession(MessageSession):
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
         match reply:
+            case PublishOpened() if kind == Type.PUBLISH_OPEN:
+                assert self._connection
+                assert self._requests[0].stream
+                self._connection.send(Type.PUBLISH_CLOSE, self._requests[0].stream)
+            case Refused() if kind == Type.PUBLISH_OPEN and reply.code != Code.PERMISSION:
+                raise reply
             case Refused() | Numbers(Type.DESCRIPTION):
                 pass  # the channel may exist although the token cannot create it; CALL will tell
             case _:

@@ -9,7 +9,7 @@ from hashlib import sha256
 from ..errors import Code, ProtocolError, Refused
 from . import frames
 from .fields import NO_OFFSET
-from .frames import Auth, Frame, Numbers, Reject, Type, Welcome
+from .frames import Auth, Frame, Numbers, Reject, Serves, Type, Welcome
 
 VERSION = 1
 HANDSHAKE_TIMEOUT = 10.0
@@ -48,6 +48,7 @@ class Connection:
         self.retry_after = 0.0
         self.now = self._began = now  # `now` is the time of the last `tick`
         self.round_trip = 0.0  # from HELLO to WELCOME, which cannot wait behind data
+        self.channels, self.appends = 0, False  # as in SERVES
         self._token, self._binding, self._verified = token, binding, verified
         self._input = bytearray()
         self._output = [frames.PREFACE]
@@ -81,6 +82,9 @@ class Connection:
         self._streams.add(self._last_own)
         self.send(kind, self._last_own, payload)
         return self._last_own
+
+    def is_open(self, stream: int) -> bool:
+        return stream in self._streams
 
     def refuse(self, code: Code, text: str, stream: int = 0) -> Refused:
         """Send ERROR, and return it."""
@@ -143,7 +147,7 @@ class Connection:
         elif stream > (self._last_own if stream % 2 else self._last_foreign):
             raise ProtocolError(f"stream {stream} was never opened")
         is_open = stream in self._streams
-        if kind in (Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY):
+        if kind in (Type.END, Type.ERROR, Type.DONE, Type.DESCRIPTION, Type.CURSOR_REPLY, Type.CURSORS_REPLY):
             self._streams.discard(stream)
         return is_open
 
@@ -155,8 +159,8 @@ class Connection:
                 self.send(Type.PONG, 0, struct.pack("<Q", token))
             case Numbers(Type.GOAWAY):
                 self._going_away = True
-            case Numbers(Type.SERVES, types) if self._served is None:
-                self._served = types
+            case Serves() if self._served is None:
+                self._served, self.channels, self.appends = frame.values, frame.channels, frame.appends
             case Numbers(Type.PONG | Type.SERVES):
                 pass
             case _:

@@ -9,7 +9,7 @@ from typing import Any, Literal, Self, TypeAlias
 from ..errors import Code, ProtocolError
 
 NO_OFFSET = 2**64 - 1
-CONTENT, PARTITIONS, KNOWN_PRODUCERS = 0x10, 0x11, 0x12  # parameters
+CONTENT, PARTITIONS, KNOWN_PRODUCERS, SETTINGS, APPENDS = 0x10, 0x11, 0x12, 0x13, 0x17  # parameters
 _CHANNEL = re.compile(r"([^\s\x00-\x1f\x7f-\x9f@:*#]+)(?:@(0|[1-9][0-9]{0,3}))?")
 _CONTENT = re.compile(rb"[a-z0-9._-]+(\+[a-z0-9._-]+)*")
 
@@ -122,6 +122,13 @@ class Reader:
             return self.counted(layout, limit).decode()
         except UnicodeDecodeError:
             raise ProtocolError(f"{self._what} has text that is not UTF-8", Code.MALFORMED) from None
+
+    def channel(self) -> str:
+        try:
+            encode_channel(name := self.text("<B", 255))
+        except ValueError:
+            raise ProtocolError(f"{self._what} has an invalid name", Code.MALFORMED) from None
+        return name
 
     def parameters(self, *known: int) -> dict[int, bytes]:
         """Read the rest as parameters (spec/15-extending.md), and return the known ones."""

@@ -6,7 +6,7 @@ from typing import NamedTuple, TypeAlias
 
 from ..errors import Code, ProtocolError, Refused
 from .crc import crc32c
-from .fields import CONTENT, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
+from .fields import APPENDS, CONTENT, KNOWN_PRODUCERS, NO_OFFSET, PARTITIONS, Position, Reader
 
 PREFACE = b"\x89NCH\r\n\x1a\n"
 HEADER_SIZE = 16
@@ -43,20 +43,28 @@ class Type(IntEnum):
     CREATE = 0x26
     SEAL = 0x2C
     DONE = 0x2E
+    WATCH = 0x34
+    WATCHED = 0x35
     DESCRIPTION = 0x37
     CURSOR_TAKE = 0x38
     CURSOR_COMMIT = 0x39
+    CURSOR_SET = 0x3A
     CURSOR_REPLY = 0x3C
+    CURSORS = 0x3D
+    CURSORS_REPLY = 0x3E
     WORK = 0x42
     CALL = 0x43
+    APPEND = 0x4A
+    APPEND_REPLY = 0x4B
     DIGEST = 0x81
     SERVES = 0x82
+    SHARED_CREDIT = 0x83
     GREASE = 0x8B
 
 
 # These sets include the types that this client has no use for.
 OF_CONNECTION = {*range(0x01, 0x0A), Type.SERVES}
-OF_STREAM = {Type.ERROR, *range(0x10, 0x1E), *range(0x20, 0x4A), Type.DIGEST}
+OF_STREAM = {Type.ERROR, *range(0x10, 0x1E), *range(0x20, 0x4C), Type.DIGEST}
 OPENING = set(bytes.fromhex("10 20 26 27 28 2a 2c 2d 2f 30 32 34 36 38 39 3a 3b 3d 3f 41 42 43 44 46 47 48"))
 
 
@@ -91,6 +99,10 @@ class Opened(NamedTuple):
     clock: int
 
 
+class OpenedWithContent(Opened):
+    content: str
+
+
 class Data(NamedTuple):
     at: int
     range: bytes
@@ -110,6 +122,16 @@ class CursorReply(NamedTuple):
     positions: list[Position]
 
 
+class Cursors(NamedTuple):
+    more: bool
+    keys: list[tuple[str, str]]  # the names of a channel and of its cursor
+
+
+class Watched(NamedTuple):
+    complete: bool
+    channels: list[tuple[str, bytes]]  # a name and a log id
+
+
 class Numbers(NamedTuple):
     """A frame that consists of integers, in the order of its table in the specification."""
 
@@ -117,7 +139,26 @@ class Numbers(NamedTuple):
     values: tuple[int, ...]
 
 
-Frame: TypeAlias = Welcome | Reject | Auth | Opened | Data | PublishOpened | CursorReply | Numbers | Refused
+class Serves(Numbers):
+    """SERVES, whose values are the types."""
+
+    channels: int
+    appends: bool
+
+
+Frame: TypeAlias = (
+    Welcome
+    | Reject
+    | Auth
+    | Opened
+    | Data
+    | PublishOpened
+    | CursorReply
+    | Cursors
+    | Watched
+    | Numbers
+    | Refused
+)
 
 _NUMBERS: dict[int, str] = {
     Type.PING: "<Q",
@@ -130,6 +171,7 @@ _NUMBERS: dict[int, str] = {
     Type.END: "<B7xQ",
     Type.WAITING: "<",
     Type.PUBLISH_ACK: "<B3xIQQQ",
+    Type.APPEND_REPLY: "<Q",
     Type.DONE: "<Q",
     Type.DIGEST: "<Q",
 }
@@ -178,9 +220,18 @@ def _read_numbers(kind: int, reader: Reader) -> Numbers:
             reader.require(why == (Why.CLOSED if final == NO_OFFSET else Why.SEALED))
         case Numbers(Type.PUBLISH_ACK, (level, _, first, count, _)):
             reader.require(level in (1, 2) and count and first + count <= NO_OFFSET)
+        case Numbers(Type.APPEND_REPLY, (offset,)):
+            reader.require(offset != NO_OFFSET)
         case Numbers(Type.DIGEST, (digest,)):
             reader.require(digest)
     return frame
+
+
+def _read_cursor(reader: Reader) -> tuple[tuple[str, str], CursorReply]:
+    key = reader.text("<B", 255), reader.text("<B", 64)
+    generation, _taken, _created, _moved, count = reader.unpack("<QQqqH")
+    reader.require(all(key) and count <= 64)
+    return key, CursorReply(generation, [Position(*reader.unpack("<16sIQ")) for _ in range(count)])
 
 
 def _read(kind: int, reader: Reader) -> Frame:
@@ -202,17 +253,19 @@ def _read(kind: int, reader: Reader) -> Frame:
             reader.require(method == 1 and step in (1, 2) and length == 32)
             return Auth(step, proof)
         case Type.SERVES:
-            types = reader.counted("<B", 255)
-            reader.unpack("<I16s")
-            reader.parameters()
-            return Numbers(kind, tuple(types))
+            serves = Serves(kind, tuple(reader.counted("<B", 255)))
+            serves.channels, _node = reader.unpack("<I16s")
+            serves.appends = APPENDS in reader.parameters(APPENDS)
+            return serves
         case Type.ERROR:
             code, retryable, offset = reader.unpack("<H?xQ")
             return Refused(code, reader.text("<H", 512), retryable, None if offset == NO_OFFSET else offset)
         case Type.OPENED:
             opened = Opened(*reader.unpack("<16sIB?2xQQQq"))
             reader.require(opened.durability <= 2)
-            reader.parameters(CONTENT, PARTITIONS)
+            if content := reader.parameters(CONTENT, PARTITIONS).get(CONTENT):
+                opened = OpenedWithContent(*opened)
+                opened.content = content.decode()
             return opened
         case Type.PUBLISH_OPENED:
             log, epoch, durability, sequence, credit = reader.unpack("<16sIB3xQQ")
@@ -228,8 +281,15 @@ def _read(kind: int, reader: Reader) -> Frame:
             reader.take(reader.left)
             return Numbers(kind, ())
         case Type.CURSOR_REPLY:
-            reader.require(reader.text("<B", 255) and reader.text("<B", 64))
-            generation, _taken, _created, _moved, count = reader.unpack("<QQqqH")
-            reader.require(count <= 64)
-            return CursorReply(generation, [Position(*reader.unpack("<16sIQ")) for _ in range(count)])
+            return _read_cursor(reader)[1]
+        case Type.CURSORS_REPLY:
+            more, count = reader.unpack("<?H")
+            reader.require(more <= count <= 24)
+            keys = [_read_cursor(reader)[0] for _ in range(count)]
+            reader.require(keys == sorted(set(keys)))
+            return Cursors(more, keys)
+        case Type.WATCHED:
+            complete, count = reader.unpack("<?H")
+            reader.require(count <= 128)
+            return Watched(complete, [(reader.channel(), reader.take(16)) for _ in range(count)])
     raise ProtocolError(f"the node has sent frame {kind:#04x}, which nothing has asked for")

@@ -5,10 +5,10 @@ from abc import abstractmethod
 from enum import IntEnum
 from typing import NamedTuple
 
-from ..errors import Code, ProtocolError
+from ..errors import Code, ProtocolError, Refused
 from .batch import Record, decode_tagged, encode_tagged
 from .fields import Reader
-from .frames import Data, Frame, Numbers, Opened, Type, unexpected
+from .frames import Data, Frame, Numbers, Opened, OpenedWithContent, Type, unexpected
 from .session import Session
 from .stream import Stream
 
@@ -83,9 +83,10 @@ def take(data: bytearray) -> Message | None:
 class MessageSession(Session):
     """A worker or a caller. `identity` is a random number of 64 bits, by which the node recognises it."""
 
-    def __init__(self, identity: int) -> None:
+    def __init__(self, identity: int, json: bool = False) -> None:
         super().__init__()
-        self._identity = identity
+        self._identity, self._json = identity, json
+        self._content: str | None = None
         self._lost_streams = 0
 
     def disconnected(self, reason: Exception) -> float:
@@ -99,6 +100,9 @@ class MessageSession(Session):
             case Numbers(Type.WAITING) if not stream.opened:
                 self.accepted = True
             case Opened() if not stream.opened:
+                self._content = frame.content if isinstance(frame, OpenedWithContent) else None
+                if self._json and self._content not in (None, "json"):
+                    raise Refused(Code.CONTENT, f"the channel has the content {self._content}, not json")
                 self._accept(stream, frame.log)
                 self._on_opened(stream, now)
             case Numbers(Type.CREDIT, (total,)) if stream.opened:

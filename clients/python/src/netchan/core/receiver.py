@@ -9,12 +9,13 @@ from typing import NamedTuple
 
 from ..errors import Code, Gap, ProtocolError, Refused, Truncated
 from . import batch
-from .batch import Record
+from .batch import Record, Source
 from .connection import Connection
 from .fields import Position, Start, encode_channel, encode_cursor, encode_start, nanoseconds
-from .frames import CursorReply, Data, Frame, Numbers, Opened, Type, Why, unexpected
+from .frames import CursorReply, Data, Frame, Numbers, Opened, OpenedWithContent, Type, Why, unexpected
 from .session import Request, Session
 from .stream import WINDOW, Stream
+from .window import MAX_WINDOW, Window
 
 MAX_FILTER = 4096
 MAX_QUEUED_EVENTS = 1024
@@ -44,7 +45,10 @@ class _Digest:
 
 
 class ReceiverSession(Session):
-    """Receives a channel. `ready.popleft` is a faster `next_record` that needs no lock, until it fails."""
+    """Receives a channel. `ready.popleft` is a faster `next_record` that needs no lock, until it fails.
+
+    `log` is the id with which WATCH has announced the channel. `window` is the first credit, in bytes.
+    """
 
     def __init__(
         self,
@@ -54,29 +58,35 @@ class ReceiverSession(Session):
         filter: str | None = None,
         cursor: str | None = None,
         follow: bool = True,
+        log: bytes | None = None,
+        window: int = WINDOW,
     ) -> None:
         super().__init__()
+        self.channel, self._source, self._window = channel, Source(channel), window
+        self.log = self._log = log
         text = batch.to_bytes(filter or "", "the filter", MAX_FILTER)
         self._selection = encode_channel(channel) + struct.pack("<H", len(text)) + text
         self._start, self._filtered, self._follow = start, bool(text), follow
         self._not_before = nanoseconds(start) if isinstance(start, datetime) and not cursor else -math.inf
         self._stop = math.inf  # the last offset to wait for, if the receiver does not follow
-        self._complete = False
+        self.complete = False  # all that there will be has arrived
         self._digest = _Digest()
         # The network is at _received. The application is before the `ready` records, which end at _taken.
         self._received = self._taken = start if isinstance(start, Position) and not cursor else None
         self._queue: deque[_Entry] = deque()
         self.ready: deque[Record] = deque()
-        self._queued_bytes = self._queued_events = self._freed_bytes = 0
+        self.queued_bytes = self._queued_events = self._freed_bytes = 0
         self._header: batch.Header | None = None  # of the batch that has partly arrived
         self._may_overlap = True  # NC-STR-016
         self._opened_epoch = 0
         self._last_time = -math.inf
         self._cursor = b"" if cursor is None else encode_channel(channel) + encode_cursor(cursor)
         self._generation: int | None = None
-        take = encode_start(start, 1 | follow << 1)  # refuses an invalid start, also without a cursor
+        self._cursor_reset = False
+        # This refuses an invalid start, also without a cursor.
+        self._take = encode_start(start, 1 | (follow and not log) << 1) + bytes(8) + self._cursor
         if self._cursor:
-            self._request(Type.CURSOR_TAKE, take + bytes(8) + self._cursor)
+            self._request(Type.CURSOR_TAKE, self._take)
 
     @property
     def position(self) -> Position | None:
@@ -88,7 +98,7 @@ class ReceiverSession(Session):
     @property
     def ended(self) -> bool:
         """True once the application has got all that there will be."""
-        return self._complete and not self.ready and not self._queue
+        return self.complete and not self.ready and not self._queue
 
     def next_record(self) -> Record | None:
         """Return the next record if it has arrived. Raise `Gap` and `Truncated` in their places."""
@@ -110,22 +120,24 @@ class ReceiverSession(Session):
                 records, size = self._decode(*content), content[0].size
             except ProtocolError as error:
                 self._discard()
+                if self.finished:
+                    raise
                 self._fail(error)
                 return None
             del self._queue[0]
             self.ready += records
             self._taken = after
             self._last_time = records[-1].time_ns if records else self._last_time
-            self._queued_bytes -= size
+            self.queued_bytes -= size
             self._freed_bytes += size
-            if self._freed_bytes >= WINDOW // 4 or not self._queue:
+            if self._freed_bytes >= self._window // 4 or not self._queue:
                 self._freed_bytes = 0
                 self.wake()  # for credit
 
     def _decode(self, header: batch.Header, body: bytes) -> list[Record]:
         """Decode a batch as late as possible: as objects, its records cost more memory and collector time."""
         assert self._taken
-        records, first = batch.decode_records(header, body), self._taken.offset
+        records, first = batch.decode_records(header, body, self._source), self._taken.offset
         if header.offset < first or header.time < self._not_before:
             records = [each for each in records if each.offset >= first and each.time_ns >= self._not_before]
         if records and records[0].time_ns <= self._last_time:
@@ -147,17 +159,28 @@ class ReceiverSession(Session):
         self._discard()
         self.finish()
 
+    def leave(self) -> None:
+        """Close the stream, but keep the records that have arrived."""
+        if self._connection and self._stream and self._connection.is_open(self._stream.number):
+            self._stream.close(Type.CLOSE, struct.pack("<H", Code.NONE))
+
     def _discard(self) -> None:
-        self._taken, self._complete = self.position, False
+        self._taken, self.complete = self.position, False
         self.ready.clear()
         self._queue.clear()
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
         match reply:
+            case CursorReply(_, [at]) if kind == Type.CURSOR_TAKE and self.log not in (None, at.log):
+                if self._cursor_reset:
+                    raise Refused(Code.OTHER_LOG, "the channel was created again")
+                self._cursor_reset = True  # NC-PAT-029
+                self._request(Type.CURSOR_SET, encode_start(0, 0) + self._cursor)
+                self._request(Type.CURSOR_TAKE, self._take)
             case CursorReply(generation, positions) if kind == Type.CURSOR_TAKE:
                 self._generation, self._start = generation, 0
                 self._received = self._taken = positions[0] if positions else None
-            case Refused() if kind == Type.CURSOR_TAKE or reply.code in (
+            case Refused() if kind != Type.CURSOR_COMMIT or reply.code in (
                 Code.CURSOR_TAKEN,
                 Code.CURSOR_MOVED,
             ):
@@ -169,15 +192,18 @@ class ReceiverSession(Session):
                 raise unexpected(reply)
 
     def _open(self, connection: Connection) -> Stream | None:
-        if self._complete or (self._cursor and self._generation is None):
+        if self.complete or (self._cursor and self._generation is None):
             return None
-        credit = max(WINDOW - self._queued_bytes, 0)
+        credit = max(self._window - self.queued_bytes, 0)
         # A channel that has been opened, and is missing now, was deleted: waiting would hide that.
         start = encode_start(self._received or self._start, self._follow and not self._log)
-        return Stream(connection, Type.OPEN, start + struct.pack("<Q", credit) + self._selection, credit)
+        stream = Stream(connection, Type.OPEN, start + struct.pack("<Q", credit) + self._selection, credit)
+        may_grow = not self.log or connection.channels  # NC-FLW-018
+        stream.window = Window(self._window, MAX_WINDOW if may_grow else self._window)
+        return stream
 
     def _write(self, stream: Stream, now: float) -> None:
-        stream.grant(self._queued_bytes, self._header.size if self._header else batch.HEADER_SIZE)
+        stream.grant(self.queued_bytes, self._header.size if self._header else batch.HEADER_SIZE)
 
     def _on_frame(self, stream: Stream, frame: Frame, now: float) -> None:
         if stream.closing:
@@ -192,7 +218,7 @@ class ReceiverSession(Session):
                 stream.receive(frame)
                 self._read_batches(stream.input, at.log)
             case Numbers(Type.PROGRESS, (scanned, _, _)):
-                self._complete = scanned >= self._stop and not stream.input
+                self.complete = scanned >= self._stop and not stream.input
             case Numbers(Type.DIGEST, (digest,)):
                 self._digest.announced = digest
             case _ if stream.input:
@@ -204,10 +230,10 @@ class ReceiverSession(Session):
                 self._report(Truncated(end), Position(at.log, self._opened_epoch, end))
             case Numbers(Type.END, (Why.SEALED, at.offset)):
                 self._digest.check(at.offset)
-                self._complete = stream.closing = True
+                self.complete = stream.closing = True
             case _:
                 raise unexpected(frame)
-        if self._complete:
+        if self.complete:
             stream.close(Type.CLOSE, struct.pack("<H", Code.NONE))
 
     def _on_opening(self, stream: Stream, frame: Frame) -> None:
@@ -225,6 +251,8 @@ class ReceiverSession(Session):
                 elif (frame.log, frame.start) != (self._received.log, self._received.offset):
                     raise ProtocolError("the node has resumed at another position than the requested one")
                 self._accept(stream, frame.log)
+                if isinstance(frame, OpenedWithContent):
+                    self._source = Source(self.channel, frame.content)
                 self._header, self._may_overlap, self._opened_epoch = None, True, frame.epoch
                 if not self._follow:
                     self._stop = min(self._stop, frame.next)
@@ -232,7 +260,7 @@ class ReceiverSession(Session):
                 raise unexpected(frame)
 
     def _read_batches(self, data: bytearray, log: bytes) -> None:
-        while len(data) >= batch.HEADER_SIZE and not self._complete:
+        while len(data) >= batch.HEADER_SIZE and not self.complete:
             self._header = header = self._header or batch.decode_header(log, bytes(data[: batch.HEADER_SIZE]))
             if len(data) < header.size:
                 return
@@ -250,7 +278,7 @@ class ReceiverSession(Session):
             raise ProtocolError("the node has left out records without a filter")
         if at.offset and header.epoch < at.epoch:
             raise ProtocolError(f"the batch at offset {header.offset} has an earlier epoch than the last one")
-        self._queued_bytes += header.size
+        self.queued_bytes += header.size
         self._may_overlap = False
         self._digest.add(header)
         self._push(_Entry((header, body), Position(at.log, header.epoch, end)))
@@ -260,10 +288,11 @@ class ReceiverSession(Session):
         if self._queued_events == MAX_QUEUED_EVENTS:
             raise Refused(Code.CALM, "too many gaps wait for the application", retryable=True)
         self._queued_events += 1
+        event.channel = self.channel
         self._may_overlap, self._digest.end = True, None
         self._push(_Entry(event, after))
 
     def _push(self, entry: _Entry) -> None:
         self._queue.append(entry)
         self._received = entry.after
-        self._complete = entry.after.offset >= self._stop
+        self.complete = entry.after.offset >= self._stop

@@ -1,42 +1,50 @@
 """Publishing, with resending (spec/10-publish.md)."""
 
-import struct
 from collections import deque
-from typing import Literal, NamedTuple, TypeAlias
+from itertools import takewhile
+from typing import NamedTuple
 
-from ..errors import Closed, ProtocolError, Refused, Uncertain
+from ..errors import Closed, Code, Conflict, ProtocolError, Refused, Uncertain
 from . import batch
+from .append import Append
 from .connection import Connection
 from .fields import NO_OFFSET, encode_channel
 from .frames import Frame, Numbers, PublishOpened, Type, Why, unexpected
 from .session import Request, Session
+from .settings import DURABILITIES, Settings, encode_opening
+from .settings import Durability as Durability
 from .stream import Stream
 
 BATCH_TARGET = 65_536
 MAX_QUEUE = 8 * 1024 * 1024
 _WRITTEN, _DURABLE = 1, 2
-_DURABILITIES = {"sync": 0, "interval": 1, "os": 2, None: 255}
-
-Durability: TypeAlias = Literal["sync", "interval", "os"]
 
 
 class _Batch(NamedTuple):
     first: int
     end: int
     data: bytes
+    append: Append | None = None
 
 
 class SenderSession(Session):
     """Sends records under the id `producer`: 16 random bytes that no other session has used."""
 
     def __init__(
-        self, channel: str, producer: bytes, *, create: bool = True, durability: Durability | None = None
+        self,
+        channel: str,
+        producer: bytes,
+        *,
+        create: bool = True,
+        durability: Durability | None = None,
+        settings: Settings | None = None,
+        json: bool = False,
+        max_queue: int = MAX_QUEUE,
     ) -> None:
         super().__init__()
-        if durability not in _DURABILITIES:
-            raise ValueError("durability must be 'sync', 'interval' or 'os'")
         self._channel, self._producer = encode_channel(channel), producer
-        self._opening = struct.pack("<?B2x16s", create, _DURABILITIES[durability], producer) + self._channel
+        self._opening = encode_opening(channel, producer, create, durability, settings or Settings(), json)
+        self._max_queue = max_queue
         # Numbers of records: acknowledged <= _published <= queued.
         self.acknowledged = self._published = self.queued = 0
         # A record moves from _records to _unsent and on to _sent, where it stays until it is durable.
@@ -48,6 +56,19 @@ class SenderSession(Session):
         self._next_ack: dict[int, int] = {}  # for each level, on this stream
         self._floor = 0  # F of NC-PUB-035
         self._closing = False
+        self._appends: deque[_Batch] = deque()  # sent on any stream, and without an answer
+        self._conditional: Append | None = None  # nothing may follow it until it is answered (NC-APP-030)
+        self._withdrawn = 0  # records of appends with a conflict
+
+    @property
+    def submitted(self) -> int:
+        """Like `queued`, but a conflict does not lower it."""
+        return self.queued + self._withdrawn
+
+    @property
+    def settled(self) -> int:
+        """The part of `submitted` that has its answer."""
+        return self.acknowledged + self._withdrawn
 
     @property
     def unacknowledged(self) -> int:
@@ -57,7 +78,7 @@ class SenderSession(Session):
         """Queue a record. Return false, and do nothing, if the queue is full."""
         if self.finished or self._closing:
             raise self.error or Closed("the sender is closed")
-        if self._batch_bytes >= MAX_QUEUE:
+        if self._batch_bytes >= self._max_queue or self._conditional:
             return False
         record = batch.encode_record(len(self._records), payload, key, headers)
         if not self._records:
@@ -68,6 +89,23 @@ class SenderSession(Session):
         self._record_bytes += len(record)
         self.queued += 1
         self._records.append(record)
+        return True
+
+    def append(self, append: Append) -> bool:
+        """Queue an append. Return false, and do nothing, if the queue is full."""
+        if self.finished or self._closing:
+            raise self.error or Closed("the sender is closed")
+        self._check_appends()
+        if self._batch_bytes >= self._max_queue or self._conditional:
+            return False
+        if self._records:
+            self._close_batch()
+        data = batch.encode(self._producer, self.queued, append.records)
+        closed = _Batch(self.queued, self.queued + len(append.records), data, append)
+        self.wake()
+        self._batch_bytes += len(data)
+        self.queued, self._conditional = closed.end, None if append.if_next is None else append
+        self._unsent.append(closed)
         return True
 
     def seal(self) -> Request:
@@ -82,6 +120,10 @@ class SenderSession(Session):
         if self._closing and not self._stream and self.acknowledged == self.queued:
             self.finish()
         return super().transmit(now)
+
+    def _check_appends(self) -> None:
+        if self._connection and self._connection.ready and not self._connection.appends:
+            raise Refused(Code.UNSUPPORTED, "the node does not support appends; upgrade it")
 
     def _close_batch(self) -> None:
         first = self.queued - len(self._records)
@@ -103,9 +145,15 @@ class SenderSession(Session):
         while stream.flush(Type.PUBLISH) and (self._unsent or self._records):
             if not self._unsent:
                 self._close_batch()
-            self._sent.append(self._unsent.popleft())
-            stream.output += self._sent[-1].data
-            self._published = max(self._published, self._sent[-1].end)
+            self._sent.append(sent := self._unsent.popleft())
+            if sent.append:
+                assert self._connection
+                self._check_appends()
+                self._connection.send(Type.APPEND, stream.number, sent.append.encode(sent.first))
+                if sent.end > self._published:
+                    self._appends.append(sent)
+            stream.output += sent.data
+            self._published = max(self._published, sent.end)
         if self._closing and not (stream.output or self._unsent or self._records):
             stream.close(Type.PUBLISH_CLOSE)
 
@@ -119,6 +167,8 @@ class SenderSession(Session):
                 stream.on_credit(total)
             case Numbers(Type.PUBLISH_ACK, (level, _, first, count, offset)) if stream.opened:
                 self._on_ack(level, first, count, offset)
+            case Numbers(Type.APPEND_REPLY, (offset,)) if stream.opened and not stream.output:
+                self._on_conflict(offset)
             case Numbers(Type.END, (Why.CLOSED, _)) if stream.closing and self.acknowledged == self.queued:
                 self.finish()
             case _:
@@ -144,9 +194,12 @@ class SenderSession(Session):
             )
         if stored < first:
             raise Uncertain(f"the channel was rolled back, and lacks this sender's records from {stored} on")
+        if any(sent.first < stored < sent.end for sent in self._appends):
+            raise Uncertain("the channel has only a part of an append")
         self.acknowledged, self._floor = stored, end
         self._next_ack = {_WRITTEN: first, _DURABLE: first}
-        self._level = _DURABLE if opened.durability == _DURABILITIES["sync"] else _WRITTEN
+        self._level = _DURABLE if opened.durability == DURABILITIES["sync"] else _WRITTEN
+        self._settle_appends()
 
     def _on_ack(self, level: int, first: int, count: int, offset: int) -> None:
         end = first + count
@@ -157,8 +210,31 @@ class SenderSession(Session):
             self.acknowledged = max(self.acknowledged, end)
             if offset != NO_OFFSET:
                 self._floor = max(self._floor, offset + count)
+                for sent in takewhile(lambda sent: sent.first < end, self._appends):
+                    if sent.append and sent.first >= first:
+                        sent.append.offset = offset + sent.first - first
             # A power failure can take written records, but with `os` they may never be reported as durable.
-            self._release(end, keep=0 if level == _DURABLE else MAX_QUEUE // 2)
+            self._release(end, keep=0 if level == _DURABLE else self._max_queue // 2)
+            self._settle_appends()
+
+    def _settle_appends(self) -> None:
+        while self._appends and self._appends[0].end <= self.acknowledged:
+            _, end, _, append = self._appends.popleft()
+            assert append
+            append.stored = True
+            self._release(end)  # it is durable at either level (NC-APP-011)
+            if append is self._conditional:
+                self._conditional = None
+
+    def _on_conflict(self, offset: int) -> None:
+        append, last = self._conditional, self._sent[-1] if self._sent else None
+        if not (append and last and last.append is append and last.first == self.acknowledged):
+            raise ProtocolError("the node reports a conflict, but no append waits for one")
+        del self._sent[-1], self._appends[-1]
+        self._batch_bytes -= len(last.data)
+        self._withdrawn += last.end - last.first
+        self.queued = self._published = last.first  # NC-APP-031
+        append.conflict, self._conditional = Conflict(offset), None
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
         match reply:

@@ -40,6 +40,21 @@ class Request:
         return self.reply is not None
 
 
+@dataclass
+class Requests:
+    """Requests that are awaited together. A refusal with one of the `harmless` codes counts as success."""
+
+    pending: list[Request]
+    harmless: tuple[Code, ...] = ()
+
+    def done(self) -> bool:
+        while self.pending and (reply := self.pending[-1].reply) is not None:
+            if isinstance(reply, Refused) and reply.code not in self.harmless:
+                raise reply
+            del self.pending[-1]
+        return not self.pending
+
+
 class Session(ABC):
     def __init__(self) -> None:
         self.wake: Callable[[], None] = lambda: None
@@ -71,7 +86,7 @@ class Session(ABC):
             self.failure = reason
         # A node in such a state opens each stream before it refuses, which is no sign of recovery.
         strained = self._failed_with(Code.DISK_FULL, Code.POISONED, Code.CALM, Code.INTERNAL)
-        if self._stream and self._stream.opened and not strained:
+        if self._is_open() and not strained:
             self._backoff = BACKOFF_FIRST
         delay = max(self._backoff, self._connection.retry_after if self._connection else 0)
         self._backoff = min(2 * self._backoff, BACKOFF_MAX)
@@ -87,13 +102,7 @@ class Session(ABC):
             for number, frame in self._connection.receive(data, now):
                 if isinstance(frame, Refused) and frame.retryable:
                     raise frame
-                if not self._stream or number != self._stream.number:
-                    self._on_reply(self._requests[0].kind, frame)
-                    self._requests.popleft().reply = frame
-                elif isinstance(frame, Refused):
-                    raise frame
-                else:
-                    self._on_frame(self._stream, frame, now)
+                self._dispatch(self._connection, number, frame, now)
         except Error as error:
             self._fail(error)
 
@@ -105,11 +114,8 @@ class Session(ABC):
             try:
                 connection.tick(now)
                 if connection.ready:
-                    self._stream = self._stream or self._open(connection)
-                    if self._stream and self._stream.opened:
-                        self._write(self._stream, now)
-                    if self._requests and (request := self._requests[0]).stream is None:
-                        request.stream = connection.open(request.kind, request.payload)
+                    self._advance(connection, now)
+                    self._ask(connection)
             except Error as error:
                 self._fail(error)
         return connection.take_output()
@@ -130,6 +136,30 @@ class Session(ABC):
         """Raise an exception if the session has ended."""
         if self.finished:
             raise self.error or Closed("it is closed")
+
+    def _is_open(self) -> bool:
+        return bool(self._stream and self._stream.opened)
+
+    def _dispatch(self, connection: Connection, number: int, frame: Frame, now: float) -> None:
+        if self._stream and number == self._stream.number:
+            if isinstance(frame, Refused):
+                raise frame
+            self._on_frame(self._stream, frame, now)
+        elif self._requests and number == self._requests[0].stream:
+            self._on_reply(self._requests[0].kind, frame)
+            self._requests.popleft().reply = frame
+
+    def _advance(self, connection: Connection, now: float) -> None:
+        self._stream = self._stream or self._open(connection)
+        if self._stream and self._stream.opened:
+            self._write(self._stream, now)
+
+    def _ask(self, connection: Connection) -> int | None:
+        """Send the next request if none is under way, and return the number of its stream."""
+        if self._requests and (request := self._requests[0]).stream is None:
+            request.stream = connection.open(request.kind, request.payload)
+            return request.stream
+        return None
 
     def _fail(self, error: Error) -> None:
         if isinstance(error, ProtocolError) and self._connection and not self.failure:

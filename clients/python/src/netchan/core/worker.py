@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeAlias
 
 from ..errors import Code, ProtocolError
-from .batch import Bytes, Record, encode_tagged
+from .batch import Bytes, Record, Source, encode_tagged
 from .connection import Connection
 from .fields import encode_channel, encode_cursor, encode_text
 from .frames import Frame, Numbers, Type, Why
@@ -87,8 +87,9 @@ class WorkerSession(MessageSession):
         attempts: int = 5,
         retry_delay: float = 0.5,
         max_retry_delay: float | None = None,
+        json: bool = False,
     ) -> None:
-        super().__init__(identity)
+        super().__init__(identity, json)
         if assign not in _ASSIGNMENTS:
             raise ValueError("assign must be 'any', 'in_turn' or 'by_key'")
         if not 0.1 <= lease <= MAX_SECONDS:
@@ -288,6 +289,7 @@ class WorkerSession(MessageSession):
             case Message(Kind.JOB, number, attempt, time, record, size):
                 self._lose_number(number)
                 job = Job(number, time, record.payload, record.key, record.headers, attempt)
+                job._source = Source(self._channel, self._content)
                 self._waiting[number] = Lease(job, size, self._contact if self._by_key else now)
                 self._waiting_bytes += size
             case Message(Kind.SETTLED, count) if count <= self._answers:
