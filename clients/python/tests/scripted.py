@@ -28,14 +28,15 @@ def welcome(connection, auth=False):
 
 
 class Scripted:
-    def __init__(self, session):
-        self.session, self.now = session, 0
+    def __init__(self, session, round_trip=0):
+        self.session, self.now, self._round_trip = session, 0, round_trip
         self.connect()
 
     def connect(self):
         self.session.disconnected(ConnectionError())
         connection = Connection(self.now, bytes(16), bytes(16))
         self.session.connected(connection)
+        self.now += self._round_trip
         self.session.receive(welcome(connection), self.now)
         self._at = 0
         self.opening = self.frames()[-1]
