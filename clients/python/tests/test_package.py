@@ -8,7 +8,7 @@ from conftest import ROOT
 
 def test_the_examples_of_the_readme_run(node):
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "clients/python/README.md").read_text(), re.DOTALL)
-    assert len(examples) == 3
+    assert len(examples) == 6
     program = "\n".join(examples).replace("127.0.0.1:4747", node.address)
     done = subprocess.run([sys.executable, "-W", "error", "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
