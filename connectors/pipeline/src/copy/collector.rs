@@ -233,10 +233,9 @@ impl<'a> Collector<'a> {
     /// Opens a lane for each log of the source that has none. Returns whether an earlier run has begun one of them.
     async fn add_lanes(&mut self, source: &Source, own: LogId) -> Result<bool> {
         let (mut was_begun, positions) = (false, source.positions());
-        let is_new = |log: &LogId| *log != own && self.is_new(*log);
         let new: BTreeMap<_, _> = positions
             .entries()
-            .filter(|(.., position)| is_new(&position.log))
+            .filter(|(.., position)| position.log != own && self.is_new(position.log))
             .map(|(holder, channel, position)| (position.log, (holder.cloned(), channel.clone())))
             .collect();
         if self.lanes.len() + new.len() > MAX_LOGS {
