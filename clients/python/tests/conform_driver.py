@@ -47,7 +47,7 @@ def run_blocking(profile, target, argument=None):
             for line in sys.stdin.buffer:
                 sender.send(line.removesuffix(b"\n"))
     elif profile in HANDLERS:
-        netchan.Worker(target, group=argument, **OPTIONS).run(HANDLERS[profile])
+        netchan.Worker(target, group=argument, retry_delay=0, **OPTIONS).run(HANDLERS[profile])
     else:
         with netchan.Receiver(target, start=argument, **OPTIONS) as receiver:
             while True:
@@ -64,7 +64,9 @@ async def run_asyncio(profile, target, argument=None):
                 await sender.send(line.removesuffix(b"\n"))
     elif profile in HANDLERS:
         handler = HANDLERS[profile]
-        await aio.Worker(target, group=argument, **OPTIONS).run(lambda job: asyncio.to_thread(handler, job))
+        await aio.Worker(target, group=argument, retry_delay=0, **OPTIONS).run(
+            lambda job: asyncio.to_thread(handler, job)
+        )
     else:
         async with aio.Receiver(target, start=argument, **OPTIONS) as receiver:
             while True:

@@ -9,6 +9,7 @@ import subprocess
 import threading
 import time
 from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,6 +22,7 @@ ROOT = Path(__file__).parents[3]
 NETCHAN = os.environ.get("NETCHAN", ROOT / "target/debug/netchan")
 TOKEN = "a secret that both sides know"
 PATIENT = {"open_timeout": 200, "close_timeout": 200}
+os.environ.pop("NETCHAN_TOKEN", None)
 _names = itertools.count()
 
 
@@ -64,6 +66,9 @@ class Node:
         assert self._process.poll() is None, "the node has ended"
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def signal(self, number):
+        self._process.send_signal(number)
 
     def kill(self):
         self._process.kill()
@@ -109,6 +114,16 @@ def fill(target, payloads, *, seal=False, **options):
 def read(target, **options):
     with netchan.Receiver(target, start="earliest", follow=False, **PATIENT, **options) as receiver:
         return list(receiver)
+
+
+def processes(text):
+    """The ids of the processes whose command line has this text."""
+    found = []
+    for command in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if str(text) in (command / "cmdline").read_text(errors="replace"):
+                found.append(int(command.name))
+    return found
 
 
 def payloads(records):

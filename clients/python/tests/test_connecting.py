@@ -1,4 +1,6 @@
 import asyncio
+import itertools
+import signal
 import socket
 import ssl
 import subprocess
@@ -6,12 +8,13 @@ from contextlib import closing, suppress
 from datetime import timedelta
 
 import pytest
-from conftest import PATIENT, TOKEN, Node, fill, payloads, read
+from conftest import NETCHAN, PATIENT, TOKEN, Node, background, fill, numbers, payloads, read, until
 
 import netchan
 from netchan import aio
-from netchan._driver import MAX_UNWRITTEN, _Socket
+from netchan._driver import MAX_UNWRITTEN
 from netchan._endpoint import Endpoint
+from netchan._loop_driver import _Socket
 
 
 def certificate(directory, name, *flags, key=("ec", "-pkeyopt", "ec_paramgen_curve:P-256")):
@@ -107,6 +110,10 @@ def test_an_invalid_name_is_refused_before_connecting(name):
     [
         (aio.Sender, "target", "orders"),
         (aio.Sender, "target", "127.0.0.1:65536/a"),
+        (aio.Sender, "target", "127.0.0.1:1,/a"),
+        (aio.Sender, "target", "127.0.0.1:1," * 16 + "127.0.0.1:1/a"),
+        (aio.Sender, "node", "data"),
+        (aio.Sender, "data_dir", "data"),
         (aio.Sender, "token", ""),
         (aio.Sender, "token", "x" * 1025),
         (aio.Sender, "tls_authority", "misspelt"),
@@ -147,3 +154,36 @@ def test_a_peer_that_does_not_read_is_left():
             assert "does not read" in str(protocol.reason)
 
     asyncio.run(main())
+
+
+def test_the_token_comes_from_the_environment(tmp_path, monkeypatch):
+    monkeypatch.setenv("NETCHAN_TOKEN", TOKEN)
+    with Node(tmp_path, "--token", TOKEN) as node:
+        fill(target := node.target(), [b"a"])
+        assert payloads(read(target)) == [b"a"]
+        with pytest.raises(netchan.Refused, match="requires a token"):
+            read(target, token=None)
+
+
+def test_a_sender_and_a_receiver_go_on_through_ten_takeovers(api, tmp_path):
+    flags = "--bucket", f"file://{tmp_path}/bucket", "--bucket-mode", "safe", "--takeover-after", "1s"
+
+    def serves(node):
+        return subprocess.run([NETCHAN, "ls", f"{node.address}/"], capture_output=True).returncode == 0
+
+    with Node(tmp_path / "a", *flags) as first, Node(tmp_path / "b", *flags) as second:
+        target = f"{second.address},{first.address}/orders"
+        with api.Sender(target) as sender, api.Receiver(target, start="earliest") as receiver:
+            receiving = background(list, receiver)
+            for takeover in range(10):
+                owner = next(filter(serves, itertools.cycle([first, second])))
+                for number in range(100 * takeover, 100 * takeover + 99):
+                    sender.send(str(number))
+                # A frozen node keeps its connections open.
+                owner.signal(signal.SIGSTOP if takeover == 0 else signal.SIGKILL)
+                sender.send(str(100 * takeover + 99))
+                sender.flush()
+                until(lambda: receiving.done() or receiver.position.offset == sender.acknowledged)
+                owner.restart()
+            sender.seal()
+            assert payloads(receiving.result()) == numbers(1000)

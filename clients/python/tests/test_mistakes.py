@@ -1,14 +1,12 @@
-"""Interrupts, forks and other ways in which programs end or misuse an object."""
+"""Interrupts, and other ways in which programs end or misuse an object."""
 
 import asyncio
-import subprocess
-import sys
 
 import pytest
 from conftest import PATIENT, TOKEN, Node, background, fill, numbers, payloads, read
 
 import netchan
-from netchan import _threaded, aio
+from netchan import _on_loop, _threaded, aio
 from netchan.core import batch
 
 
@@ -27,7 +25,7 @@ def test_an_interrupt_while_a_batch_is_decoded_loses_no_record(target, monkeypat
 
 
 def test_an_interrupted_sender_still_sends_its_queue(api, target, monkeypatch):
-    for module in aio, blocking:
+    for module in _on_loop, _threaded:
         monkeypatch.setattr(module, "INTERRUPT_GRACE", 200)
     sender = api.Sender(target)
     sender.send(bytes(8_000_000))
@@ -55,20 +53,6 @@ def test_records_of_a_sender_whose_event_loop_ends_are_reported(target, caplog):
 
     asyncio.run(main())
     assert "may be lost: its event loop has stopped" in caplog.text
-
-
-def test_a_forked_child_cannot_send_and_leaves_the_parent_alone(target):
-    program = f"""
-import os, netchan
-sender = netchan.Sender({target!r}, open_timeout=None, close_timeout=None)
-sender.send("0")
-if os.fork():
-    os.wait()
-sender.send("1")
-"""
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert done.stderr.endswith("create another one after `fork`\n")
-    assert payloads(read(target)) == numbers(2)
 
 
 def test_closing_within_another_method_is_an_error_and_no_deadlock(target, monkeypatch):

@@ -1,16 +1,21 @@
+import os
 import re
 import subprocess
 import sys
 from importlib.resources import files
 
+import pytest
 from conftest import ROOT
 
 
-def test_the_examples_of_the_readme_run(node):
-    examples = re.findall(r"```python\n(.*?)```", (ROOT / "clients/python/README.md").read_text(), re.DOTALL)
-    assert len(examples) == 6
+@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 7)])
+def test_the_examples_run_with_the_program_of_the_wheel(node, tmp_path, page, count):
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    assert len(examples) == count
+    node.kill()  # its port stays reserved
     program = "\n".join(examples).replace("127.0.0.1:4747", node.address)
-    done = subprocess.run([sys.executable, "-W", "error", "-c", program], capture_output=True, text=True)
+    command, environment = [sys.executable, "-W", "error", "-c", program], {**os.environ, "PATH": ""}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
 
 

@@ -5,6 +5,7 @@ The classes here block. `netchan.aio` has the same for asyncio, and `netchan.cor
 
 from . import aio
 from ._endpoint import Options
+from ._node import Node
 from .blocking import Caller, Receiver, Sender, Worker
 from .core.batch import Record
 from .core.fields import Position, Start
@@ -36,6 +37,7 @@ __all__ = [
     "Job",
     "Later",
     "NewRecord",
+    "Node",
     "Options",
     "Position",
     "ProtocolError",

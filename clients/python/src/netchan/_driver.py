@@ -1,177 +1,152 @@
-"""The sockets and timers of a session, on an event loop. Both front ends use this driver."""
+"""The steps of a session that both drivers share, and the choice of the next address."""
 
-import asyncio
 import logging
-import math
 import os
+import socket
 import ssl
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
-from typing import cast
+from contextlib import AbstractContextManager
+from pathlib import Path
 
+from . import _process
+from ._dial import Address, dial
 from ._endpoint import Endpoint
 from .core.binding import server_end_point
-from .core.connection import HANDSHAKE_TIMEOUT, Connection
+from .core.connection import HANDSHAKE_TIMEOUT, PEER_TIMEOUT, Connection
 from .core.session import Session
-from .errors import Closed, Code, Refused
+from .errors import Code, Refused
 
+# Credit limits data, but not the answers to a peer that sends PING and does not read.
 MAX_UNWRITTEN = 64 * 1024 * 1024
+# Seconds between attempts while another node or process is about to take over.
+SEARCH_INTERVAL = 0.25
+# Seconds of silence after which a node of a list gets PING, and then is left. That time doubles for a node
+# that misses it, so that a slow link still works, until a connection has lasted for STEADY seconds.
+LIST_PATIENCE, STEADY = 3.0, 60.0
 logger = logging.getLogger("netchan")
 
 
-class Driver:
-    """Runs `session` in `task` until it is finished. It holds `lock` to use the session and to `notify`."""
+class Driver(ABC):
+    """Runs `session` until it is finished. It holds `lock` to use the session and to `notify`.
+
+    It has no reference to the application's object, which can thus be collected.
+    """
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
         endpoint: Endpoint,
         session: Session,
         lock: AbstractContextManager[object],
         notify: Callable[[], None],
     ) -> None:
-        self._loop, self._endpoint, self._session = loop, endpoint, session
+        self.endpoint, self.session = endpoint, session
         self._lock, self._notify = lock, notify
         self._node = os.urandom(12) + bytes(4)  # NC-ALL-011
-        self._socket: _Socket | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_due = math.inf
-        self._woken = False
-        self.task = loop.create_task(self._run(), name=f"netchan {endpoint.target}")
-        session.wake = self._wake
+        self._socket: socket.socket | None = None
+        self._attempt, self._dialled_at = 0, 0.0
+        self._patience_with: dict[Address, float] = {}
+        self._releasing = self._ended = False
+        session.wake = self.wake
+        _process.drivers.add(self)
 
-    def _wake(self) -> None:
-        if not self._woken:
-            self._woken = True
-            with suppress(RuntimeError):  # the loop has been closed
-                self._loop.call_soon_threadsafe(self._turn)
+    @abstractmethod
+    def wake(self) -> None:
+        """Have the session transmit soon. It takes no lock, so signal handlers and finalizers can call it."""
 
-    async def _run(self) -> None:
-        error: Exception = Closed("its event loop has stopped")
-        try:
-            while not self._session.finished:
-                reason = await self._use_connection()
-                with self._lock:
-                    delay = self._session.disconnected(reason)
-                logger.info("%s: no connection: %s", self._endpoint.target, self._session.failure)
-                self._turn()
-                await asyncio.sleep(delay)
-        except Exception as caught:
-            error = caught
-        finally:
-            if self._timer:
-                self._timer.cancel()
-            with self._lock:
-                self._session.finish(error)
-                self._notify()
-            # The application may never ask, as after Ctrl-C or without `close`.
-            if count := self._session.unacknowledged:
-                logger.error(
-                    "%s: the last %d records may be lost: %s",
-                    self._endpoint.target,
-                    count,
-                    self._session.error,
-                )
+    def release(self) -> None:
+        """Close the session in the background. It takes no lock either."""
+        self._releasing = True
+        self.wake()
 
-    async def _use_connection(self) -> Exception:
-        """Connect, and return the reason for which the connection has ended."""
-        endpoint = self._endpoint
-        self._socket = socket = _Socket(self._on_connected, self._turn)
-        try:
-            async with asyncio.timeout(HANDSHAKE_TIMEOUT):
-                await self._loop.create_connection(
-                    lambda: socket, endpoint.host, endpoint.port, ssl=endpoint.tls
-                )
-            await socket.ended.wait()
-            raise socket.reason
-        except ssl.SSLCertVerificationError as error:
-            raise Refused(
-                Code.AUTH_FAILED, f"the node's certificate is invalid: {error.verify_message}"
-            ) from error
-        except OSError as error:
-            return error
-        finally:
-            socket.close()
+    def abandon(self) -> None:
+        """End the copy that `fork` has made, in silence: the connection and its records are the parent's."""
+        self._ended = True
+        _process.drivers.discard(self)
+        if self._socket:
+            self._socket.close()
 
-    def _on_connected(self, tls: ssl.SSLObject | None) -> None:
+    def report_loss(self, reason: object) -> None:
+        if count := self.session.unacknowledged:
+            logger.error("%s: the last %d records may be lost: %s", self.endpoint.target, count, reason)
+
+    @property
+    def _address(self) -> Address:
+        return self.endpoint.addresses[self._attempt % len(self.endpoint.addresses)]
+
+    @property
+    def _tls_host(self) -> str | None:
+        return self._address[0] if self.endpoint.tls and isinstance(self._address, tuple) else None
+
+    @property
+    def _patience(self) -> float:
+        first = LIST_PATIENCE if len(self.endpoint.addresses) > 1 else PEER_TIMEOUT
+        return self._patience_with.get(self._address, first)
+
+    @property
+    def _handshake_timeout(self) -> float:
+        return min(self._patience, HANDSHAKE_TIMEOUT)
+
+    def _dial(self) -> socket.socket:
+        self._dialled_at = time.monotonic()
+        if self.endpoint.node:
+            self.endpoint.node._require()
+        return dial(self._address, self._handshake_timeout)
+
+    def _connected(self, tls: ssl.SSLObject | None) -> None:
         connection = Connection(
             time.monotonic(),
             self._node,
             os.urandom(16),
-            token=self._endpoint.token,
+            token=self.endpoint.token,
             binding=server_end_point(tls.getpeercert(binary_form=True) or b"") if tls else b"",
             verified=bool(tls and tls.context.check_hostname),
+            patience=self._patience,
         )
         with self._lock:
-            self._session.connected(connection)
-        self._turn()
+            self.session.connected(connection)
 
-    def _on_timer(self) -> None:
-        self._timer_due = math.inf
-        self._turn()
-
-    def _turn(self, data: bytes = b"") -> None:
-        self._woken = False
-        session, socket = self._session, self._socket
+    def _step(self, data: bytes = b"") -> tuple[bytes, float]:
+        """Take bytes from the node. Return the bytes to write, and the time of the next step."""
         with self._lock:
             now = time.monotonic()
+            if self._releasing:
+                self._releasing = False
+                self.session.close()
             if data:
-                session.receive(data, now)
-            output = session.transmit(now)
-            finished, deadline = session.finished, session.deadline
+                self.session.receive(data, now)
+            output = self.session.transmit(now)
             self._notify()
-        if socket and socket.transport:
-            socket.write(output)
-            if session.failure:
-                socket.close()
-        if finished:
-            self.task.cancel()
-        elif deadline < self._timer_due:
-            if self._timer:
-                self._timer.cancel()
-            self._timer_due = deadline
-            self._timer = self._loop.call_later(max(deadline - now, 0), self._on_timer)
+            return output, self.session.deadline
 
+    def _disconnected(self, reason: Exception) -> float:
+        """Go on to the next address, and return the delay before it is dialled."""
+        if isinstance(reason, ssl.SSLCertVerificationError):
+            text = f"the node's certificate is invalid: {reason.verify_message}"
+            raise Refused(Code.AUTH_FAILED, text) from reason
+        with self._lock:
+            delay = self.session.disconnected(reason)
+        failure = self.session.failure
+        logger.info("%s: no connection: %s", self.endpoint.target, failure)
+        code = failure.code if isinstance(failure, Refused) else None
+        if time.monotonic() - self._dialled_at > STEADY:
+            self._patience_with.clear()
+        elif code == Code.TIMEOUT or isinstance(failure, TimeoutError):
+            self._patience_with[self._address] = min(2 * self._patience, PEER_TIMEOUT)
+        self._attempt += 1
+        has_successor = len(self.endpoint.addresses) > 1 or isinstance(self._address, Path)
+        is_absent = code in (None, Code.GOING_AWAY, Code.TIMEOUT)
+        return min(delay, SEARCH_INTERVAL) if has_successor and is_absent else delay
 
-class _Socket(asyncio.Protocol):
-    """One byte stream. It reports nothing after `close`, when the session may have the next one."""
-
-    def __init__(
-        self, connected: Callable[[ssl.SSLObject | None], None], received: Callable[[bytes], None]
-    ) -> None:
-        self.transport: asyncio.Transport | None = None
-        self.ended = asyncio.Event()
-        self.reason: Exception = ConnectionError("the node has closed the connection")
-        self._connected, self._received = connected, received
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        if not self.ended.is_set():
-            self.transport = cast(asyncio.Transport, transport)
-            self._connected(transport.get_extra_info("ssl_object"))
-
-    def data_received(self, data: bytes) -> None:
-        if self.transport:
-            self._received(data)
-
-    def connection_lost(self, error: Exception | None) -> None:
-        self.transport, self.reason = None, error or self.reason
-        self.ended.set()
-
-    def write(self, data: bytes) -> None:
-        if not data or not self.transport or self.transport.is_closing():
+    def _end(self, error: Exception | None = None) -> None:
+        """Finish the session, and report its loss: the application may never ask, as after Ctrl-C."""
+        if self._ended:
             return
-        # Credit limits data, but not the answers to a peer that sends PING and does not read.
-        if self.transport.get_write_buffer_size() > MAX_UNWRITTEN:
-            self.reason = ConnectionError("the node does not read")
-            self.close()
-        else:
-            self.transport.write(data)
-
-    def close(self) -> None:
-        if self.transport:
-            # `close` ends TLS in order, but would wait for a peer that may be gone.
-            if not self.transport.is_closing():
-                self.transport.close()
-            self.transport.abort()
-        self.connection_lost(None)
+        with self._lock:
+            self.session.finish(error)
+            was_ended, self._ended = self._ended, True
+            self._notify()
+        if not was_ended:
+            self.report_loss(self.session.error)
+        _process.drivers.discard(self)

@@ -4,19 +4,27 @@ import ipaddress
 import os
 import re
 import ssl
+from pathlib import Path
 from typing import TypedDict
 
+from ._dial import Address
+from ._node import Node
 from .core.batch import to_bytes
 
 MAX_TOKEN = 1024
-_TARGET = re.compile(r"(?:\[([^\]]+)\]|([^\s:/,\[\]]+)):([0-9]{1,5})/(.*)")
+MAX_ADDRESSES = 16
+_ADDRESS = re.compile(r"(?:\[([^\]]+)\]|([^\s:/,\[\]]+)):([0-9]{1,5})")
 
 
 class Options(TypedDict, total=False):
     """Keyword arguments of every sender, receiver, worker and caller."""
 
+    node: Node | None
+    """This program's own node. The target is then a channel's name alone."""
+    data_dir: str | os.PathLike[str] | None
+    """Like `node`, for a data directory that another program of this user serves."""
     token: str | bytes | None
-    """The secret that the node has too. White space around text is ignored, as in a token's file."""
+    """The secret that the node has too: by default, NETCHAN_TOKEN. White space around text is ignored."""
     tls: bool | None
     """By default, TLS is used beyond loopback, and with any of the three files below."""
     tls_ca: str | os.PathLike[str] | None
@@ -36,19 +44,50 @@ class Endpoint:
         # A misspelt `tls_ca` must not pass for none.
         if unknown := options.keys() - Options.__optional_keys__:
             raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
-        match = _TARGET.fullmatch(target)
-        if not match or not 0 < int(match[3]) < 65_536:
-            raise ValueError(f"{target!r} is not a target; use HOST:PORT/NAME")
-        self.target = target
-        self.host, self.port, self.channel = match[1] or match[2], int(match[3]), match[4]
-        token = options.get("token")
-        token = token.strip() if isinstance(token, str) else token
-        self.token = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
-        if self.token == b"":
-            raise ValueError("the token is empty")
-        self.tls = _tls_context(self.host, options)
+        self.target, self.node = target, options.get("node")
         self.open_timeout = options.get("open_timeout", 10)
         self.close_timeout = options.get("close_timeout", 30)
+        self.addresses: list[Address]
+        if directory := _directory(target, options):
+            # Only its user can open the directory's socket, so the node asks for no token there.
+            self.addresses, self.channel, self.token, self.tls = [directory], target, None, None
+        else:
+            hosts = _hosts(target)
+            self.addresses, self.channel, self.token = [*hosts], target.partition("/")[2], _token(options)
+            self.tls = _tls_context(all(_is_loopback(host) for host, _ in hosts), options)
+
+
+def _directory(target: str, options: Options) -> Path | None:
+    node, directory = options.get("node"), options.get("data_dir")
+    if node is not None:
+        if not isinstance(node, Node) or directory is not None:
+            raise TypeError("node must be a netchan.Node, and cannot be used with data_dir")
+        directory = node.data_dir
+    if directory is not None and ":" in target:
+        raise ValueError(f"with node or data_dir, the target is a channel's name alone, unlike {target!r}")
+    return None if directory is None else Path(directory).absolute()
+
+
+def _hosts(target: str) -> list[tuple[str, int]]:
+    addresses, slash, _ = target.partition("/")
+    hosts = []
+    for address in addresses.split(","):
+        match = _ADDRESS.fullmatch(address)
+        if not (slash and match and 0 < int(match[3]) < 65_536):
+            raise ValueError(f"{target!r} is not a target; use HOST:PORT/NAME, or NAME with node or data_dir")
+        hosts.append((match[1] or match[2], int(match[3])))
+    if len(hosts) > MAX_ADDRESSES:
+        raise ValueError(f"a target can have at most {MAX_ADDRESSES} addresses")
+    return hosts
+
+
+def _token(options: Options) -> bytes | None:
+    token = options.get("token", os.environ.get("NETCHAN_TOKEN") or None)
+    token = token.strip() if isinstance(token, str) else token
+    encoded = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
+    if encoded == b"":
+        raise ValueError("the token is empty")
+    return encoded
 
 
 def _is_loopback(host: str) -> bool:
@@ -58,7 +97,7 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def _tls_context(host: str, options: Options) -> ssl.SSLContext | None:
+def _tls_context(is_loopback: bool, options: Options) -> ssl.SSLContext | None:
     wanted, authorities, certificate = options.get("tls"), options.get("tls_ca"), options.get("tls_cert")
     if wanted not in (True, False, None):
         raise TypeError("tls must be True, False or None")
@@ -67,7 +106,7 @@ def _tls_context(host: str, options: Options) -> ssl.SSLContext | None:
     if authorities is not None or certificate is not None:
         if wanted is False:
             raise ValueError("tls_ca and tls_cert cannot be used with tls=False")
-    elif wanted is False or (wanted is None and _is_loopback(host)):
+    elif wanted is False or (wanted is None and is_loopback):
         return None
     for path in filter(None, (authorities, certificate, options.get("tls_key"))):
         os.stat(path)  # the error of `ssl` would not name a missing file

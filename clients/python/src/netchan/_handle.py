@@ -4,9 +4,10 @@ import threading
 from collections.abc import Callable
 from typing import Generic, Literal, TypeAlias, TypeVar
 
+from . import _process
 from ._endpoint import Endpoint
 from .core.session import Session
-from .errors import Timeout
+from .errors import Closed, Timeout
 
 S = TypeVar("S", bound=Session)
 T = TypeVar("T")
@@ -22,6 +23,16 @@ class Handle(Generic[S]):
         self._endpoint, self._session, self._renew = endpoint, session, renew
         self._lock = threading.Lock()
         self._error_reported = False
+        _process.handles.add(self)
+
+    def _after_fork(self) -> None:
+        """Go on with a new session, or end. The records so far stay with the parent."""
+        self._lock = threading.Lock()
+        if self._renew and not self._session.finished:
+            self._session = self._renew()
+        else:
+            self._error_reported = True
+            self._session.finish(Closed("it belongs to the parent process; create another one after `fork`"))
 
     def _check(self) -> None:
         if self._session.finished:

@@ -1,24 +1,34 @@
 """The life of an asyncio object: its task, its waits and its end."""
 
 import asyncio
+import weakref
 from contextlib import suppress
 from typing import Self
 
-from ._driver import Driver
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
+from ._loop_driver import LoopDriver
 from .errors import Closed, Error
 
 
 # All code of an object runs on one thread here, so it need not take the lock.
 class OnLoop(Handle[S]):
-    _driver: Driver | None = None
+    _driver: LoopDriver | None = None
+    _is_open = False
+
+    def _drive(self) -> LoopDriver:
+        if not self._driver:
+            self._driver = LoopDriver(self._endpoint, self._session, self._lock)
+            weakref.finalize(self, self._driver.release).atexit = False
+        return self._driver
+
+    def _after_fork(self) -> None:
+        if self._is_open or self._renew:
+            super()._after_fork()
+            self._driver = None
 
     async def open(self) -> Self:
         """Connect, and wait up to `open_timeout` for the node. Cancelling this closes the object."""
-        if not self._driver:
-            self._changed = asyncio.Event()
-            loop = asyncio.get_running_loop()
-            self._driver = Driver(loop, self._endpoint, self._session, self._lock, self._changed.set)
+        self._is_open = True
         try:
             await self._wait(lambda: self._session.accepted, self._endpoint.open_timeout, "the node")
         except BaseException:
@@ -27,14 +37,15 @@ class OnLoop(Handle[S]):
         return self
 
     async def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
-        if not self._driver:
+        if not self._is_open:
             raise Closed("it is not open; use `async with`, or await `open()`")
+        changed = self._drive().changed
         try:
             async with asyncio.timeout(timeout):
                 while (result := poll()) is False:
                     self._check()
-                    self._changed.clear()
-                    await self._changed.wait()
+                    changed.clear()
+                    await changed.wait()
                 return result
         except TimeoutError:
             raise self._timeout(awaited) from self._session.failure

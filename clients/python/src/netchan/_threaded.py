@@ -1,77 +1,48 @@
 """The life of a blocking object: its thread, its waits and its end."""
 
-import asyncio
-import atexit
 import math
-import os
-import threading
 import time
+import weakref
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Self
-from weakref import WeakSet
+from typing import Self
 
-from ._driver import Driver
 from ._endpoint import Endpoint
 from ._handle import INTERRUPT_GRACE, Handle, Poll, S, T
-from .errors import Closed, Error
+from ._thread_driver import ThreadDriver
+from .errors import Error
 
 _LOCK_TIMEOUT = 10.0
-_objects: "WeakSet[Threaded[Any]]" = WeakSet()
-
-
-def _end_inherited_objects() -> None:
-    for inherited in _objects:
-        inherited._end_in_child()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_end_inherited_objects)
 
 
 class Threaded(Handle[S]):
     def _attach(self, endpoint: Endpoint, session: S, renew: Callable[[], S] | None = None) -> None:
         super()._attach(endpoint, session, renew)
-        self._changed = threading.Condition(self._lock)
-        loop = asyncio.new_event_loop()
-        task = Driver(loop, endpoint, session, self._lock, self._changed.notify_all).task
-
-        def serve() -> None:
-            loop.run_until_complete(asyncio.wait([task]))
-            loop.close()
-
-        self._thread = threading.Thread(target=serve, name=task.get_name(), daemon=True)
-        self._thread.start()
-        _objects.add(self)
+        self._drive()
         try:
             self._wait(lambda: session.accepted, endpoint.open_timeout, "the node")
         except BaseException:
-            self._abort()
+            self._driver.stop()
             raise
-        if renew:
-            atexit.register(self.close)  # or a program that forgets `close` would lose records silently
 
-    def _end_in_child(self) -> None:
-        """End the copy that `fork` has made. Its thread and its records stay with the parent."""
-        self._lock, self._error_reported = threading.Lock(), True
-        self._session.wake = lambda: None
-        self._session.finish(Closed("it belongs to the parent process; create another one after `fork`"))
+    def _drive(self) -> None:
+        self._driver = ThreadDriver(self._endpoint, self._session, self._lock, sends=bool(self._renew))
+        weakref.finalize(self, self._driver.release).atexit = False
+
+    def _after_fork(self) -> None:
+        super()._after_fork()
+        self._drive()
+        if self._session.finished:
+            self._driver.abandon()
 
     def _wait(self, poll: Poll[T], timeout: float | None, awaited: str) -> T:
         deadline = math.inf if timeout is None else time.monotonic() + timeout
         with self._lock:
             while (result := poll()) is False:
                 self._check()
-                if (left := deadline - time.monotonic()) <= 0:
+                if not self._driver.wait(deadline):
                     raise self._timeout(awaited)
-                self._changed.wait(min(left, threading.TIMEOUT_MAX))
             return result
-
-    def _abort(self) -> None:
-        atexit.unregister(self.close)
-        with self._lock:
-            self._session.finish()
-        self._thread.join()
 
     def close(self) -> None:
         """Wait up to `close_timeout` for the node to acknowledge all records or answers, and disconnect."""
@@ -85,7 +56,7 @@ class Threaded(Handle[S]):
                 self._session.close()
             self._wait(self._poll_closed, self._endpoint.close_timeout, "the last acknowledgements")
         finally:
-            self._abort()
+            self._driver.stop()
 
     def __enter__(self) -> Self:
         return self
@@ -97,4 +68,4 @@ class Threaded(Handle[S]):
             with suppress(Error):  # the driver logs the loss
                 self._wait(lambda: not self._session.unacknowledged, INTERRUPT_GRACE, "acknowledgements")
         finally:
-            self._abort()
+            self._driver.stop()

@@ -30,7 +30,8 @@ class Connection:
     """A connection whose byte stream has just been opened. After an exception it only has output left.
 
     `node` and `nonce` have 16 random bytes. Over TLS, `binding` is the result of `server_end_point`, and
-    `verified` says that an authority has vouched for the node.
+    `verified` says that an authority has vouched for the node. `patience` is the time of silence before
+    PING, and that for its answer.
     """
 
     def __init__(
@@ -43,8 +44,9 @@ class Connection:
         binding: bytes = b"",
         verified: bool = False,
         roles: int = Role.RECEIVES | Role.PUBLISHES | Role.NO_LZ4 | Role.NO_ZSTANDARD,
+        patience: float = PEER_TIMEOUT,
     ) -> None:
-        self.deadline = now + HANDSHAKE_TIMEOUT
+        self.deadline, self._patience = now + min(patience, HANDSHAKE_TIMEOUT), patience
         self.retry_after = 0.0
         self.now = self._began = now  # `now` is the time of the last `tick`
         self.round_trip = 0.0  # from HELLO to WELCOME, which cannot wait behind data
@@ -104,7 +106,7 @@ class Connection:
         if self._pinged or not self.ready:
             raise self.refuse(Code.TIMEOUT, "the node does not answer")
         self.send(Type.PING, 0, bytes(8))
-        self._pinged, self.deadline = True, now + PEER_TIMEOUT
+        self._pinged, self.deadline = True, now + self._patience
 
     def receive(self, data: bytes, now: float) -> Iterator[tuple[int, Frame]]:
         """Take bytes from the node, and yield the frames of open streams, each after its stream's number."""
@@ -135,7 +137,7 @@ class Connection:
             elif self._admit(kind, stream):
                 yield stream, frames.decode(kind, payload)
         if self.ready:
-            self._pinged, self.deadline = False, now + PING_INTERVAL
+            self._pinged, self.deadline = False, now + min(self._patience, PING_INTERVAL)
 
     def _admit(self, kind: int, stream: int) -> bool:
         """Track the beginning and the end of streams. Return true for a frame of an open one."""
