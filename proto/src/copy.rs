@@ -97,7 +97,7 @@ mod tests {
 
     const LOG: LogId = LogId([7; 16]);
 
-    // NC-FLT-001
+    // NC-HST-001
     #[test]
     fn the_producer_belongs_to_the_log_and_the_destination() {
         assert_eq!(
@@ -106,7 +106,7 @@ mod tests {
         );
     }
 
-    // NC-FLT-002
+    // NC-HST-002
     #[test]
     fn a_checkpoint_gives_the_position_of_later_records() {
         let note = |text: &str| Note::new(text.to_owned()).unwrap();

@@ -99,7 +99,7 @@ fn assert_says(done: &Output, words: &str) {
     assert!(done.stderr.contains(words), "{}", done.stderr);
 }
 
-// NC-FLT-022, NC-FLT-023
+// NC-HST-022, NC-HST-023
 #[test]
 fn a_host_retires_only_when_all_is_collected_and_is_then_forgotten() {
     let cluster = Cluster::new();
@@ -137,7 +137,7 @@ fn a_host_retires_only_when_all_is_collected_and_is_then_forgotten() {
     });
 }
 
-// NC-FLT-010
+// NC-HST-010
 #[test]
 fn the_position_file_decides_and_the_cursor_follows_it() {
     for target in ["app", "a*"] {
@@ -185,7 +185,7 @@ fn every_kind_of_collector_lets_a_host_retire_and_does_not_miss_it() {
     work("--no-follow").wait().success();
 }
 
-// NC-FLT-022, NC-FLT-023
+// NC-HST-022, NC-HST-023
 #[test]
 fn a_collector_says_once_what_it_has_lost() {
     let cluster = Cluster::new();
@@ -211,7 +211,7 @@ fn a_collector_says_once_what_it_has_lost() {
     slow().success();
 }
 
-// NC-FLT-027
+// NC-HST-027
 #[test]
 fn records_that_are_sent_after_a_retirement_are_reported_but_a_deleted_channel_is_no_loss() {
     let cluster = Cluster::new();
@@ -234,7 +234,7 @@ fn a_channel_that_is_deleted_before_its_commit_does_not_end_the_collector() {
     cluster.dir.spawn_with(&recv, &delete).wait().success();
 }
 
-// NC-FLT-024, NC-FLT-025
+// NC-HST-024, NC-HST-025
 #[test]
 fn a_disk_that_returns_is_read_from_its_cursor_and_missed_again() {
     let cluster = Cluster::new();

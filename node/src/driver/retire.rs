@@ -64,7 +64,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Ok(())
     }
 
-    /// At the shutdown of a member that has retired: tells the true ends of logs that have grown since (NC-FLT-027).
+    /// At the shutdown of a member that has retired: tells the true ends of logs that have grown since (NC-HST-027).
     pub(super) async fn correct_retirement(self: &Arc<Self>) {
         let node = self.node();
         let Some(dir) = self.settings.data_dir.clone().filter(|_| node.served_store().is_some()) else {

@@ -12,7 +12,7 @@ fn examples() -> Vec<&'static str> {
     page.split("```text\n").nth(1).unwrap().split("\n```").next().unwrap().split("\n\n").collect()
 }
 
-// NC-FLT-020
+// NC-HST-020
 #[test]
 fn notices_are_written_as_they_are_read_and_other_records_are_ignored() {
     assert_eq!(examples().len(), 3);
@@ -26,7 +26,7 @@ fn notices_are_written_as_they_are_read_and_other_records_are_ignored() {
     }
 }
 
-// NC-FLT-021
+// NC-HST-021
 #[test]
 fn the_newest_notice_holds_unless_it_says_less() {
     let retired = State::Retired { at: 100, logs: [].into() };

@@ -1,4 +1,4 @@
-//! Cancels the retirement of a node that runs again, so that collectors miss it when it next stops (NC-FLT-024).
+//! Cancels the retirement of a node that runs again, so that collectors miss it when it next stops (NC-HST-024).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -322,7 +322,7 @@ fn has_others(members: &[MemberInfo]) -> bool {
 mod tests {
     use super::*;
 
-    // NC-FLT-026
+    // NC-HST-026
     #[test]
     fn a_stopped_node_is_dialled_eight_times_then_once_a_minute_and_at_once_when_it_runs() {
         let (mut dials, at) = (Dials::default(), |second| Instant(0).plus(Duration::from_secs(second)));

@@ -1,4 +1,4 @@
-//! Leaves the nodes out of the roster that have retired and stopped (NC-FLT-023).
+//! Leaves the nodes out of the roster that have retired and stopped (NC-HST-023).
 //!
 //! A node's notice is stored before it stops, so the notices are read whenever the running members have changed.
 
