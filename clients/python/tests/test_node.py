@@ -78,7 +78,7 @@ def test_nodes_of_one_directory_take_turns_and_a_killed_child_is_replaced(tmp_pa
                 sender.flush()
         assert payloads(read(f"{node.address}/a")) == numbers(6)
         assert "other options" not in caplog.text
-        Node(tmp_path / "own").close()
+        Node(tmp_path / "own", listen="127.0.0.1:0").close()
         assert "other options" in caplog.text
 
 
@@ -100,3 +100,31 @@ for number in range(5000): sender.send(str(number))
     until(lambda: not processes(tmp_path))
     with Node(tmp_path) as node:
         assert payloads(read("a", node=node)) == numbers(5000)
+
+
+def test_a_node_without_options_gives_way(tmp_path):
+    with Node(tmp_path) as plain, netchan.Sender("a", node=plain, **PATIENT) as sender:
+        with Node(tmp_path, listen="127.0.0.1:0") as listening:
+            sender.append(["0"])
+            assert payloads(read(f"{listening.address}/a")) == numbers(1)
+        sender.append(["1"], if_next=1)
+
+
+@pytest.mark.parametrize("patch", ["pass", "from gevent import monkey; monkey.patch_all(ssl=False)"])
+def test_the_child_is_replaced_beside_forks_and_after_patches(tmp_path, patch):
+    program = f"""
+import os, posix, time, netchan
+node = netchan.Node({str(tmp_path)!r}, program={str(NETCHAN)!r}, open_timeout=None)
+{patch}
+reader, writer = os.pipe()
+for _ in range(3):
+    node._supervisor.kill()
+    for _ in range(10):
+        time.sleep(0.002)
+        if not posix.fork():
+            posix.close(writer), os.read(reader, 1), os._exit(0)
+    with netchan.Sender("a", node=node, **{PATIENT}) as sender:
+        sender.send("x")
+"""
+    subprocess.check_call([sys.executable, "-c", program])
+    until(lambda: not processes(tmp_path))

@@ -72,12 +72,13 @@ def test_a_forked_child_has_neither_the_receiver_nor_its_descriptors(run):
     program = """
         before = os.listdir("/proc/self/fd")
         sender, receiver = netchan.Sender(target, **options), netchan.Receiver(target, **options)
+        sender.append(["first", "a"]), receiver.recv()
         if os.fork():
-            os.wait(), sender.send("a")
+            os.wait()
         else:
             assert os.listdir("/proc/self/fd") == before
         with receiver:
-            assert receiver.recv().payload == b"a"
+            assert next(receiver).payload == b"a"
     """
     assert run(program).endswith("create another one after `fork`\n")
 
@@ -98,14 +99,31 @@ def test_the_workers_of_a_pool_deliver_all_records(run, target, method, end):
     assert (run(program), [*map(int, stored(target))]) == ("", [*range(2000)])
 
 
-def test_a_process_of_multiprocessing_keeps_its_sender_for_its_other_threads(run, target):
-    program = """
-        def main():
-            sender = netchan.Sender(target, **options)
-            threading.Timer(0.2, sender.send, ["0"]).start()
-        multiprocessing.get_context("fork").Process(target=main).start()
+@pytest.mark.parametrize("main", ["send", "lambda: threading.Timer(0.2, send).start()"], ids=["main", "late"])
+def test_a_process_of_multiprocessing_delivers_the_records_of_all_its_threads(run, target, main):
+    program = f"""
+        sender = netchan.Sender(target, **options)
+        def send():
+            sender.send("0")
+        multiprocessing.get_context("fork").Process(target={main}).start()
     """
     assert (run(program), stored(target)) == ("", numbers(1))
+
+
+@pytest.mark.parametrize(("last", "status"), [("close", -15), ("flush", 143)])
+def test_a_worker_that_keeps_the_interpreter_busy_can_be_terminated(run, last, status):
+    program = f"""
+        import re
+        context = multiprocessing.get_context("fork")
+        def main():
+            sender = netchan.Sender(target, **options)
+            sender.send("0"), sender.{last}(), busy.set()
+            re.match("(a+)+b", "a" * 28), time.sleep(200)
+        busy, worker = context.Event(), context.Process(target=main)
+        worker.start(), busy.wait(), worker.terminate(), worker.join()
+        assert worker.exitcode == {status}
+    """
+    assert run(program) == ""
 
 
 def test_a_host_name_is_resolved_after_the_main_thread_has_ended(run, node, target, tmp_path):

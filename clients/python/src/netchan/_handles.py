@@ -127,6 +127,11 @@ class ReceiverBase(Handle[SubscriberSession]):
                 records.append(ready.popleft())
         return records
 
+    def _after_fork(self) -> None:
+        super()._after_fork()
+        if self._session.finished:
+            self._session.discard()  # the parent returns these records
+
     def _poll_record(self) -> Record | Literal[False] | None:
         return self._session.next_record() or (None if self._session.ended else False)
 

@@ -51,19 +51,20 @@ class Node:
             environment.pop("NETCHAN_TOKEN_FILE", None)
             environment["NETCHAN_TOKEN"] = token.strip()  # as a flag, all users could read it
         if listen is None and not join:
-            environment["NETCHAN_LISTEN"] = "none"
+            environment.setdefault("NETCHAN_LISTEN", "none")
         named = [("listen", listen), ("bucket", bucket), ("bucket-mode", bucket_mode)]
         named += [("join", address) for address in ([join] if isinstance(join, str) else join)]
-        command = [os.fspath(program or _program.find()), "serve", "--supervised", "--quiet"]
-        command += [*(f"--{name}={value}" for name, value in named if value is not None), *flags]
+        flags = [*(f"--{name}={value}" for name, value in named if value is not None), *flags]
+        program = os.fspath(program or _program.find())
 
         self.data_dir = Path(data_dir).absolute()
         self.data_dir.mkdir(0o700, parents=True, exist_ok=True)
-        self._supervisor = supervisor = _program.Supervisor(self.data_dir, command, environment, os.getcwd())
+        launch = _program.Launch(program, self.data_dir, flags, environment, os.getcwd())
+        self._supervisor = supervisor = _program.Supervisor(launch)
         _process.nodes.add(self)
         try:
             supervisor.start()
-            _wait(lambda: supervisor.is_served or supervisor.error or not supervisor.is_running, open_timeout)
+            _wait(lambda: supervisor.is_served or supervisor.error, open_timeout)
             if not supervisor.is_served:
                 raise supervisor.error or Timeout(f"the node of {self.data_dir} has not started")
         except BaseException:
@@ -102,7 +103,6 @@ class Node:
         self._supervisor.start()
 
     def _after_fork(self) -> None:
-        _process.inherited.append(self._supervisor)
         self._supervisor = self._supervisor.successor()
 
     def __enter__(self) -> Self:

@@ -6,6 +6,7 @@ nodes. The workers of `multiprocessing` run no `atexit`, and their pool ends the
 
 import _thread
 import atexit
+import logging
 import math
 import os
 import signal
@@ -18,19 +19,26 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
+from .errors import Error
+
 if TYPE_CHECKING:
     from ._driver import Driver
     from ._handle import Handle
     from ._node import Node
     from ._thread_driver import ThreadDriver
 
+# Seconds for which the main thread stands still after SIGTERM. It may hold a lock that the closing needs.
+_SIGTERM_PAUSE = 1.0
+logger = logging.getLogger("netchan")
 handles: "WeakSet[Handle[Any]]" = WeakSet()
 drivers: "set[Driver]" = set()
 senders: "set[ThreadDriver]" = set()
 nodes: "set[Node]" = set()
 # The destructors of these would act on what belongs to the parent process.
 inherited: list[object] = []
-_is_exit_guarded = False
+# Held while descriptors are opened that a forked child has to close.
+no_fork = _thread.RLock()
+_is_exit_guarded = _handles_sigterm = False
 _signals: tuple[socket.socket, ...] = ()
 
 
@@ -50,46 +58,83 @@ def _close_all() -> None:
     for driver in list(drivers):
         driver.report_loss("the program has ended before its event loop")
     for node in list(nodes):
-        node.close()
+        try:
+            node.close()
+        except Error as error:
+            logger.error("%s", error)
 
 
 def guard_worker() -> None:
     """In a process of `multiprocessing`, see to it that its end closes the senders."""
     global _is_exit_guarded
-    if _signals or not (module := sys.modules.get("multiprocessing.process")) or not module.parent_process():
+    if _handles_sigterm or not (module := sys.modules.get("multiprocessing.process")):
+        return
+    if not module.parent_process():
         return
     if not _is_exit_guarded:
         _is_exit_guarded = True
-        last = threading.Thread(target=_close_after_other_threads, name="netchan exit", daemon=False)
-        sys.modules["multiprocessing.util"].Finalize(None, last.start, exitpriority=-1000)
+        if (util := sys.modules["multiprocessing.util"]).is_exiting():
+            _close_after_other_threads()
+        else:
+            util.Finalize(None, _close_worker, exitpriority=-1000)
     if signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
         with suppress(ValueError):  # only the main thread can
-            signal.signal(signal.SIGTERM, _on_sigterm)
-            _watch_signals()
+            _handle_sigterm()
+
+
+def unguard_worker() -> None:
+    """Let SIGTERM end the process at once again, if it has no sender left."""
+    global _handles_sigterm
+    if _handles_sigterm and not senders:
+        with suppress(ValueError):
+            if signal.getsignal(signal.SIGTERM) is _on_sigterm:
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            if (previous := signal.set_wakeup_fd(-1)) != _signals[1].fileno():
+                signal.set_wakeup_fd(previous)
+            _handles_sigterm = False
+
+
+def _other_threads() -> list[threading.Thread]:
+    own = threading.main_thread(), threading.current_thread()
+    return [thread for thread in threading.enumerate() if not thread.daemon and thread not in own]
+
+
+def _close_worker() -> None:
+    # Up to Python 3.12 a worker joins its threads after this call, and in later versions before it.
+    if _other_threads():
+        _close_after_other_threads()
+    else:
+        _close_all()
 
 
 def _close_after_other_threads() -> None:
-    own = threading.main_thread(), threading.current_thread()
-    while others := [thread for thread in threading.enumerate() if not thread.daemon and thread not in own]:
-        others[0].join()
-    _close_all()
+    def run() -> None:
+        while others := _other_threads():
+            others[0].join()
+        _close_all()
+
+    threading.Thread(target=run, name="netchan exit", daemon=False).start()
 
 
-def _watch_signals() -> None:
-    global _signals
-    reader, writer = _signals = socket.socketpair()
-    reader.setblocking(True)
-    writer.setblocking(False)
+def _handle_sigterm() -> None:
+    global _handles_sigterm, _signals
+    signal.signal(signal.SIGTERM, _on_sigterm)
+    if not _signals:
+        reader, writer = _signals = socket.socketpair()
+        reader.setblocking(True)
+        writer.setblocking(False)
+        _thread.start_new_thread(_end_at_sigterm, (reader,))
     # The handler alone would not run while the main thread is in a long call, or has just begun to wait.
-    if (previous := signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)) != -1:
+    if (previous := signal.set_wakeup_fd(_signals[1].fileno(), warn_on_full_buffer=False)) != -1:
         signal.set_wakeup_fd(previous)
-    _thread.start_new_thread(_end_at_sigterm, (reader,))
+    _handles_sigterm = True
 
 
 def _on_sigterm(number: int, frame: object) -> None:
-    if not _signals:
+    if not _handles_sigterm or not senders:
         os._exit(128 + number)
     _signals[1].send(bytes([number]))
+    time.sleep(_SIGTERM_PAUSE)
 
 
 def _end_at_sigterm(reader: socket.socket) -> None:
@@ -103,16 +148,14 @@ def _end_at_sigterm(reader: socket.socket) -> None:
 
 def _after_fork() -> None:
     global _is_exit_guarded, _signals
-    if _signals:
-        if signal.getsignal(signal.SIGTERM) is _on_sigterm:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if (previous := signal.set_wakeup_fd(-1)) != _signals[1].fileno():
-            signal.set_wakeup_fd(previous)
+    with suppress(RuntimeError):  # some servers in C only call this hook
+        no_fork.release()
+    senders.clear()
+    unguard_worker()
     for end in _signals:
         end.close()
     _is_exit_guarded, _signals = False, ()
     inherited.extend(drivers)
-    senders.clear()
     while drivers:
         drivers.pop().abandon()
     for node in nodes:
@@ -122,4 +165,4 @@ def _after_fork() -> None:
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(before=no_fork.acquire, after_in_parent=no_fork.release, after_in_child=_after_fork)

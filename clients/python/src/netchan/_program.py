@@ -2,6 +2,8 @@
 
 The processes that share a directory take turns by a lock on its file `supervised`, so only one has a child.
 The child inherits that lock, and the end of its input stops it. Neither thus depends on how the parent ends.
+The file has the options and the address of the child. A node with options empties that of a node without
+any, which then gives way: or a worker that is started first would turn the port and the backup off.
 """
 
 import _thread
@@ -9,18 +11,20 @@ import json
 import logging
 import os
 import shutil
+import signal
 import socket
-import subprocess
 import time
 from collections import deque
 from contextlib import suppress
+from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
 
+from . import _child, _process
 from .errors import Error
 
-# Seconds between looks at the lock, and before another start after one that has failed.
+# Seconds between looks at the lock, and before another start after a failure or after giving way.
 _TURN_INTERVAL, _FAILURE_PAUSE = 0.1, 2.0
 logger = logging.getLogger("netchan.node")
 
@@ -38,19 +42,38 @@ def find() -> str:
     raise Error("netchan.Node needs the program netchan: pip install 'netchan[node]'")
 
 
+@dataclass(frozen=True)
+class Launch:
+    program: str
+    directory: Path
+    flags: list[str]
+    environment: dict[str, str]
+    cwd: str
+
+    @property
+    def command(self) -> list[str]:
+        return [self.program, "serve", "--supervised", "--quiet", f"--data-dir={self.directory}", *self.flags]
+
+    @property
+    def options(self) -> str | None:
+        """A digest of the options, if there are any."""
+        options = self.flags, self.environment.get("NETCHAN_TOKEN"), self.environment.get("NETCHAN_BUCKET")
+        return sha256(repr(options).encode()).hexdigest() if self.flags or options[2] else None
+
+
 class Supervisor:
     """Its thread shares only flags with others, since a lock from before gevent's patches would block all."""
 
-    def __init__(self, directory: Path, command: list[str], environment: dict[str, str], cwd: str) -> None:
+    def __init__(self, launch: Launch) -> None:
         self.address: str | None = None
         self.error: Error | None = None  # of the last run
         self.is_served = self.is_running = False
-        self._directory, self._command, self._environment = directory, command, environment
-        self._options = sha256(repr((command[1:], environment.get("NETCHAN_TOKEN"))).encode()).hexdigest()
-        self._cwd, self._pid = cwd, os.getpid()
+        self._launch = launch
         self._stopping = False
-        self._child: subprocess.Popen[bytes] | None = None
-        self._held: tuple[socket.socket, BinaryIO] | None = None
+        self._due = 0.0
+        self._child: int | None = None
+        self._turn: BinaryIO | None = None
+        self._sockets: tuple[socket.socket, ...] = ()  # this end, and that of the child
 
     def start(self) -> None:
         if not self.is_running:
@@ -59,109 +82,117 @@ class Supervisor:
 
     def stop(self) -> None:
         self._stopping = True
-        if held := self._held:
-            with suppress(OSError):
-                held[0].shutdown(socket.SHUT_WR)
 
     def kill(self) -> None:
-        if self._child:
-            self._child.kill()
+        if child := self._child:
+            with suppress(ProcessLookupError):
+                os.kill(child, signal.SIGKILL)
 
     def successor(self) -> "Supervisor":
         """After `fork`, leave the child to the parent, and return a supervisor that is not started."""
         self._stopping = True
-        for copy in self._held or ():
-            copy.close()
-        successor = Supervisor(self._directory, self._command, self._environment, self._cwd)
+        self._close_descriptors()
+        successor = Supervisor(self._launch)
         successor.address, successor.is_served = self.address, True
         return successor
 
+    def _close_descriptors(self) -> None:
+        with _process.no_fork:
+            for end in self._sockets:
+                end.close()
+            if self._turn:
+                self._turn.close()
+            self._turn, self._sockets = None, ()
+
     def _run(self) -> None:
-        due = 0.0
-        try:
-            while not self._stopping:
-                if time.monotonic() < due:
-                    time.sleep(_TURN_INTERVAL)
-                    continue
-                try:
-                    self._take_turn()
-                    due = time.monotonic() + _TURN_INTERVAL
-                except (OSError, Error) as error:
-                    self.error = Error(f"the node of {self._directory} has failed: {error}")
-                    due = time.monotonic() + _FAILURE_PAUSE
-                    if self.is_served and not self._stopping:
-                        logger.error("%s", self.error)
-        finally:
-            self.is_running = False
+        while not self._stopping:
+            if time.monotonic() < self._due:
+                time.sleep(_TURN_INTERVAL)
+                continue
+            self.error, self._due = None, time.monotonic() + _TURN_INTERVAL
+            try:
+                self._take_turn()
+            except Exception as error:
+                self.error = Error(f"the node of {self._launch.directory} has failed: {error}")
+                self._due = time.monotonic() + _FAILURE_PAUSE
+                if self.is_served and not self._stopping:
+                    logger.error("%s", self.error)
+            self._close_descriptors()
+        self.is_running = False
 
     def _take_turn(self) -> None:
         import fcntl  # Windows has none, and can use the rest of the package
 
-        self.error = None
-        with open(os.open(self._directory / "supervised", os.O_RDWR | os.O_CREAT, 0o600), "r+b", 0) as turn:
-            try:
-                fcntl.flock(turn, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                return self._note_other(turn.read())
-            try:
-                turn.truncate(0)
-                self._serve(turn)
-            finally:
-                self._held = None
-                if os.getpid() == self._pid:  # a greenlet lives on after `fork`
-                    fcntl.flock(turn, fcntl.LOCK_UN)
+        with _process.no_fork:
+            descriptor = os.open(self._launch.directory / "supervised", os.O_RDWR | os.O_CREAT, 0o600)
+            self._turn = turn = os.fdopen(descriptor, "r+b", 0)
+        try:
+            fcntl.flock(turn, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return self._meet_other(turn)
+        turn.truncate(0)
+        self._serve(turn)
 
-    def _note_other(self, notice: bytes) -> None:
-        with suppress(ValueError):  # that child has not started yet
-            options, self.address = json.loads(notice)
-            if options != self._options and not self.is_served:
-                logger.warning("%s has a node with other options; these apply once it ends", self._directory)
-            self.is_served = True
+    def _meet_other(self, turn: BinaryIO) -> None:
+        with suppress(ValueError):  # that child is starting or stopping
+            options, address = json.loads(turn.read())
+            if self._launch.options and not options:
+                turn.truncate(0)
+                return
+            if self._launch.options not in (None, options) and not self.is_served:
+                text = (
+                    "%s is served with other options; this node's port and bucket are unused until that ends"
+                )
+                logger.warning(text, self._launch.directory)
+            self.address, self.is_served = address, True
 
     def _serve(self, turn: BinaryIO) -> None:
-        ours, theirs = socket.socketpair()
-        with ours:
+        launch = self._launch
+        with _process.no_fork:
+            ours, theirs = self._sockets = socket.socketpair()
             with theirs:
-                ours.setblocking(True)
                 os.set_blocking(theirs.fileno(), True)
-                self._child = child = subprocess.Popen(
-                    [*self._command, f"--data-dir={self._directory}"],
-                    stdin=theirs.fileno(),
-                    stdout=theirs.fileno(),
-                    stderr=theirs.fileno(),
-                    pass_fds=[turn.fileno()],
-                    cwd=self._cwd,
-                    env=self._environment,
-                    start_new_session=True,  # after Ctrl-C, senders still need the node
+                self._child = child = _child.spawn(
+                    launch.command, launch.environment, launch.cwd, stdio=theirs.fileno(), kept=turn.fileno()
                 )
-            self._held = ours, turn
-            if self._stopping:
-                self.stop()
-            last_lines = self._read_output(ours, turn)
-        if os.getpid() != self._pid:
-            return
-        status = child.wait()
+        ours.settimeout(_TURN_INTERVAL)
+        last_lines, was_stopped = self._follow(ours, turn)
+        self._child = None
+        status = _child.wait(child)
         if not self.is_served or status > 0 or (status and self._stopping):
             raise Error("\n".join(last_lines) or f"it has ended with status {status}")
-        if not self._stopping:
-            logger.warning("the node of %s has ended, and is started again", self._directory)
+        if was_stopped:
+            self._due = time.monotonic() + _FAILURE_PAUSE
+        elif not self._stopping:
+            logger.warning("the node of %s has ended, and is started again", launch.directory)
 
-    def _read_output(self, output: socket.socket, turn: BinaryIO) -> deque[str]:
-        """Log the child's output up to its end, and return the last lines."""
+    def _follow(self, stdio: socket.socket, turn: BinaryIO) -> tuple[deque[str], bool]:
+        """Log the child's output up to its end. Return the last lines, and whether it was told to stop."""
         last_lines: deque[str] = deque(maxlen=10)
-        rest = b""
-        while data := output.recv(4096):
+        rest, was_stopped = b"", False
+        while True:
+            # In a greenlet that lives on after `fork`, these fail, since the descriptors are closed.
+            if not was_stopped and (self._stopping or os.fstat(turn.fileno()).st_size < turn.tell()):
+                was_stopped = True
+                turn.truncate(0)
+                stdio.shutdown(socket.SHUT_WR)
+            try:
+                if not (data := stdio.recv(4096)):
+                    return last_lines, was_stopped
+            except TimeoutError:
+                continue
             *lines, rest = (rest + data).split(b"\n")
             for line in lines:
                 if line.startswith(b'{"address":'):
-                    self.address = json.loads(line)["address"]
-                    with suppress(OSError):  # a full disk can still be read
-                        turn.write(json.dumps([self._options, self.address]).encode())
-                    for earlier in () if self.is_served else last_lines:
-                        logger.warning("%s", earlier)
-                    self.is_served = True
+                    self._announce(json.loads(line)["address"], turn, last_lines)
                 else:
                     last_lines.append(line.decode(errors="replace").removeprefix("netchan: "))
                     if self.is_served:
                         logger.warning("%s", last_lines[-1])
-        return last_lines
+
+    def _announce(self, address: str | None, turn: BinaryIO, warnings: deque[str]) -> None:
+        with suppress(OSError):  # a full disk can still be read
+            turn.write(json.dumps([self._launch.options, address]).encode())
+        for warning in () if self.is_served else warnings:
+            logger.warning("%s", warning)
+        self.address, self.is_served = address, True

@@ -75,6 +75,7 @@ class ThreadDriver(Driver):
             while self._running:
                 self.wait(math.inf)
         self._end()
+        _process.unguard_worker()
 
     def abandon(self) -> None:
         super().abandon()

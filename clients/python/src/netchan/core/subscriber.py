@@ -101,7 +101,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
                 return record
             del self._turns[part]
             if part.error:
-                self._discard()
+                self.discard()
                 self.failure = part.failure
                 self.finish(part.error)
         return None
@@ -121,7 +121,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         return Requests(requests, _GONE if self._wildcard else ())
 
     def close(self) -> None:
-        self._discard()
+        self.discard()
         self.finish()
 
     def connected(self, connection: Connection) -> None:
@@ -135,7 +135,8 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
         last = self._commits.get(name)
         return bool(last and last[0] == position and isinstance(last[1].reply, CursorReply))
 
-    def _discard(self) -> None:
+    def discard(self) -> None:
+        """Drop the records that were not returned, and receive no more."""
         for part in {*self._parts.values(), *self._turns}:
             self._unfinished.add(part)
             part.close()
@@ -215,7 +216,7 @@ class SubscriberSession(Multiplexer[ReceiverSession]):
             self._on_deleted(part.channel)
         else:
             if refusal.code in (Code.CURSOR_TAKEN, Code.CURSOR_MOVED):
-                self._discard()
+                self.discard()
             raise refusal
 
     def _on_reply(self, kind: Type, reply: Frame) -> None:
