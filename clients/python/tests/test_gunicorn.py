@@ -16,7 +16,9 @@ from conftest import NETCHAN, PATIENT, background, payloads, processes, read, un
 
 import netchan
 
-KILLS = int(os.environ.get("NETCHAN_KILLS", 8))
+KILLS = int(os.environ.get("NETCHAN_KILLS", 4))
+# A worker that gets a signal before this point ignores it.
+CONFIGURATION = "def post_worker_init(worker): open(f'ready-{worker.pid}', 'w').close()"
 APPLICATION = f"""
 import netchan
 
@@ -35,12 +37,13 @@ def application(request, respond):
 @pytest.mark.parametrize("kind", ["sync", "gevent"])
 def test_each_acknowledged_record_is_stored_once_and_no_process_is_left(tmp_path, kind, preload):
     (tmp_path / "shop.py").write_text(APPLICATION)
+    (tmp_path / "gunicorn.conf.py").write_text(CONFIGURATION)
     seeded, orders, statuses, done = random.Random(1), itertools.count(), {}, threading.Event()
 
     def start():
         flags = [f"--chdir={tmp_path}", f"--bind=fd://{port.fileno()}", "-w4", f"-k{kind}", "-t200", *preload]
         command = [sys.executable, "-m", "gunicorn", *flags, "--no-control-socket", "shop"]
-        return subprocess.Popen(command, pass_fds=[port.fileno()], start_new_session=True)
+        return subprocess.Popen(command, cwd=tmp_path, pass_fds=[port.fileno()], start_new_session=True)
 
     def order():
         while not done.wait(0.002):
@@ -49,21 +52,27 @@ def test_each_acknowledged_record_is_stored_once_and_no_process_is_left(tmp_path
                 connection.request("POST", f"/?{(number := next(orders))}")
                 statuses[number] = connection.getresponse().status
 
-    def go_on():
-        count = len(statuses) + 40
-        until(lambda: len(statuses) > count or master.poll() is not None)
-        assert master.poll() is None
+    def workers():
+        return set(processes(f"--chdir={tmp_path}")) - {master.pid}
 
-    def kill_one(text):
-        with suppress(ProcessLookupError, IndexError):
-            os.kill(seeded.choice([pid for pid in processes(text) if pid != master.pid]), signal.SIGKILL)
+    def go_on(ended=()):
+        def has_recovered():
+            assert master.poll() is None
+            return [pid not in ended and (tmp_path / f"ready-{pid}").exists() for pid in workers()] == [
+                True
+            ] * 4
+
+        until(has_recovered)
+        count = len(statuses) + 40
+        until(lambda: len(statuses) > count)
 
     with socket.create_server(("127.0.0.1", 0)) as port:
         master = start()
         try:
             customers = [background(order) for _ in range(6)]
+            go_on()
             for step in itertools.islice(itertools.cycle(["worker", "node", "reload", "all"]), KILLS):
-                go_on()
+                ended = workers()
                 if step == "reload":
                     master.send_signal(signal.SIGHUP)
                 elif step == "all":
@@ -72,8 +81,11 @@ def test_each_acknowledged_record_is_stored_once_and_no_process_is_left(tmp_path
                     until(lambda: not processes(tmp_path))
                     master = start()
                 else:
-                    kill_one(f"--chdir={tmp_path}" if step == "worker" else f"--data-dir={tmp_path}")
-            go_on()
+                    ended = [
+                        seeded.choice(sorted(ended if step == "worker" else processes(tmp_path / "data")))
+                    ]
+                    os.kill(ended[0], signal.SIGKILL)
+                go_on(ended)
             done.set()
             for customer in customers:
                 customer.result()

@@ -20,9 +20,9 @@ def spawn(command: list[str], environment: dict[str, str], cwd: str, *, stdio: i
     actions.append((os.POSIX_SPAWN_DUP2, kept, max(stdio, kept, 2) + 1))
     actions += [(os.POSIX_SPAWN_DUP2, stdio, target) for target in range(3)]
     shell = ["sh", "-c", 'cd "$1" 2>/dev/null; shift; exec "$@"', "netchan", cwd, *command]
-    # It gets a session of its own, because senders still need the node after Ctrl-C.
+    # It gets a process group of its own, because senders still need the node after Ctrl-C.
     spawned = sys.modules["posix"].posix_spawn(
-        "/bin/sh", shell, environment, file_actions=actions, setsid=True, setsigmask=()
+        "/bin/sh", shell, environment, file_actions=actions, setpgroup=0, setsigmask=()
     )
     return int(spawned)
 
