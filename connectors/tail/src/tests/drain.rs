@@ -53,11 +53,12 @@ fn a_drain_sends_the_whole_lines_and_the_next_run_goes_on() {
 
 #[test]
 fn a_drain_waits_for_a_held_record_as_a_running_follower_does() {
+    let digit = Regex::new("^[0-9]").unwrap();
     for (text, is_complete, sent, unsent) in
         [("1,a,", false, "1,a", 0), ("1,a,b", false, "1,a", 1), ("1,a,b", true, "1,a,b", 0)]
     {
         let mut world = World::new(0, "app.log");
-        world.options.split = Split::Before(Regex::new("^[0-9]").unwrap().into());
+        world.options.split = Split::Before(digit.clone().into());
         world.options.is_complete = is_complete;
         world.play(&format!("send; L + {text}"));
         assert_eq!((drain(&mut world).1, &*world.text()), (unsent, sent));
