@@ -35,6 +35,7 @@ macro_rules! sender_settings {
             producer(producer: ProducerId);
             create(create: bool);
             in_cluster();
+            resend_written();
             give_up_after(time: Duration);
             connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
         }
