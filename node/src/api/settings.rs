@@ -63,6 +63,7 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<ReceiverBuilder<Rt>, T> {
         until(time: Timestamp);
         filter(filter: impl AsRef<str>);
         cursor(name: impl AsRef<str>);
+        trailing_cursor(name: impl AsRef<str>);
         give_up_after(time: Duration);
         over<S: FromStream>(stream: S, side: Side);
         connect_with<C: ConnectWith>(connect: impl FnMut() -> C + Send + 'static);
@@ -81,6 +82,7 @@ impl<Rt: Runtime, T: 'static> TypedBuilder<PatternBuilder<Rt>, T> {
         partitions(numbers: impl IntoIterator<Item = u16>);
         filter(filter: impl AsRef<str>);
         cursor(name: impl AsRef<str>);
+        trailing_cursor(name: impl AsRef<str>);
         merge_by_time(window: Duration);
         give_up_after(time: Duration);
         over<S: FromStream>(stream: S, side: Side);
