@@ -108,7 +108,9 @@ fn keeps_objects(open: impl Fn(&str) -> ObjectBucket) {
         assert_eq!(ask(bucket, get("data/1", range)), Reply::Absent);
     }
     assert_eq!(ask(bucket, create("data/1", "first")), Reply::Done);
-    assert_eq!(ask(bucket, create("data/1", "second")), Reply::Exists);
+    // MinIO closes the connection of a refused request, which could fail the next one there.
+    let rival = || open("ä b");
+    assert_eq!(ask(&rival(), create("data/1", "second")), Reply::Exists);
     for (range, bytes) in
         [(None, "first"), (Some(1..3), "ir"), (Some(3..9), "st"), (Some(5..9), ""), (Some(2..2), "")]
     {
@@ -117,11 +119,13 @@ fn keeps_objects(open: impl Fn(&str) -> ObjectBucket) {
     // A server may answer the second before it has read it.
     let large = "seven b".repeat(2 << 20);
     assert_eq!(ask(bucket, create("data/2", &*large)), Reply::Done);
-    let mut again = (0..5).map(|_| ask(bucket, create("data/2", &*large)));
+    let mut again = (0..5).map(|_| ask(&rival(), create("data/2", &*large)));
     assert_eq!(again.find(|reply| !matches!(reply, Reply::Unavailable(_))), Some(Reply::Exists));
     assert!(ask(bucket, get("data/2", None)) == Reply::Bytes(large.into()));
 
-    let race: Vec<_> = (0..4).map(|writer| begin(bucket, create("journal/1", [writer]))).collect();
+    let rivals = [0, 1, 2, 3].map(|writer| (rival(), writer));
+    let race: Vec<_> =
+        rivals.iter().map(|(rival, writer)| begin(rival, create("journal/1", [*writer]))).collect();
     assert_eq!(race.iter().filter(|reply| reply.recv().unwrap() == Reply::Done).count(), 1);
 
     for name in ["journal/3", "journal/2"] {
