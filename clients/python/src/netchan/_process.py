@@ -16,24 +16,41 @@ import threading
 import time
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from weakref import WeakSet
 
+from .core.session import Session
 from .errors import Error
 
-if TYPE_CHECKING:
-    from ._driver import Driver
-    from ._handle import Handle
-    from ._node import Node
-    from ._thread_driver import ThreadDriver
+
+class Handle(Protocol):
+    def _after_fork(self) -> None: ...
+
+
+class Node(Handle, Protocol):
+    def close(self) -> None: ...
+
+
+class Driver(Protocol):
+    def abandon(self) -> None: ...
+    def report_loss(self, reason: object) -> None: ...
+
+
+class Sender(Protocol):
+    endpoint: Any
+    session: Session
+
+    def release(self) -> None: ...
+    def stop(self, deadline: float) -> None: ...
+
 
 # Seconds for which the main thread stands still after SIGTERM. It may hold a lock that the closing needs.
 _SIGTERM_PAUSE = 1.0
 logger = logging.getLogger("netchan")
-handles: "WeakSet[Handle[Any]]" = WeakSet()
-drivers: "set[Driver]" = set()
-senders: "set[ThreadDriver]" = set()
-nodes: "set[Node]" = set()
+handles: WeakSet[Handle] = WeakSet()
+drivers: set[Driver] = set()
+senders: set[Sender] = set()
+nodes: set[Node] = set()
 # The destructors of these would act on what belongs to the parent process.
 inherited: list[object] = []
 # Held while descriptors are opened that a forked child has to close.
@@ -42,7 +59,7 @@ _is_exit_guarded = _handles_sigterm = False
 _signals: tuple[socket.socket, ...] = ()
 
 
-def close_senders(closing: "Iterable[ThreadDriver]") -> None:
+def close_senders(closing: Iterable[Sender]) -> None:
     """Close these together, each within its `close_timeout`. They log what is lost."""
     closing, began = list(closing), time.monotonic()
     for sender in closing:
