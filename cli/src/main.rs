@@ -10,7 +10,7 @@
 //! | `output` | records to stdout, files, commands or a table, and the position of the next run |
 //! | `connect` | time limits, `--via` commands, channels with partitions |
 //! | `settings` | the configuration file, `NETCHAN_` variables, and nodes built from them |
-//! | `metrics` | what a node counts, over HTTP |
+//! | `http` | the ports of `--metrics` and `--http` |
 //! | `commands` | a module for each command |
 //!
 //! Modules import only from rows above their own.
@@ -37,9 +37,9 @@ mod commands;
 mod connect;
 mod exit;
 mod hex;
+mod http;
 mod input;
 mod limits;
-mod metrics;
 mod output;
 mod secret_args;
 mod settings;

@@ -15,6 +15,7 @@ mod doctor;
 pub(crate) mod filter;
 mod grant;
 pub(crate) mod help;
+mod http;
 pub(crate) mod ineffective;
 mod load;
 mod members;
@@ -49,6 +50,7 @@ pub(crate) use self::cursor::{Cursor, CursorLs, CursorShow, Of as CursorOf, What
 pub(crate) use self::demo::Demo;
 pub(crate) use self::doctor::Doctor;
 pub(crate) use self::grant::{Grant, grant_parts};
+pub(crate) use self::http::Http;
 pub(crate) use self::load::Load;
 pub(crate) use self::members::{Find, Members};
 use self::options::COMMON;
@@ -324,7 +326,7 @@ mod tests {
             Some("from") => "earliest",
             Some("grant") => "read=a",
             Some("header") => "a=b",
-            Some("advertise" | "join" | "listen" | "metrics") => "a:1",
+            Some("advertise" | "http" | "join" | "listen" | "metrics") => "a:1",
             Some(
                 "since" | "until" | "event-time" | "wait" | "commit-every" | "merge" | "keep-age" | "delay",
             ) => "1s",

@@ -68,7 +68,7 @@ pub(crate) struct Listen {
     /// Name of this node in its cluster [default: the host name]
     #[arg(long, value_name = "NAME", env = "NETCHAN_NAME", value_parser = node_name, hide_short_help = true)]
     pub(crate) name: Option<String>,
-    /// Let other machines connect, and read --metrics, without a token
+    /// Let other machines connect without a token, and use HTTP without TLS
     #[arg(long, env = "NETCHAN_INSECURE")]
     pub(crate) insecure: bool,
     /// Refuse peers of other machines that do not use TLS (earlier builds)
@@ -111,7 +111,7 @@ fn address_or_none(text: &str) -> Result<String, String> {
 }
 
 /// An address to listen on: a host name or an IP address, and a port, which may be 0.
-fn address(text: &str) -> Result<String, String> {
+pub(super) fn address(text: &str) -> Result<String, String> {
     let is_port = |text: &str| text.parse::<u16>().is_ok();
     // `::1:4747` is a valid IPv6 address, and rather one with a port.
     if let Some((host, digits)) = text.rsplit_once(':')

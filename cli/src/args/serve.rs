@@ -2,8 +2,8 @@
 
 use clap::{Arg, Args};
 
-use super::Bucket;
 use super::options::{Cluster, Home, Keeping, Listen, UNLESS_NODE, joins};
+use super::{Bucket, Http};
 
 /// Heading of the options for channels that others create.
 const DEFAULTS: &str =
@@ -16,6 +16,9 @@ Examples:
   netchan serve --token-file token --grant publish,create='logs/**'=senders.token
   netchan serve --listen 0.0.0.0:4747 --token-file token --require-tls   # refuses peers without TLS
   netchan serve --listen 0.0.0.0:4747 --tls-ca ca.pem --tls-cert build7.pem --tls-key build7.key
+  netchan serve --http 127.0.0.1:4437         # for browsers and curl
+  netchan serve --http 127.0.0.1:4437 --http-origin http://localhost:5173 --http-long-poll 5s
+  netchan serve --http 0.0.0.0:4437 --token-file token --http-cert build7.pem --http-key build7.key
   netchan serve --metrics 127.0.0.1:9747      # for Prometheus: http://127.0.0.1:9747/metrics
   netchan serve --listen 0.0.0.0:4747 --join build7:4747 --name web1 --token s3cret
   netchan serve --listen 0.0.0.0:9000 --advertise build7:4747 --token-file token  # in a container
@@ -53,12 +56,14 @@ Examples:
 #[command(after_long_help = SERVE_HELP, mut_arg("join", joins), mut_args = without_other_default)]
 pub(crate) struct Serve {
     #[command(flatten)]
+    pub(crate) http: Http,
+    #[command(flatten)]
     pub(crate) listen: Listen,
     /// Serve one peer over stdin and stdout, for --via
     ///
     /// `netchan recv app --via 'ssh build7 netchan serve --stdio'` starts it on another machine. No port is opened. No token is needed,
     /// because a user who can start the command can read the data directory anyway.
-    #[arg(long, conflicts_with_all = ["listen", "advertise", "insecure", "metrics", "grant", "join", "lan"])]
+    #[arg(long, conflicts_with_all = ["listen", "advertise", "insecure", "metrics", "http", "grant", "join", "lan"])]
     pub(crate) stdio: bool,
     /// Run as the child of a program: print a line of JSON once started, and stop when stdin ends
     ///

@@ -17,17 +17,18 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::args;
 use crate::commands::bucket::linked;
 use crate::commands::retention::retention;
 use crate::connect::holder::{self, Holder, Program};
 use crate::exit::Exit;
+use crate::http::{HttpPort, MetricsPort};
 use crate::output::closed;
 use crate::settings::node;
 use crate::settings::reload::{reload, reload_certificates};
 use crate::stop::{Hangup, Stop, stop_at_end_of_input};
 use crate::terminal::status::{Status, fail};
 use crate::terminal::stdout::print;
-use crate::{args, metrics};
 
 /// How often to try a data directory that another program has open.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -52,7 +53,8 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         stop_at_end_of_input()?;
     }
     let mut hangup = Hangup::listen(true)?;
-    let metrics = metrics::Endpoint::bind(&args.listen).await?;
+    let metrics = MetricsPort::bind(&args.listen).await?;
+    let http = HttpPort::bind(&args.http, &args.listen).await?;
     let dir = args.home.data_dir()?;
     let waits = bucket.as_ref().map(|_| "catching up with the bucket; `netchan top` shows the progress");
     let node = tokio::select! {
@@ -66,6 +68,7 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         status.warn("--advertise has no effect without --listen, --join or --lan");
     }
     let _metrics = metrics.serve(&node, status);
+    http.serve(&args.http, &node, status)?;
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     if args.supervised {
         // If the parent is gone, the end of stdin stops the node in order.
@@ -83,8 +86,9 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
             tokio::select! {
                 () = sleep(RETRY_INTERVAL) => {}
                 never = &mut watch => match never {},
-                () = hangup.wait() => reload_files(&args, &node, status),
+                () = hangup.wait() => reload_files(&args, &node, &http, status),
                 _ = stop.wait() => {
+                    http.shutdown(SHUTDOWN).await;
                     node.shutdown(SHUTDOWN).await?;
                     return Ok(Exit::Done);
                 }
@@ -96,12 +100,13 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         tokio::select! {
             biased;
             error = &mut roles => break Err(error),
-            () = hangup.wait() => reload_files(&args, &node, status),
+            () = hangup.wait() => reload_files(&args, &node, &http, status),
             _ = stop.wait() => break Ok(()),
         }
     };
     notice.inspect(JoinHandle::abort);
     status.say("stopping");
+    http.shutdown(SHUTDOWN).await;
     let waits = bucket.map(|_| "uploading the rest to the bucket");
     let stopped = mention_if_slow(node.shutdown(SHUTDOWN), waits, status).await;
     served?;
@@ -202,7 +207,8 @@ async fn mention_unlimited(node: Node, status: Status) {
 }
 
 /// Reads the certificates, the grants and the tokens again. Where that fails, those from before remain.
-fn reload_files(args: &args::Serve, node: &Node, status: Status) {
+fn reload_files(args: &args::Serve, node: &Node, http: &HttpPort, status: Status) {
+    http.reload_certificate(status);
     if reload_certificates(node, &args.home, status) {
         status.tell("SIGHUP: the certificates were read again; new connections use them");
     }

@@ -4,19 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use netchan::{Error, ErrorKind, MemberInfo, MemberState, Node, Remote, parse_names};
-use netchan_formats::time;
+use netchan::{Error, ErrorKind, MemberInfo, Node, Remote, parse_names};
+use netchan_http::members::ANSWER_PAUSE;
+pub(crate) use netchan_http::members::{ANSWER_TIME, json, state};
 use netchan_proto::{ChannelName, CursorName};
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Cluster;
 use crate::terminal::events::warn_of_holders;
 use crate::terminal::status::Status;
 
-/// How long members get to say that they have a channel, and how often to look.
-pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(1);
-const ANSWER_PAUSE: Duration = Duration::from_millis(50);
 /// How long the cluster gets to show that it was not the cause of a failed search.
 const LIST_TIME: Duration = Duration::from_secs(2);
 /// How long nodes of the local network may take to be found.
@@ -24,16 +21,8 @@ const LAN_TIME: Duration = Duration::from_secs(3);
 
 /// The members that have the channel. Waits a moment for their answers.
 pub(crate) async fn holders(node: &Node, cluster: &Cluster, name: &str) -> Result<Vec<MemberInfo>> {
-    let mut until = None;
-    loop {
-        let found = list(node, cluster, Some(name)).await?;
-        // The first reply comes before those of the members that were asked because of it.
-        let until = *until.get_or_insert_with(|| Instant::now() + ANSWER_TIME);
-        if !found.is_empty() || Instant::now() >= until {
-            return Ok(found);
-        }
-        sleep(ANSWER_PAUSE).await;
-    }
+    let found = list(node, cluster, Some(name)).await?;
+    Ok(if found.is_empty() { netchan_http::members::holders(node, name).await? } else { found })
 }
 
 /// Where a command finds a channel that is given by its name alone.
@@ -147,25 +136,5 @@ pub(crate) async fn list(node: &Node, cluster: &Cluster, channel: Option<&str>) 
             },
             Err(_) => sleep(ANSWER_PAUSE).await,
         }
-    }
-}
-
-/// A node for programs.
-pub(crate) fn json(member: &MemberInfo) -> Value {
-    json!({
-        "node": member.node.to_string(),
-        "name": member.name,
-        "state": state(member.state),
-        "since": time::rfc3339(member.since),
-        "addresses": member.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
-    })
-}
-
-/// A word for people.
-pub(crate) fn state(state: MemberState) -> &'static str {
-    match state {
-        MemberState::Failed => "failed",
-        MemberState::Left => "left",
-        _ => "member",
     }
 }

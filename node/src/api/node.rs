@@ -2,6 +2,7 @@
 
 mod bucket;
 mod fleet;
+mod gateway;
 mod locate;
 
 use std::fmt;

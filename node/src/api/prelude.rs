@@ -16,7 +16,8 @@ pub use netchan_proto::wire::{
 pub use netchan_proto::{
     AsRecord, ChannelName, Compression, Content, CursorName, Digest, Durability, Epoch, Filter, FilterError,
     Holder, InvalidPattern, LogId, LogInfo, Matcher, NewRecord, NodeId, Offset, Partitions, Pattern,
-    Permissions, Position, Positions, ProducerId, Record, RecordRef, Settings, Side, Start, Timestamp,
+    Permissions, Position, Positions, ProducerId, Record, RecordRef, Rights, Settings, Side, Start,
+    Timestamp,
 };
 pub use netchan_store::bucket::{BucketError, BucketMode, BucketOptions, BucketRole, BucketStatus};
 pub use netchan_store::{

@@ -7,9 +7,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use netchan_proto::conn::auth::Weakness;
+use netchan_proto::conn::auth::{Weakness, proof};
 use netchan_proto::limits::{MAX_CHANNEL_RIGHTS, MAX_TOKENS};
-use netchan_proto::{Pattern, Permissions, Rights, Token};
+use netchan_proto::{Pattern, Permissions, Rights, Side, Token};
 
 use crate::error::{Error, ErrorKind};
 use crate::sync::{AtomicU64, Mutex};
@@ -167,6 +167,14 @@ impl AcceptedTokens {
             return Some(Permissions::ALL.into());
         }
         self.granted.iter().find(|(known, _)| known == token).map(|(_, rights)| rights.clone())
+    }
+
+    /// Like [`rights`](Self::rights), for a token that a client has sent. Its time does not depend on how much of a token is right.
+    pub(crate) fn rights_of_bearer(&self, token: &Token) -> Option<Rights> {
+        let (side, hash) = (Side::Dialler, &[0; 32]);
+        let given = proof(token, side, hash, hash, None);
+        let mut all = self.main.iter().chain(self.granted.iter().map(|(known, _)| known));
+        self.rights(all.find(|known| known.verify(side, hash, hash, None, &given))?)
     }
 
     /// The tokens that others could guess, with the words that name each to the operator.

@@ -6,15 +6,19 @@
 //! Every change checks its claim under the lock of the state log, and a new claim reads under that lock. No older publisher can
 //! therefore change a note that a newer one has read.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bytes::Bytes;
 use netchan_proto::wire::Note;
-use netchan_proto::{LogId, Offset};
+use netchan_proto::{LogId, Offset, ProducerId};
 
 use super::{Change, StateLog, Values};
 use crate::StoreError;
 use crate::log::{Claim, Log};
 
+/// Begins the key of each note. The ids of its log and its producer follow.
+const PREFIX: &[u8] = b"note/";
 /// Follows the key of a producer's note in that of its pending note.
 const PENDING: &[u8] = b"+";
 
@@ -40,7 +44,7 @@ impl Notes {
 }
 
 fn prefix(log: LogId) -> Vec<u8> {
-    [b"note/", &log.0[..]].concat()
+    [PREFIX, &log.0[..]].concat()
 }
 
 fn key(log: &Log, claim: &Claim) -> Vec<u8> {
@@ -48,7 +52,10 @@ fn key(log: &Log, claim: &Claim) -> Vec<u8> {
 }
 
 fn read(values: &Values<'_>, key: &[u8]) -> Option<Entry> {
-    let value = values.get(key)?;
+    decode(values.get(key)?)
+}
+
+fn decode(value: &Bytes) -> Option<Entry> {
     Some((u64::from_le_bytes(*value.first_chunk()?), Note::new(value.slice(8..)).ok()?))
 }
 
@@ -107,6 +114,15 @@ impl StateLog {
             }
         })?;
         Ok(is_current)
+    }
+
+    /// The notes of a producer in all logs, without pending ones.
+    pub fn notes_of(&self, producer: ProducerId) -> BTreeMap<LogId, Note> {
+        let notes = self.scan(PREFIX).into_iter().filter_map(|(key, value)| {
+            let log = key.strip_prefix(PREFIX)?.strip_suffix(&producer.0)?.try_into().ok()?;
+            Some((LogId(log), decode(&value)?.1))
+        });
+        notes.collect()
     }
 
     /// Removes the notes of all producers of a log. Blocks on the disk.

@@ -45,16 +45,17 @@ use self::options::split;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
 use self::stand_in::{SHUTDOWN, StandIn};
+use crate::args;
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
+use crate::http::MetricsPort;
 use crate::settings::node;
 use crate::stop::{Hangup, Stop};
 use crate::terminal::hints::with_outcome;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
-use crate::{args, metrics};
 
 /// How long a stop may take until all that was sent is known to be durable.
 const CONFIRMATION: Duration = Duration::from_secs(5);
@@ -103,7 +104,7 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let mut stop = Stop::listen()?;
     // A rotation may send it, though the files are found without it.
     let _hangup = Hangup::listen(args.follow)?;
-    let metrics = metrics::Endpoint::bind(&args.listen).await?;
+    let metrics = MetricsPort::bind(&args.listen).await?;
     let node = start_node(&args, &target, status).await?;
     let _metrics = metrics.serve(&node, status);
     let is_piped = input.is_piped();

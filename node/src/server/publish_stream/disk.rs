@@ -3,7 +3,7 @@
 use std::num::NonZeroU16;
 use std::ops::Range;
 
-use netchan_proto::limits::MAX_PRODUCERS;
+use netchan_proto::limits::{MAX_PRODUCERS, RESERVED_PRODUCERS};
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, Rights};
 use netchan_store::{AppendError, Claim, Log, LogError};
@@ -25,6 +25,9 @@ pub(super) fn claim(
         let text = format!("there is no channel {}, and the publisher does not create it", open.name);
         ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
     };
+    if open.producer.0.starts_with(&RESERVED_PRODUCERS) {
+        rights.refusal(Permissions::ALL, Some(&open.name)).map_or(Ok(()), Err)?;
+    }
     let store = node.store().ok_or_else(no_channel)?;
     let cannot_create = rights.refusal(Permissions::CREATE, Some(&open.name));
     let mut options = merge(&open.settings, &node.defaults());

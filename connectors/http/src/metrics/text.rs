@@ -17,7 +17,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::gauge::{encode_gauge, unix_seconds};
 use super::process::Process;
-use crate::connect::members::state;
+use crate::members::state;
 
 /// Channels, cursors and groups of workers with metrics of their own. With more, the page would have megabytes.
 const MAX_CHANNELS: usize = 4096;

@@ -1,4 +1,4 @@
-//! Caches the page of metrics, so that many requests do not load the node.
+//! Caches a page about the whole node, so that many requests do not load the node.
 //!
 //! Requests within a second get the same bytes. Producing them takes at most a tenth of the time, however many requests there are,
 //! and whether or not the clients wait for the answer.
@@ -6,7 +6,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -14,31 +13,31 @@ use tokio::time::Instant;
 const MIN_AGE: Duration = Duration::from_secs(1);
 /// It is cached this many times as long as it took to produce.
 const AGE_FACTOR: u32 = 10;
-/// Requests that may wait for a page: more than there can be connections.
+/// Requests that may wait for a page. Further ones wait for a place.
 const MAX_WAITING: usize = 128;
 
-type Reply = oneshot::Sender<Result<Bytes, String>>;
+type Reply<T> = oneshot::Sender<Result<T, String>>;
 
 /// The cached page. Cheap to clone. The task that produces it ends when the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct CachedPage(mpsc::Sender<Reply>);
+pub(crate) struct Cached<T>(mpsc::Sender<Reply<T>>);
 
-impl CachedPage {
+impl<T: Clone + Send + 'static> Cached<T> {
     /// A page that `produce` produces.
-    pub(crate) fn new<M, F>(produce: M) -> CachedPage
+    pub(crate) fn new<M, F>(produce: M) -> Cached<T>
     where
         M: Fn() -> F + Send + 'static,
-        F: Future<Output = Result<String, String>> + Send,
+        F: Future<Output = Result<T, String>> + Send,
     {
-        let (requests, mut pending) = mpsc::channel::<Reply>(MAX_WAITING);
+        let (requests, mut pending) = mpsc::channel::<Reply<T>>(MAX_WAITING);
         tokio::spawn(async move {
-            let mut cached: Option<(Result<Bytes, String>, Instant)> = None;
+            let mut cached: Option<(Result<T, String>, Instant)> = None;
             while let Some(reply) = pending.recv().await {
                 let page = match &cached {
                     Some((page, valid_until)) if Instant::now() < *valid_until => page.clone(),
                     _ => {
                         let since = Instant::now();
-                        let page = produce().await.map(Bytes::from);
+                        let page = produce().await;
                         let max_age = MIN_AGE.max(since.elapsed() * AGE_FACTOR);
                         cached = Some((page.clone(), Instant::now() + max_age));
                         page
@@ -48,11 +47,11 @@ impl CachedPage {
                 let _ = reply.send(page);
             }
         });
-        CachedPage(requests)
+        Cached(requests)
     }
 
     /// The page, or the reason why there is none.
-    pub(crate) async fn get(&self) -> Result<Bytes, String> {
+    pub(crate) async fn get(&self) -> Result<T, String> {
         let stopping = || "the node is stopping".to_owned();
         let (reply, answer) = oneshot::channel();
         self.0.send(reply).await.map_err(|_| stopping())?;
@@ -67,10 +66,10 @@ mod tests {
 
     use super::*;
 
-    fn counting(takes: Duration) -> (CachedPage, Arc<AtomicU32>) {
+    fn counting(takes: Duration) -> (Cached<String>, Arc<AtomicU32>) {
         let produced = Arc::new(AtomicU32::new(0));
         let count = Arc::clone(&produced);
-        let page = CachedPage::new(move || {
+        let page = Cached::new(move || {
             let number = count.fetch_add(1, Ordering::Relaxed);
             async move {
                 tokio::time::sleep(takes).await;

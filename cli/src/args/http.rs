@@ -1,0 +1,36 @@
+//! The options of `netchan serve` for HTTP.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::options::address;
+use super::units::duration;
+
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub(crate) struct Http {
+    /// Serve a web page at http://ADDR/, and each channel at /v1/stream/NAME
+    ///
+    /// An address beyond loopback requires a token and --http-cert, or --insecure. See docs/http.md.
+    #[arg(long, value_name = "ADDR", env = "NETCHAN_HTTP", value_parser = address)]
+    pub(crate) http: Option<String>,
+    /// Serve HTTPS with the certificates in this PEM file
+    #[arg(long, value_name = "FILE", env = "NETCHAN_HTTP_CERT", hide_short_help = true)]
+    pub(crate) http_cert: Option<PathBuf>,
+    /// PEM file with the private key of --http-cert
+    #[arg(long, value_name = "FILE", env = "NETCHAN_HTTP_KEY", hide_short_help = true)]
+    pub(crate) http_key: Option<PathBuf>,
+    /// Let the pages of this site use --http, as in https://app.example.com; can be repeated
+    #[arg(
+        long,
+        value_name = "ORIGIN",
+        env = "NETCHAN_HTTP_ORIGIN",
+        value_delimiter = ',',
+        hide_short_help = true
+    )]
+    pub(crate) http_origin: Vec<String>,
+    /// Time that a long poll waits for records: 100ms to 1h, by default 20s
+    #[arg(long, value_name = "TIME", env = "NETCHAN_HTTP_LONG_POLL", value_parser = duration, hide_short_help = true)]
+    pub(crate) http_long_poll: Option<Duration>,
+}

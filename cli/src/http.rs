@@ -1,0 +1,92 @@
+//! The HTTP ports of a node: `--metrics` and `--http`.
+//!
+//! Both listen before the node is started: an error then leaves nothing behind, and `/healthz` answers during a long start.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow, bail};
+use netchan::{Error, ErrorKind, Node};
+use netchan_http::{MetricsServer, Server, Service};
+
+use crate::args::{Http, Listen};
+use crate::terminal::status::Status;
+
+/// The server of `--metrics`, if there is one. It stops when this is dropped.
+#[derive(Debug)]
+pub(crate) struct MetricsPort(Option<MetricsServer>);
+
+impl MetricsPort {
+    pub(crate) async fn bind(listen: &Listen) -> Result<MetricsPort> {
+        let Some(address) = &listen.metrics else { return Ok(MetricsPort(None)) };
+        let server = MetricsServer::bind(address, listen.insecure).await;
+        Ok(MetricsPort(Some(
+            server.map_err(advise("To allow that, add --insecure; else use a loopback address"))?,
+        )))
+    }
+
+    pub(crate) fn serve(self, node: &Node, status: Status) -> MetricsPort {
+        if let Some(server) = &self.0 {
+            server.serve(node);
+            status.tell(format_args!("metrics are at http://{}/metrics", server.local_addr()));
+        }
+        self
+    }
+}
+
+/// The server of `--http`, if there is one.
+#[derive(Debug)]
+pub(crate) struct HttpPort(Option<Server>);
+
+impl HttpPort {
+    pub(crate) async fn bind(args: &Http, listen: &Listen) -> Result<HttpPort> {
+        let Some(address) = &args.http else { return Ok(HttpPort(None)) };
+        let mut builder = Server::builder(address).insecure(listen.insecure);
+        match (&args.http_cert, &args.http_key) {
+            (Some(chain), Some(key)) => builder = builder.certificate(chain, key),
+            (None, None) => {}
+            _ => bail!("--http-cert and --http-key must be given together"),
+        }
+        let advice = "Add --http-cert and --http-key, or --insecure behind a proxy that provides TLS";
+        Ok(HttpPort(Some(builder.bind().await.map_err(advise(advice))?)))
+    }
+
+    pub(crate) fn serve(&self, args: &Http, node: &Node, status: Status) -> Result<()> {
+        let Some(server) = &self.0 else {
+            if *args != Http::default() {
+                status.warn("the options for HTTP have no effect without --http");
+            }
+            return Ok(());
+        };
+        let mut builder = args
+            .http_origin
+            .iter()
+            .fold(Service::builder(node), |builder, origin| builder.allow_origin(origin));
+        if let Some(time) = args.http_long_poll {
+            builder = builder.long_poll(time);
+        }
+        server
+            .serve(builder.open()?)
+            .map_err(advise("Add --token-file, or --insecure to let everybody read and write"))?;
+        status.tell(format_args!("the node's page is at {}/", server.url()));
+        Ok(())
+    }
+
+    pub(crate) fn reload_certificate(&self, status: Status) {
+        if let Some(Err(error)) = self.0.as_ref().map(Server::reload_certificate) {
+            status.warn(format_args!("SIGHUP: the certificate of --http remains as before: {error}"));
+        }
+    }
+
+    pub(crate) async fn shutdown(self, deadline: Duration) {
+        if let Some(server) = self.0 {
+            server.shutdown(deadline).await;
+        }
+    }
+}
+
+/// Adds the options that help to the refusal of an address. A port in use is no failure of the disk, so the kind is dropped.
+fn advise(advice: &str) -> impl Fn(Error) -> anyhow::Error {
+    move |error| {
+        if error.kind() == ErrorKind::Denied { anyhow!("{error}. {advice}") } else { anyhow!("{error}") }
+    }
+}

@@ -1,0 +1,167 @@
+//! Decides who may make a request: by its token, and by the site of the page that a browser makes it for.
+//!
+//! Any page can make a browser send requests to loopback. The browser then names that page in `Origin` or `Sec-Fetch-Site`. A site can
+//! also point its own name at loopback, so that both look harmless; `Host` shows that.
+
+use std::net::IpAddr;
+
+use hyper::header::{self, AsHeaderName};
+use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
+use hyper::{Method, StatusCode, Uri};
+use netchan::{ChannelName, Error, ErrorKind, Node, Permissions, Rights};
+use netchan_proto::Token;
+
+use crate::response::{Refusal, Response, WithHeaders, empty};
+
+/// Who can reach the server. It puts this into the extensions of each request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Exposure {
+    /// Only this machine. It is also assumed for a program's own server.
+    #[default]
+    Loopback,
+    /// Other machines, which need a token even if the node has none any more.
+    Network,
+    /// Other machines, with `insecure`.
+    Insecure,
+}
+
+/// The value of a header, if it is ASCII.
+pub(crate) fn header(request: &Parts, name: impl AsHeaderName) -> Option<&str> {
+    request.headers.get(name)?.to_str().ok()
+}
+
+/// The host and port to which the client believes to be connected.
+pub(crate) fn host(request: &Parts) -> Option<&str> {
+    header(request, header::HOST).or(request.uri.authority().map(Authority::as_str))
+}
+
+/// The other sites whose pages may make requests.
+#[derive(Debug)]
+pub(crate) struct Origins(Vec<String>);
+
+impl Origins {
+    pub(crate) fn new(origins: &[String]) -> Result<Origins, Error> {
+        let checked = origins.iter().map(|origin| {
+            as_browsers_write(origin).ok_or_else(|| {
+                let what = format!(
+                    "{origin:?} is not an origin; write it as in https://app.example.com, or * for all sites"
+                );
+                Error::new(ErrorKind::Config, what)
+            })
+        });
+        checked.collect::<Result<_, _>>().map(Origins)
+    }
+
+    /// The request's origin, if it is one of these.
+    pub(crate) fn allowed<'a>(&self, request: &'a Parts) -> Option<&'a str> {
+        header(request, header::ORIGIN)
+            .filter(|origin| self.0.iter().any(|known| known == "*" || known == origin))
+    }
+
+    /// Refuses requests of other sites' pages. Following a link is harmless: that site does not get the response.
+    pub(crate) fn check(&self, request: &Parts) -> Result<(), Refusal> {
+        let is_own = match header(request, "sec-fetch-site") {
+            Some("same-origin" | "none") => true,
+            Some(_) => request.method == Method::GET && header(request, "sec-fetch-dest") == Some("document"),
+            None if !request.headers.contains_key(header::ORIGIN) => true,
+            None => header(request, header::ORIGIN)
+                .and_then(authority)
+                .is_some_and(|own| Some(own) == host(request)),
+        };
+        if is_own || self.allowed(request).is_some() {
+            return Ok(());
+        }
+        Err(Refusal::forbidden(
+            "a page of another site made this request, and the node does not allow its origin",
+        ))
+    }
+
+    /// Returns true if no stranger can have pointed this host at the server.
+    fn trusts(&self, host: &str) -> bool {
+        let Ok(parsed) = host.to_ascii_lowercase().parse::<Authority>() else { return false };
+        let name = parsed.host().trim_matches(['[', ']']);
+        name.rsplit('.').next() == Some("localhost")
+            || name.parse::<IpAddr>().is_ok()
+            || self.0.iter().any(|origin| authority(origin) == Some(parsed.as_str()))
+    }
+}
+
+fn as_browsers_write(origin: &str) -> Option<String> {
+    if origin == "*" {
+        return Some(origin.to_owned());
+    }
+    let uri: Uri = origin.to_ascii_lowercase().parse().ok()?;
+    let (scheme, host) = (uri.scheme_str()?, uri.authority()?.as_str());
+    let host = host.strip_suffix(if scheme == "https" { ":443" } else { ":80" }).unwrap_or(host);
+    (uri.path() == "/" && uri.query().is_none() && !host.contains(['*', '@']))
+        .then(|| format!("{scheme}://{host}"))
+}
+
+fn authority(origin: &str) -> Option<&str> {
+    origin.split_once("://").map(|(_, authority)| authority)
+}
+
+/// The answer to a browser that asks whether it may make a request.
+pub(crate) fn preflight(request: &Parts) -> Response {
+    let headers = header(request, header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
+    empty(StatusCode::NO_CONTENT)
+        .with(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, PUT, POST, DELETE")
+        .with(header::ACCESS_CONTROL_ALLOW_HEADERS, headers)
+        .with(header::ACCESS_CONTROL_MAX_AGE, 600)
+}
+
+/// The client of a request. Its rights are looked up at each use, so that a long response ends when its token does.
+#[derive(Clone)]
+pub(crate) struct Client {
+    node: Node,
+    token: Option<Vec<u8>>,
+    exposure: Exposure,
+    trusts_host: bool,
+}
+
+impl Client {
+    pub(crate) fn of(request: &Parts, node: &Node, origins: &Origins) -> Client {
+        let token = request.headers.get(header::AUTHORIZATION).and_then(|value| {
+            let (scheme, token) = value.as_bytes().split_at_checked("bearer ".len())?;
+            scheme.eq_ignore_ascii_case(b"bearer ").then(|| token.trim_ascii_start().to_vec())
+        });
+        let exposure = request.extensions.get().copied().unwrap_or_default();
+        let trusts_host =
+            exposure == Exposure::Insecure || host(request).is_none_or(|host| origins.trusts(host));
+        Client { node: node.clone(), token, exposure, trusts_host }
+    }
+
+    pub(crate) fn rights(&self) -> Result<Rights, Refusal> {
+        let refuse = |message| {
+            Refusal::new(StatusCode::UNAUTHORIZED, "token", message).with(header::WWW_AUTHENTICATE, "Bearer")
+        };
+        let is_public = self.exposure == Exposure::Network;
+        match (self.node.rights(None), &self.token) {
+            (Some(_), _) if is_public => {
+                Err(refuse("other machines need a token, and the node has none any more"))
+            }
+            (Some(rights), _) if self.trusts_host => Ok(rights),
+            (Some(_), _) => Err(Refusal::forbidden(
+                "a node without a token answers only to localhost, an IP address, or the host of an allowed origin",
+            )),
+            (None, None) => Err(refuse("the node needs a token: send it as `Authorization: Bearer TOKEN`")),
+            (None, Some(token))
+                if is_public && Token::new(token).is_ok_and(|token| token.weakness().is_some()) =>
+            {
+                Err(refuse(
+                    "others could guess this token, so it is not accepted beyond loopback; `netchan token` makes a strong one",
+                ))
+            }
+            (None, Some(token)) => {
+                self.node.rights(Some(token)).ok_or_else(|| refuse("the node does not accept this token"))
+            }
+        }
+    }
+
+    pub(crate) fn require(&self, needed: Permissions, channel: &ChannelName) -> Result<(), Refusal> {
+        self.rights()?
+            .refusal(needed, Some(channel))
+            .map_or(Ok(()), |lack| Err(Refusal::forbidden(lack.text)))
+    }
+}

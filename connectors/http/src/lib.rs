@@ -1,0 +1,23 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod access;
+mod cache;
+mod limits;
+mod listen;
+#[doc(hidden)]
+pub mod members;
+mod metrics;
+mod overview;
+mod page;
+mod response;
+mod server;
+mod service;
+mod stall;
+mod stream;
+mod tls;
+
+pub use self::metrics::MetricsServer;
+pub use self::response::Body;
+pub use self::server::{Server, ServerBuilder};
+pub use self::service::{Service, ServiceBuilder};

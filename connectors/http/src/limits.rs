@@ -1,0 +1,26 @@
+//! The limits that a client can meet. `docs/http.md` lists them.
+
+use std::time::Duration;
+
+/// Connections of a server.
+pub(crate) const MAX_CONNECTIONS: usize = 4096;
+/// Bytes of a request's line and headers.
+pub(crate) const MAX_HEAD: usize = 32 << 10;
+/// Bytes of a request's body, which is the most that a record can have.
+pub(crate) const MAX_BODY: usize = netchan_proto::limits::MAX_PAYLOAD;
+/// Bytes of the bodies of all current requests.
+pub(crate) const BODY_MEMORY: usize = 128 << 20;
+/// Bytes of a media type, of `Stream-Seq` and of `Producer-Id`. A note has room for one of them.
+pub(crate) const MAX_TEXT: usize = 200;
+/// A response takes no more records once it has this many bytes.
+pub(crate) const LARGE_CHUNK: usize = 4 << 20;
+/// Large chunks that may wait for their clients.
+pub(crate) const MAX_LARGE_CHUNKS: usize = 32;
+/// The same size for further responses, and for events.
+pub(crate) const SMALL_CHUNK: usize = 64 << 10;
+/// The time for a request's head, for its body, and for storing it. A client that reads nothing for this long is disconnected.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a long poll waits, unless the program sets another time.
+pub(crate) const LONG_POLL: Duration = Duration::from_secs(20);
+/// The longest silence between server-sent events.
+pub(crate) const HEARTBEAT: Duration = Duration::from_secs(10);

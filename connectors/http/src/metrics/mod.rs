@@ -1,0 +1,11 @@
+//! Routes for monitoring: metrics, probes of health, and where channels are.
+
+mod format;
+mod gauge;
+mod monitor;
+mod process;
+mod server;
+mod text;
+
+pub(crate) use self::monitor::{Monitor, health, ready};
+pub use self::server::MetricsServer;

@@ -1,0 +1,190 @@
+//! Responses: their bodies, and the form that all errors have.
+
+use std::fmt::{self, Display};
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::stream::{BoxStream, Stream};
+use hyper::body::{Frame, SizeHint};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, IntoHeaderName, RETRY_AFTER};
+use hyper::{HeaderMap, StatusCode};
+use netchan::{Error, ErrorKind};
+use serde_json::{Value, json};
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+pub(crate) type Response = hyper::Response<Body>;
+
+/// The body of a response of a [`Service`](crate::Service).
+pub struct Body(Kind);
+
+enum Kind {
+    Whole(Bytes),
+    Streamed(BoxStream<'static, io::Result<Bytes>>),
+}
+
+impl Body {
+    pub(crate) fn whole(bytes: impl Into<Bytes>) -> Body {
+        Body(Kind::Whole(bytes.into()))
+    }
+
+    pub(crate) fn streamed(parts: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Body {
+        Body(Kind::Streamed(Box::pin(futures_util::StreamExt::fuse(parts))))
+    }
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match &mut self.0 {
+            Kind::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Kind::Whole(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            Kind::Streamed(parts) => parts.as_mut().poll_next(cx).map_ok(Frame::data),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        matches!(&self.0, Kind::Whole(bytes) if bytes.is_empty())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.0 {
+            Kind::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Kind::Streamed(_) => SizeHint::default(),
+        }
+    }
+}
+
+impl fmt::Debug for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Body").finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn empty(status: StatusCode) -> Response {
+    let mut response = Response::new(Body::whole(""));
+    *response.status_mut() = status;
+    response
+}
+
+pub(crate) fn typed(status: StatusCode, media_type: &str, body: impl Into<Bytes>) -> Response {
+    empty(status).map(|_| Body::whole(body)).with(CONTENT_TYPE, media_type)
+}
+
+pub(crate) fn plain(status: StatusCode, text: impl Into<Bytes>) -> Response {
+    typed(status, PLAIN_TEXT, text)
+}
+
+/// Sets headers of a response or a refusal.
+pub(crate) trait WithHeaders: Sized {
+    fn header_map(&mut self) -> &mut HeaderMap;
+
+    /// A value with control characters is left out, so that none can begin another header.
+    fn with(mut self, name: impl IntoHeaderName, value: impl Display) -> Self {
+        if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+            self.header_map().insert(name, value);
+        }
+        self
+    }
+
+    /// A header that is `true` or missing.
+    fn with_flag(self, name: impl IntoHeaderName, is_set: bool) -> Self {
+        if is_set { self.with(name, true) } else { self }
+    }
+}
+
+impl WithHeaders for Response {
+    fn header_map(&mut self) -> &mut HeaderMap {
+        self.headers_mut()
+    }
+}
+
+/// An error for the client: a JSON object with the code `error` and a `message`.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal(Box<hyper::Response<Value>>);
+
+impl Refusal {
+    pub(crate) fn new(status: StatusCode, code: &str, message: impl Display) -> Refusal {
+        let mut response = hyper::Response::new(json!({"error": code, "message": message.to_string()}));
+        *response.status_mut() = status;
+        Refusal(Box::new(response))
+    }
+
+    pub(crate) fn invalid(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::BAD_REQUEST, "invalid", message)
+    }
+
+    pub(crate) fn conflict(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::CONFLICT, "conflict", message)
+    }
+
+    pub(crate) fn forbidden(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::FORBIDDEN, "forbidden", message)
+    }
+
+    pub(crate) fn not_found(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::NOT_FOUND, "not_found", message)
+    }
+
+    pub(crate) fn too_large(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
+    }
+
+    pub(crate) fn unavailable(message: impl Display) -> Refusal {
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message).with(RETRY_AFTER, 1)
+    }
+
+    pub(crate) fn method(allowed: &str) -> Refusal {
+        let message = format!("this path supports only {allowed}");
+        Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "method", message).with(ALLOW, allowed)
+    }
+
+    pub(crate) fn field(mut self, name: &str, value: impl Into<Value>) -> Refusal {
+        self.0.body_mut()[name] = value.into();
+        self
+    }
+
+    pub(crate) fn json(&self) -> &Value {
+        self.0.body()
+    }
+
+    pub(crate) fn into_response(self) -> Response {
+        self.0.map(|json| Body::whole(format!("{json}\n"))).with(CONTENT_TYPE, JSON)
+    }
+}
+
+impl WithHeaders for Refusal {
+    fn header_map(&mut self) -> &mut HeaderMap {
+        self.0.headers_mut()
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        match error.kind() {
+            ErrorKind::NoChannel | ErrorKind::Deleted => Refusal::not_found(error),
+            ErrorKind::Target | ErrorKind::Filter | ErrorKind::BeyondEnd => Refusal::invalid(error),
+            ErrorKind::Partitioned { count } => {
+                Refusal::new(StatusCode::CONFLICT, "partitioned", error).field("partitions", count)
+            }
+            ErrorKind::Sealed
+            | ErrorKind::Exists
+            | ErrorKind::Content
+            | ErrorKind::Denied
+            | ErrorKind::Conflict { .. } => Refusal::conflict(error),
+            ErrorKind::Forgotten => {
+                let message = "so many other producers have written that the channel has forgotten this Producer-Id or its \
+                               Stream-Seq; compare with its last records, and continue under a new Producer-Id";
+                Refusal::new(StatusCode::CONFLICT, "forgotten", message)
+            }
+            ErrorKind::TooLarge => Refusal::too_large(error),
+            ErrorKind::DiskFull => Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "full", error),
+            _ => Refusal::unavailable(error),
+        }
+    }
+}

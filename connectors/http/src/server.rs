@@ -1,0 +1,240 @@
+//! An HTTP/1.1 server for a [`Service`], with TLS and limits on its connections.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::http::uri::Scheme;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use netchan::{Error, ErrorKind};
+use rustix::process::{Resource, getrlimit};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::SetOnce;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::timeout;
+use tower_service::Service as _;
+
+use crate::access::Exposure;
+use crate::limits::{MAX_CONNECTIONS, MAX_HEAD, SMALL_CHUNK, TIMEOUT};
+use crate::listen;
+use crate::metrics::{health, ready};
+use crate::response::{Refusal, Response};
+use crate::service::Service;
+use crate::stall::WriteTimeout;
+use crate::tls::Certificate;
+
+/// A reader needs three file descriptors, and as many must remain for the node.
+const DESCRIPTORS_PER_CONNECTION: u64 = 6;
+
+/// A port that serves a [`Service`]. Dropping it closes all connections.
+///
+/// It can listen before the node is started. Then `/healthz` answers during a long start, and other requests get 503.
+#[derive(Debug)]
+pub struct Server {
+    address: SocketAddr,
+    shared: Arc<Shared>,
+    task: JoinHandle<()>,
+}
+
+/// Settings of a [`Server`].
+#[derive(Debug)]
+#[must_use = "nothing happens before bind()"]
+pub struct ServerBuilder {
+    address: String,
+    certificate: Option<(PathBuf, PathBuf)>,
+    insecure: bool,
+    max_connections: usize,
+}
+
+impl ServerBuilder {
+    /// Serves HTTPS with this chain of certificates and its private key, both PEM files.
+    pub fn certificate(self, chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> ServerBuilder {
+        ServerBuilder { certificate: Some((chain.into(), key.into())), ..self }
+    }
+
+    /// Allows an address beyond loopback without a certificate or a token. Tokens that the node has still apply.
+    pub fn insecure(self, insecure: bool) -> ServerBuilder {
+        ServerBuilder { insecure, ..self }
+    }
+
+    /// Closes new connections while this many are open. The default is 4,096, or a sixth of the process's limit of open files if that is less.
+    pub fn max_connections(self, max_connections: usize) -> ServerBuilder {
+        ServerBuilder { max_connections, ..self }
+    }
+
+    /// Begins to listen.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Denied`] for an address beyond loopback without a certificate; [`ErrorKind::Config`] if the certificate cannot be used;
+    /// [`ErrorKind::Io`] if the address is invalid or in use.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub async fn bind(self) -> Result<Server, Error> {
+        let certificate = self.certificate.map(|(chain, key)| Certificate::read(chain, key)).transpose()?;
+        let danger = (certificate.is_none() && !self.insecure)
+            .then_some("tokens and records would travel unencrypted");
+        let (listener, address) = listen::bind("HTTP", &self.address, danger).await?;
+        let exposure = match listen::is_public(&address) {
+            false => Exposure::Loopback,
+            true if self.insecure => Exposure::Insecure,
+            true => Exposure::Network,
+        };
+        let shared =
+            Arc::new(Shared { certificate, exposure, service: OnceLock::new(), stopping: SetOnce::new() });
+        let task = tokio::spawn(Arc::clone(&shared).accept(listener, self.max_connections));
+        Ok(Server { address, shared, task })
+    }
+}
+
+impl Server {
+    /// Prepares a server on `ADDRESS:PORT`. Port 0 chooses a free one.
+    pub fn builder(address: impl Into<String>) -> ServerBuilder {
+        let fit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / DESCRIPTORS_PER_CONNECTION;
+        let max_connections = usize::try_from(fit).unwrap_or(usize::MAX).min(MAX_CONNECTIONS);
+        ServerBuilder { address: address.into(), certificate: None, insecure: false, max_connections }
+    }
+
+    /// The address that it listens on.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Its scheme and address, as in `http://127.0.0.1:4437`.
+    pub fn url(&self) -> String {
+        format!("{}://{}", self.shared.scheme(), self.address)
+    }
+
+    /// Answers requests with `service` from now on, in the background.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Denied`] if other machines can connect and the node has no token; [`ErrorKind::Config`] at a second call.
+    pub fn serve(&self, service: Service) -> Result<(), Error> {
+        if self.shared.exposure == Exposure::Network && service.node().rights(None).is_some() {
+            return Err(listen::exposed("HTTP", self.address, "the node has no token"));
+        }
+        self.shared
+            .service
+            .set(service)
+            .map_err(|_| Error::new(ErrorKind::Config, "the server has a service already"))
+    }
+
+    /// Reads the files of the certificate again, and blocks for that. New connections use them.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if they cannot be used. The certificate from before then remains.
+    pub fn reload_certificate(&self) -> Result<(), Error> {
+        self.shared.certificate.as_ref().map_or(Ok(()), Certificate::reload)
+    }
+
+    /// Stops listening, ends live reads, and gives other requests up to `deadline` to finish. Call it before the node's shutdown.
+    ///
+    /// # Cancel safety
+    /// Dropping the future closes all connections.
+    pub async fn shutdown(mut self, deadline: Duration) {
+        let _ = self.shared.stopping.set(()); // this is its only value
+        self.shared.service.get().inspect(|service| service.end_live_reads());
+        let _ = timeout(deadline, &mut self.task).await;
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+#[derive(Debug)]
+struct Shared {
+    certificate: Option<Certificate>,
+    exposure: Exposure,
+    service: OnceLock<Service>,
+    stopping: SetOnce<()>,
+}
+
+impl Shared {
+    fn scheme(&self) -> Scheme {
+        if self.certificate.is_some() { Scheme::HTTPS } else { Scheme::HTTP }
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener, max_connections: usize) {
+        let (mut connections, mut was_full) = (JoinSet::new(), false);
+        loop {
+            let socket = tokio::select! {
+                biased;
+                _ = self.stopping.wait() => break,
+                Some(ended) = connections.join_next() => {
+                    if let Ok(Err(error)) = ended {
+                        tracing::debug!(%error, "an HTTP connection failed");
+                    }
+                    continue;
+                }
+                socket = listen::accept(&listener) => socket,
+            };
+            let is_full = connections.len() >= max_connections;
+            if !is_full {
+                connections.spawn(Arc::clone(&self).connection(socket));
+            } else if !was_full {
+                tracing::warn!("{max_connections} HTTP connections are open: closing new ones");
+            }
+            was_full = is_full;
+        }
+        drop(listener);
+        while connections.join_next().await.is_some() {}
+    }
+
+    async fn connection(self: Arc<Self>, socket: TcpStream) -> io::Result<()> {
+        socket.set_nodelay(true)?;
+        let socket = WriteTimeout::new(socket);
+        match self.certificate.as_ref().map(Certificate::acceptor) {
+            Some(tls) => {
+                self.requests(Box::new(timeout(TIMEOUT, Box::pin(tls.accept(socket))).await??)).await
+            }
+            None => self.requests(Box::new(socket)).await,
+        }
+    }
+
+    async fn requests(&self, socket: Box<dyn Socket>) -> io::Result<()> {
+        let mut connection = pin!(
+            http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(TIMEOUT)
+                .max_buf_size(2 * SMALL_CHUNK)
+                .max_header_size(MAX_HEAD)
+                .serve_connection(TokioIo::new(socket), service_fn(|request| self.respond(request)))
+        );
+        tokio::select! {
+            biased;
+            ended = &mut connection => return ended.map_err(io::Error::other),
+            _ = self.stopping.wait() => connection.as_mut().graceful_shutdown(),
+        }
+        connection.await.map_err(io::Error::other)
+    }
+
+    async fn respond(&self, mut request: Request<Incoming>) -> Result<Response, Infallible> {
+        let Some(mut service) = self.service.get().cloned() else {
+            return Ok(match request.uri().path() {
+                "/healthz" => health(),
+                "/ready" => ready(None, true),
+                _ => Refusal::unavailable("the node is starting").into_response(),
+            });
+        };
+        request.extensions_mut().insert(self.exposure);
+        request.extensions_mut().insert(self.scheme());
+        service.call(request).await
+    }
+}
+
+/// A socket with or without TLS, so that hyper is compiled once for both.
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}

@@ -1,0 +1,182 @@
+//! The tower service: it routes requests, and adds the headers that all responses have.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, Request};
+use netchan::{ChannelName, Error, ErrorKind, Node, Permissions};
+use percent_encoding::percent_decode_str;
+
+use crate::access::{Client, Origins, preflight};
+use crate::limits::LONG_POLL;
+use crate::metrics::{Monitor, health, ready};
+use crate::overview::Overview;
+use crate::page;
+use crate::response::{Body, Refusal, Response, WithHeaders};
+use crate::stream::{Streams, Upload};
+
+/// The routes of a node: its channels, its page and its metrics. Cheap to clone.
+///
+/// Give it to a [`Server`](crate::Server), or mount it as a tower service. The node's tokens and grants apply. **Without a token,
+/// every program that reaches it can read, write and delete all channels.** A server of your own must also provide TLS, and limit its
+/// connections.
+///
+/// Open only one for a data directory. It deletes expired channels until its last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Service(Arc<Routes>);
+
+/// Settings of a [`Service`].
+#[derive(Debug)]
+#[must_use = "nothing happens before open()"]
+pub struct ServiceBuilder {
+    node: Node,
+    origins: Vec<String>,
+    long_poll: Duration,
+}
+
+impl ServiceBuilder {
+    /// Lets the pages of this site make requests: `https://app.example.com`, or `*` for all sites. It can be repeated.
+    ///
+    /// A node without a token answers only to `localhost`, IP addresses, and the hosts of these origins.
+    pub fn allow_origin(mut self, origin: impl Into<String>) -> ServiceBuilder {
+        self.origins.push(origin.into());
+        self
+    }
+
+    /// How long a long poll waits for records. The default is 20 seconds.
+    pub fn long_poll(self, long_poll: Duration) -> ServiceBuilder {
+        ServiceBuilder { long_poll, ..self }
+    }
+
+    /// Starts the service's tasks.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] for an invalid origin, a long poll that is not between 100 ms and an hour, or outside a tokio runtime.
+    pub fn open(self) -> Result<Service, Error> {
+        let ServiceBuilder { node, origins, long_poll } = self;
+        tokio::runtime::Handle::try_current()
+            .map_err(|error| Error::new(ErrorKind::Config, error.to_string()))?;
+        if !(Duration::from_millis(100)..=Duration::from_secs(3600)).contains(&long_poll) {
+            return Err(Error::new(ErrorKind::Config, "a long poll must last between 100 ms and an hour"));
+        }
+        Ok(Service(Arc::new(Routes {
+            origins: Origins::new(&origins)?,
+            monitor: Monitor::new(&node),
+            overview: Overview::new(&node),
+            streams: Streams::new(&node, long_poll),
+            node,
+        })))
+    }
+}
+
+impl Service {
+    /// Prepares a service for the channels in the data directory of `node`.
+    pub fn builder(node: &Node) -> ServiceBuilder {
+        ServiceBuilder { node: node.clone(), origins: Vec::new(), long_poll: LONG_POLL }
+    }
+
+    /// Ends long polls and event streams, also later ones, so that a server can stop gracefully. Their clients connect again.
+    pub fn end_live_reads(&self) {
+        self.0.streams.end_live_reads();
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.0.node
+    }
+}
+
+impl<B> tower_service::Service<Request<B>> for Service
+where
+    B: hyper::body::Body<Data = Bytes, Error: fmt::Display> + Send + 'static,
+{
+    type Response = hyper::Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    /// # Cancel safety
+    /// If the future is dropped, a write is stored whole or not at all.
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let (request, body) = request.into_parts();
+        let body = body.map_err(|error| Refusal::invalid(format!("the body cannot be read: {error}")));
+        Box::pin(Arc::clone(&self.0).respond(request, body.boxed_unsync()))
+    }
+}
+
+#[derive(Debug)]
+struct Routes {
+    node: Node,
+    origins: Origins,
+    monitor: Monitor,
+    overview: Overview,
+    streams: Streams,
+}
+
+impl Routes {
+    async fn respond(self: Arc<Self>, request: Parts, body: Upload) -> Result<Response, Infallible> {
+        let mut response = self.route(&request, body).await.unwrap_or_else(Refusal::into_response);
+        let defaults = [
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            // A browser that is sent to a channel of HTML must not run it beside the page and its token.
+            (header::CONTENT_SECURITY_POLICY, "sandbox; default-src 'none'"),
+            (const { HeaderName::from_static("cross-origin-resource-policy") }, "same-origin"),
+            (header::CACHE_CONTROL, "no-store"),
+            (header::VARY, "Origin"),
+        ];
+        for (name, value) in defaults {
+            response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+        }
+        if let Some(origin) = self.origins.allowed(&request) {
+            response = response
+                .with(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin)
+                .with(header::ACCESS_CONTROL_EXPOSE_HEADERS, "*");
+        }
+        Ok(response)
+    }
+
+    async fn route(&self, request: &Parts, body: Upload) -> Result<Response, Refusal> {
+        self.origins.check(request)?;
+        if request.method == Method::OPTIONS {
+            return Ok(preflight(request));
+        }
+        let path = percent_decode_str(request.uri.path()).decode_utf8();
+        let path = path.map_err(|_| Refusal::invalid("the path is not UTF-8"))?;
+        let channel =
+            |prefix| path.strip_prefix(prefix).map(|name| ChannelName::new(name).map_err(Refusal::invalid));
+        let client = Client::of(request, &self.node, &self.origins);
+        if let Some(name) = channel("/v1/stream/") {
+            return self.streams.respond(client, name?, request, body).await;
+        }
+        if !matches!(request.method, Method::GET | Method::HEAD) {
+            return Err(Refusal::method("GET, HEAD"));
+        }
+        if let Some(name) = channel("/channels/").transpose()? {
+            client.require(Permissions::READ, &name)?;
+            return Ok(self.monitor.holders(&name).await);
+        }
+        match &*path {
+            "/healthz" => Ok(health()),
+            "/ready" => Ok(ready(Some(&self.node), true)),
+            "/metrics" if client.rights()?.everywhere().has(Permissions::READ.and(Permissions::STATUS)) => {
+                Ok(self.monitor.metrics(&request.headers).await)
+            }
+            "/metrics" => {
+                Err(Refusal::forbidden("metrics need the rights `read` and `status` for all channels"))
+            }
+            "/v1/node" => self.overview.get(client.rights()?).await,
+            path => page::get(path)
+                .ok_or_else(|| Refusal::not_found("there is no such path; channels are at /v1/stream/NAME")),
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! POST: appends to a channel, closes it, or both.
+//!
+//! A request's records are one atomic append. Its note says what else the request does, so that a crash after the append is mended:
+//! by the producer's retry, or else when the channel is loaded.
+
+use std::sync::atomic::Ordering;
+
+use hyper::StatusCode;
+use hyper::header::IF_MATCH;
+use hyper::http::request::Parts;
+use netchan::{Error, ErrorKind, Offset, Permissions, Position, ProducerId, Sender};
+
+use super::channel::{Channel, Found, State, lock};
+use super::headers::{
+    self, CLOSED, MediaType, NEXT_OFFSET, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_SEQ, StreamOffset,
+};
+use super::notes::{self, Progress};
+use super::upload::Payload;
+use crate::response::{Refusal, Response, WithHeaders, empty};
+
+pub(super) struct Append {
+    /// An invalid one matters only with a body.
+    media_type: Result<Option<MediaType>, Refusal>,
+    producer: Option<ProducerId>,
+    progress: Progress,
+    /// Where the channel must end.
+    if_match: Option<Position>,
+}
+
+/// The reason why a request was not stored.
+enum Failure {
+    Refused(Refusal),
+    /// These two are answered with the channel's end.
+    Closed,
+    Moved,
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        Failure::Refused(refusal)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        match error.kind() {
+            ErrorKind::Sealed => Failure::Closed,
+            ErrorKind::Conflict { .. } => Failure::Moved,
+            _ => Failure::Refused(error.into()),
+        }
+    }
+}
+
+impl Append {
+    pub(super) fn parse(request: &Parts) -> Result<Append, Refusal> {
+        let id = headers::text(request, &PRODUCER_ID)?;
+        let (epoch, sequence) = match (
+            id,
+            headers::number(request, &PRODUCER_EPOCH)?,
+            headers::number(request, &PRODUCER_SEQ)?,
+        ) {
+            (Some(_), Some(epoch), Some(sequence)) => (epoch, sequence),
+            (None, None, None) => (0, 0),
+            _ => {
+                return Err(Refusal::invalid(
+                    "Producer-Id, Producer-Epoch and Producer-Seq must be given together",
+                ));
+            }
+        };
+        let stream_seq = headers::text(request, &STREAM_SEQ)?.unwrap_or_default().to_owned();
+        let if_match = headers::text(request, &IF_MATCH)?.filter(|tag| *tag != "*").map(|tag| {
+            StreamOffset::parse(tag.trim_matches('"'))
+                .map_err(|_| Refusal::invalid("If-Match must be a value of Stream-Next-Offset"))
+        });
+        Ok(Append {
+            media_type: MediaType::of(request),
+            producer: id.map(notes::producer),
+            progress: Progress { epoch, sequence, stream_seq, closes: headers::closes(request) },
+            if_match: if_match.transpose()?,
+        })
+    }
+
+    /// The rights that it needs without a body.
+    pub(super) fn needs(&self) -> Permissions {
+        if self.progress.closes { Permissions::SEAL } else { Permissions::PUBLISH }
+    }
+
+    /// Returns true if no other request may write at the same time.
+    fn is_ordered(&self) -> bool {
+        self.progress.closes || !self.progress.stream_seq.is_empty()
+    }
+
+    /// Stores a request that has only records, through the sender of an earlier one. `None` if it needs [`run`](Self::run). Cancel safe.
+    pub(super) async fn try_plain(
+        &self,
+        channel: &Channel,
+        payload: &Payload,
+    ) -> Result<Option<Response>, Refusal> {
+        if self.is_ordered() || self.producer.is_some() || self.if_match.is_some() {
+            return Ok(None);
+        }
+        let _shared = channel.turn.read().await;
+        let Some(state) = channel.cached() else { return Ok(None) };
+        let Some((sender, epoch)) = lock(&state.sender).clone() else { return Ok(None) };
+        let Ok(records) = self.records(&state, payload) else { return Ok(None) };
+        channel.touch();
+        match send(&sender, &records).await {
+            Ok(offset) => Ok(Some(
+                empty(StatusCode::NO_CONTENT)
+                    .with(NEXT_OFFSET, StreamOffset(Position { log: state.log, epoch, offset })),
+            )),
+            Err(error) => {
+                lock(&state.sender).take();
+                if matches!(error.kind(), ErrorKind::Sealed | ErrorKind::Deleted) {
+                    Ok(None)
+                } else {
+                    Err(error.into())
+                }
+            }
+        }
+    }
+
+    pub(super) async fn run(self, channel: &Channel, payload: &Payload) -> Result<Response, Refusal> {
+        let (alone, _shared, found);
+        if self.is_ordered() {
+            alone = channel.turn.write().await;
+            found = channel.load(&alone).await?;
+        } else {
+            (_shared, found) = channel.share().await?;
+        }
+        channel.touch();
+        let refusal = match self.store(channel, &found, payload).await {
+            Ok(response) => return Ok(response),
+            Err(Failure::Refused(refusal)) => return Err(refusal),
+            Err(Failure::Closed) => {
+                Refusal::new(StatusCode::CONFLICT, "closed", "the channel is closed").with(CLOSED, true)
+            }
+            Err(Failure::Moved) => Refusal::new(
+                StatusCode::PRECONDITION_FAILED,
+                "moved",
+                "the channel does not end at the offset of If-Match",
+            ),
+        };
+        Err(refusal.with(NEXT_OFFSET, StreamOffset(end(channel, &found.state, None).await?)))
+    }
+
+    async fn store(&self, channel: &Channel, found: &Found, payload: &Payload) -> Result<Response, Failure> {
+        let Found { state, info } = found;
+        let mut producer = None;
+        if let Some(id) = self.producer {
+            let writer = producer.insert(state.writers.lock(id, channel.sender()).await?);
+            if let Some(last) = repeated(&self.progress, writer.last.as_ref(), info.sealed)? {
+                return self.finish(StatusCode::NO_CONTENT, channel, found, last, None).await;
+            }
+        }
+        if info.sealed && (producer.is_some() || !payload.is_empty() || !self.progress.closes) {
+            return Err(Failure::Closed);
+        }
+        let records = self.records(state, payload)?;
+        let if_next = self.check(channel, found, &records).await?;
+        let is_data = producer.is_some() && !records.is_empty();
+        if self.progress.closes {
+            state.is_stale.store(true, Ordering::Relaxed);
+        }
+        let next = match producer {
+            Some(writer) => writer.store(&records, if_next, &self.progress).await?.next,
+            None if records.is_empty() => None,
+            None if self.is_ordered() => {
+                let writer = state.writers.lock(notes::sequencer(), channel.sender()).await?;
+                writer.store(&records, if_next, &self.progress).await?.next
+            }
+            None => {
+                let end = store_plain(channel, state, &records, if_next).await?;
+                return Ok(empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end)));
+            }
+        };
+        self.finish(
+            if is_data { StatusCode::OK } else { StatusCode::NO_CONTENT },
+            channel,
+            found,
+            &self.progress,
+            next,
+        )
+        .await
+    }
+
+    fn records<'a>(&self, state: &State, payload: &'a Payload) -> Result<Vec<&'a [u8]>, Refusal> {
+        if payload.is_empty() {
+            return if self.progress.closes {
+                Ok(Vec::new())
+            } else {
+                Err(Refusal::invalid("the body is empty"))
+            };
+        }
+        let own = &state.config.media_type;
+        let advice = || format!("this channel needs the header `Content-Type: {}`", own.0);
+        match &self.media_type {
+            Err(refusal) => Err(refusal.clone()),
+            Ok(None) => Err(Refusal::invalid(advice())),
+            Ok(Some(given)) if given != own => Err(Refusal::conflict(advice())),
+            Ok(Some(_)) => Some(payload.records(own)?)
+                .filter(|records| !records.is_empty())
+                .ok_or_else(|| Refusal::invalid("the array is empty")),
+        }
+    }
+
+    /// Checks the request's conditions. Returns the offset that its first record must get.
+    async fn check(
+        &self,
+        channel: &Channel,
+        Found { state, info }: &Found,
+        records: &[&[u8]],
+    ) -> Result<Option<Offset>, Failure> {
+        if self.progress.closes && state.is_unsealable {
+            return Err(Refusal::conflict("the channel can never be closed").into());
+        }
+        if !self.progress.stream_seq.is_empty() && !info.sealed {
+            let last = state.writers.lock(notes::sequencer(), channel.sender()).await?.last;
+            if let Some(last) = last.filter(|last| last.stream_seq >= self.progress.stream_seq) {
+                return Err(
+                    Refusal::conflict(format!("Stream-Seq must sort after {:?}", last.stream_seq)).into()
+                );
+            }
+        }
+        match self.if_match {
+            Some(_) if records.is_empty() => Err(Refusal::invalid("If-Match needs a body").into()),
+            Some(expected) if expected != end(channel, state, None).await? => Err(Failure::Moved),
+            expected => Ok(expected.map(|position| position.offset)),
+        }
+    }
+
+    /// Does the rest of a request whose records are `stored`, by now or before a crash, and answers.
+    async fn finish(
+        &self,
+        status: StatusCode,
+        channel: &Channel,
+        Found { state, info }: &Found,
+        stored: &Progress,
+        mut next: Option<Offset>,
+    ) -> Result<Response, Failure> {
+        if stored.closes {
+            next = Some(channel.node.seal(&channel.target).await?);
+        } else if self.producer.is_some() && !stored.stream_seq.is_empty() && !info.sealed {
+            let sequencer = state.writers.lock(notes::sequencer(), channel.sender()).await?;
+            if sequencer.last.as_ref().is_none_or(|last| last.stream_seq < stored.stream_seq) {
+                sequencer.store(&[], None, stored).await?;
+            }
+        }
+        let response = empty(status)
+            .with(NEXT_OFFSET, StreamOffset(end(channel, state, next).await?))
+            .with_flag(CLOSED, stored.closes || info.sealed);
+        Ok(match self.producer {
+            Some(_) => response.with(PRODUCER_EPOCH, stored.epoch).with(PRODUCER_SEQ, stored.sequence),
+            None => response,
+        })
+    }
+}
+
+/// Compares a producer's request with its last one. Returns that if the request was stored before, and `None` if it is the next.
+fn repeated<'a>(
+    request: &Progress,
+    last: Option<&'a Progress>,
+    is_sealed: bool,
+) -> Result<Option<&'a Progress>, Failure> {
+    let expected = match last {
+        Some(last) if request.epoch < last.epoch => {
+            let refusal = Refusal::new(
+                StatusCode::FORBIDDEN,
+                "stale_epoch",
+                "a later epoch of this producer has taken over",
+            );
+            return Err(refusal.with(PRODUCER_EPOCH, last.epoch).into());
+        }
+        Some(last) if request.epoch == last.epoch && request.sequence <= last.sequence => {
+            return Ok(Some(last));
+        }
+        _ if is_sealed => return Err(Failure::Closed),
+        Some(last) if request.epoch == last.epoch => last.sequence + 1,
+        Some(_) if request.sequence > 0 => {
+            return Err(Refusal::invalid("a new epoch must begin with Producer-Seq 0").into());
+        }
+        _ => 0,
+    };
+    if request.sequence == expected {
+        return Ok(None);
+    }
+    let refusal = Refusal::new(
+        StatusCode::CONFLICT,
+        "sequence_gap",
+        format!("the producer's request {expected} is missing"),
+    );
+    Err(refusal
+        .with("producer-expected-seq", expected)
+        .with("producer-received-seq", request.sequence)
+        .into())
+}
+
+/// Stores records without a note. A sender that needs no connection is kept for the next request.
+async fn store_plain(
+    channel: &Channel,
+    state: &State,
+    records: &[&[u8]],
+    if_next: Option<Offset>,
+) -> Result<Position, Error> {
+    let is_direct = channel.node.is_holder();
+    let sender = channel.sender().open().await?;
+    let append = sender.append(records.iter().copied());
+    let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
+    let end = end(channel, state, appended.next).await?;
+    *lock(&state.sender) = is_direct.then_some((sender, end.epoch));
+    Ok(end)
+}
+
+/// Returns the offset after the records, once they are durable.
+async fn send(sender: &Sender, records: &[&[u8]]) -> Result<Offset, Error> {
+    let next = if let [record] = records {
+        // Unlike an append, it shares its batch with other requests.
+        let sent = sender.send(*record).await?;
+        sent.durable().await?;
+        sent.offset().map(|offset| offset.plus(1))
+    } else {
+        sender.append(records.iter().copied()).await?.next
+    };
+    next.ok_or_else(|| Error::new(ErrorKind::Busy, "the records are stored, but their offsets are not known"))
+}
+
+/// The position at `next`, or else at the channel's end.
+async fn end(channel: &Channel, state: &State, next: Option<Offset>) -> Result<Position, Error> {
+    let next = match next {
+        Some(next) => next,
+        None => channel.node.info(&channel.target).await?.next,
+    };
+    Box::pin(channel.position(state.log, next)).await
+}

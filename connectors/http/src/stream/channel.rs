@@ -1,0 +1,232 @@
+//! The protocol's state of one channel in memory, and the lock that orders its writes.
+//!
+//! Native programs can seal, delete and create the channel at any time. So the state belongs to a log's id, and requests check that id.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use netchan::{
+    ChannelName, Epoch, Error, ErrorKind, LogId, LogInfo, LogOptions, Node, Offset, Position, ReaderKind,
+    Receiver, ReceiverBuilder, Sender, SenderBuilder, Start, Timestamp,
+};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, Semaphore};
+use tokio::time::Instant;
+
+use super::headers::MediaType;
+use super::notes::{self, Config, Expiry};
+use super::writer::Writers;
+use crate::response::JSON;
+
+/// How long a request waits for a program that is taking over the data directory.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the state stays in memory after a request.
+const CACHED_FOR: Duration = Duration::from_secs(30);
+
+/// A name that requests have used. The channel need not exist.
+#[derive(Debug)]
+pub(super) struct Channel {
+    pub(super) node: Node,
+    pub(super) name: ChannelName,
+    /// The name in the form that cannot be taken for an address.
+    pub(super) target: String,
+    /// Appends share it. Loading the state, and writes that depend on all earlier ones, have it alone.
+    pub(super) turn: RwLock<()>,
+    state: Mutex<Option<Arc<State>>>,
+    used: Mutex<Instant>,
+    kept_writers: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) log: LogId,
+    pub(super) config: Config,
+    /// It has neither a stored configuration nor records, so a PUT may still set it up.
+    pub(super) is_blank: bool,
+    pub(super) has_content: bool,
+    pub(super) is_unsealable: bool,
+    pub(super) writers: Writers,
+    /// A sender that appends to the log directly. All its records have this epoch.
+    pub(super) sender: Mutex<Option<(Sender, Epoch)>>,
+    /// The next request must load it again.
+    pub(super) is_stale: AtomicBool,
+}
+
+/// A channel as it is now.
+pub(super) struct Found {
+    pub(super) state: Arc<State>,
+    pub(super) info: LogInfo,
+}
+
+impl Channel {
+    pub(super) fn new(node: Node, name: ChannelName, kept_writers: Arc<Semaphore>) -> Channel {
+        let (target, used) = (format!("./{name}"), Mutex::new(Instant::now()));
+        Channel { node, name, target, turn: RwLock::default(), state: Mutex::default(), used, kept_writers }
+    }
+
+    pub(super) fn sender(&self) -> SenderBuilder {
+        self.node.sender(&self.target).create(false).give_up_after(PATIENCE)
+    }
+
+    pub(super) fn receiver(&self, start: Start) -> ReceiverBuilder {
+        self.node.receiver(&self.target).from(start).wait(false).give_up_after(PATIENCE)
+    }
+
+    /// The position at an offset, with the epoch that a reader would have there.
+    pub(super) async fn position(&self, log: LogId, offset: Offset) -> Result<Position, Error> {
+        beginning(&mut self.receiver(Start::Offset(offset)).window(1).open().await?, log)
+    }
+
+    /// Restarts the time after which an idle channel expires.
+    pub(super) fn touch(&self) {
+        *lock(&self.used) = Instant::now();
+    }
+
+    /// The state in memory, unless it is known to be outdated.
+    pub(super) fn cached(&self) -> Option<Arc<State>> {
+        let state = lock(&self.state).clone()?;
+        (!state.is_stale.load(Ordering::Relaxed) && !self.is_due(&state)).then_some(state)
+    }
+
+    /// For a read, which mostly need not wait for writes.
+    pub(super) async fn find(&self) -> Result<Found, Error> {
+        match self.check().await? {
+            Some(found) => Ok(found),
+            None => self.load(&self.turn.write().await).await,
+        }
+    }
+
+    /// For an append that may run beside others.
+    pub(super) async fn share(&self) -> Result<(RwLockReadGuard<'_, ()>, Found), Error> {
+        let shared = self.turn.read().await;
+        if let Some(found) = self.check().await? {
+            return Ok((shared, found));
+        }
+        drop(shared);
+        let alone = self.turn.write().await;
+        let found = self.load(&alone).await?;
+        Ok((alone.downgrade(), found))
+    }
+
+    async fn check(&self) -> Result<Option<Found>, Error> {
+        let Some(state) = self.cached() else { return Ok(None) };
+        let info = self.node.info(&self.target).await?;
+        Ok((info.id == state.log).then_some(Found { state, info }))
+    }
+
+    /// Brings the state up to date, and deletes the channel if it has expired.
+    pub(super) async fn load(&self, _alone: &RwLockWriteGuard<'_, ()>) -> Result<Found, Error> {
+        let mut info = self.node.info(&self.target).await.inspect_err(|error| {
+            lock(&self.state)
+                .take_if(|_| matches!(error.kind(), ErrorKind::NoChannel | ErrorKind::Partitioned { .. }));
+        })?;
+        let known = lock(&self.state).clone();
+        let state =
+            match known.filter(|state| state.log == info.id && !state.is_stale.load(Ordering::Relaxed)) {
+                Some(state) => state,
+                None => Arc::new(Box::pin(self.read_state(&mut info)).await?),
+            };
+        *lock(&self.state) = Some(Arc::clone(&state));
+        if self.is_due(&state) && self.has_expired(&state, &info).await? {
+            tracing::info!(channel = %self.name, "the channel has expired");
+            self.remove().await?;
+            return Err(Error::new(ErrorKind::NoChannel, "the channel has expired").about(&self.name));
+        }
+        Ok(Found { state, info })
+    }
+
+    /// Reads the notes. If one says that the channel was to be sealed after its records, it does that.
+    async fn read_state(&self, info: &mut LogInfo) -> Result<State, Error> {
+        let described = self.node.settings(&self.target).await?;
+        let stored =
+            Config::decode(&self.sender().producer(notes::creator()).open().await?.producer().await?.note)?;
+        let writers = Writers::new(Arc::clone(&self.kept_writers));
+        let sequenced = match writers.lock(notes::sequencer(), self.sender()).await {
+            Err(error) if error.kind() == ErrorKind::Forgotten => None,
+            writer => writer?.last,
+        };
+        if !info.sealed
+            && (stored.as_ref().is_some_and(|config| config.closes)
+                || sequenced.is_some_and(|last| last.closes))
+        {
+            (info.next, info.sealed) = (self.node.seal(&self.target).await?, true);
+        }
+        let is_json = described.content.as_ref().is_some_and(|content| content.as_str() == "json");
+        let media_type = if is_json { MediaType(JSON.to_owned()) } else { MediaType::bytes() };
+        let is_blank = stored.is_none() && info.next == Offset::ZERO && !info.sealed;
+        Ok(State {
+            log: info.id,
+            config: stored.unwrap_or(Config { media_type, expiry: Expiry::Never, closes: false }),
+            is_blank,
+            has_content: described.content.is_some(),
+            is_unsealable: described.settings.apply_to(&LogOptions::default()).unsealable,
+            writers,
+            sender: Mutex::default(),
+            is_stale: AtomicBool::new(is_blank),
+        })
+    }
+
+    fn is_due(&self, state: &State) -> bool {
+        match state.config.expiry {
+            Expiry::Never => false,
+            Expiry::Idle(time) => lock(&self.used).elapsed() >= time,
+            Expiry::At(time) => Timestamp::from(SystemTime::now()) >= time,
+        }
+    }
+
+    /// For a channel that is due by its requests. Native senders, and all who are receiving or working, keep it from being idle.
+    async fn has_expired(&self, state: &State, info: &LogInfo) -> Result<bool, Error> {
+        let Expiry::Idle(time) = state.config.expiry else { return Ok(true) };
+        let (connected, groups) =
+            (self.node.readers(&self.target).await?, self.node.groups(&self.target).await?);
+        let is_read = connected.readers.iter().any(|reader| reader.kind == ReaderKind::Reads)
+            || groups.iter().any(|group| group.workers > 0);
+        let idle = if is_read { Duration::ZERO } else { connected.now.since(info.last_time) };
+        if idle < time {
+            let mut used = lock(&self.used);
+            *used = Instant::now().checked_sub(idle).unwrap_or_else(Instant::now).max(*used);
+        }
+        Ok(self.is_due(state))
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), Error> {
+        let _alone = self.turn.write().await;
+        self.remove().await
+    }
+
+    async fn remove(&self) -> Result<(), Error> {
+        self.node.delete(&self.target).await?;
+        lock(&self.state).take();
+        Ok(())
+    }
+
+    /// Returns true if [`load`](Self::load) may delete the channel.
+    pub(super) fn may_have_expired(&self) -> bool {
+        lock(&self.state).as_ref().is_some_and(|state| self.is_due(state))
+    }
+
+    /// Closes idle senders. Returns true if the rest should stay in memory.
+    pub(super) fn tidy(&self) -> bool {
+        let Some(state) = lock(&self.state).clone() else { return false };
+        state.writers.close_idle();
+        let is_idle = lock(&self.used).elapsed() >= CACHED_FOR;
+        lock(&state.sender).take_if(|(sender, _)| is_idle || sender.is_closed());
+        !is_idle || state.config.expiry != Expiry::Never
+    }
+}
+
+/// The position of a receiver that was just opened in this log.
+pub(super) fn beginning(receiver: &mut Receiver, log: LogId) -> Result<Position, Error> {
+    receiver.position().filter(|position| position.log == log).ok_or_else(|| match receiver.try_recv() {
+        Err(error) if error.kind() != ErrorKind::TimedOut => error,
+        _ => Error::new(
+            ErrorKind::Busy,
+            "the channel or the program that holds it has just changed; try again",
+        ),
+    })
+}
+
+/// No code panics while it holds one of these locks.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,85 @@
+//! Writes records into the body of a response, or into the data of an event.
+
+use netchan::{BorrowedRecord, ChannelName, Position};
+use netchan_formats::{Encoder, Escape, Style};
+use serde_json::value::RawValue;
+
+use super::headers::MediaType;
+use super::query::Format;
+use crate::response::PLAIN_TEXT;
+
+enum Form {
+    /// The payloads with nothing between them.
+    Joined,
+    /// The payloads as a JSON array.
+    Array,
+    Lines,
+    /// A line of JSON for each record.
+    Records(Box<Encoder>),
+}
+
+/// Records that are not sent yet.
+pub(super) struct Chunk {
+    form: Form,
+    pub(super) media_type: MediaType,
+    bytes: Vec<u8>,
+}
+
+impl Chunk {
+    pub(super) fn new(format: Option<Format>, stored: &MediaType) -> Chunk {
+        let (form, media_type) = match format {
+            None if stored.is_json() => (Form::Array, &*stored.0),
+            None => (Form::Joined, &*stored.0),
+            Some(Format::Lines) => (Form::Lines, PLAIN_TEXT),
+            Some(Format::Records) => {
+                let encoder = Encoder::new(Style::Json, Vec::new(), Escape::Off).with_fields(false, true);
+                (Form::Records(Box::new(encoder)), "application/x-ndjson")
+            }
+        };
+        Chunk { form, media_type: MediaType(media_type.to_owned()), bytes: Vec::new() }
+    }
+
+    /// Returns true if events need base64.
+    pub(super) fn is_binary(&self) -> bool {
+        matches!(self.form, Form::Joined) && !self.media_type.is_text()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// Fails if an array needs JSON, and a native sender has stored something else.
+    #[inline]
+    pub(super) fn push(
+        &mut self,
+        channel: &ChannelName,
+        record: &BorrowedRecord<'_>,
+        after: Position,
+    ) -> serde_json::Result<()> {
+        match &mut self.form {
+            Form::Joined => self.bytes.extend_from_slice(record.payload),
+            Form::Array => {
+                serde_json::from_slice::<&RawValue>(record.payload)?;
+                self.bytes.push(if self.bytes.is_empty() { b'[' } else { b',' });
+                self.bytes.extend_from_slice(record.payload);
+            }
+            Form::Lines => {
+                self.bytes.extend_from_slice(record.payload);
+                self.bytes.push(b'\n');
+            }
+            Form::Records(encoder) => encoder.push_borrowed(&mut self.bytes, channel, || after, record),
+        }
+        Ok(())
+    }
+
+    pub(super) fn take(&mut self) -> Vec<u8> {
+        if matches!(self.form, Form::Array) {
+            self.bytes.extend_from_slice(if self.bytes.is_empty() { b"[]" } else { b"]" });
+        }
+        std::mem::take(&mut self.bytes)
+    }
+}

@@ -1,0 +1,136 @@
+//! `/v1/stream/NAME`: channels in the Durable Streams protocol (spec/31-http.md).
+//!
+//! It uses ordinary senders and receivers, so it also works while another program has the data directory open.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `headers`, `query`, `upload` | the parts of a request |
+//! | `notes`, `writer` | the protocol's state, which is stored in notes of producers |
+//! | `channel`, `registry` | that state in memory, the order of writes, and expiry |
+//! | `chunk`, `reader`, `events`, `read` | GET and HEAD |
+//! | `create`, `append` | PUT and POST |
+
+mod append;
+mod channel;
+mod chunk;
+mod create;
+mod events;
+mod headers;
+mod notes;
+mod query;
+mod read;
+mod reader;
+mod registry;
+mod upload;
+mod writer;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use netchan::{ChannelName, Node, Permissions};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use self::append::Append;
+use self::create::Create;
+use self::query::Query;
+use self::read::Reads;
+use self::registry::Registry;
+use self::upload::Payload;
+pub(crate) use self::upload::Upload;
+use crate::access::Client;
+use crate::limits::{BODY_MEMORY, TIMEOUT};
+use crate::response::{Refusal, Response, empty};
+
+#[derive(Debug)]
+pub(crate) struct Streams {
+    registry: Arc<Registry>,
+    reads: Reads,
+    body_memory: Arc<Semaphore>,
+}
+
+impl Streams {
+    pub(crate) fn new(node: &Node, long_poll: Duration) -> Streams {
+        Streams {
+            registry: Registry::start(node),
+            reads: Reads::new(long_poll),
+            body_memory: Arc::new(Semaphore::new(BODY_MEMORY)),
+        }
+    }
+
+    pub(crate) fn end_live_reads(&self) {
+        self.reads.stop();
+    }
+
+    pub(crate) async fn respond(
+        &self,
+        client: Client,
+        name: ChannelName,
+        request: &Parts,
+        body: Upload,
+    ) -> Result<Response, Refusal> {
+        refuse_unsupported(&name, request)?;
+        let open = |needed| client.require(needed, &name).and_then(|()| self.registry.get(&name));
+        let read_body = |body| {
+            Payload::read(request, body, &self.body_memory, || client.require(Permissions::PUBLISH, &name))
+        };
+        // The large futures are boxed, so that each append need not copy their room.
+        match request.method {
+            Method::HEAD => Box::pin(read::head(&*open(Permissions::READ)?)).await,
+            Method::GET => {
+                let channel = open(Permissions::READ)?;
+                Box::pin(self.reads.get(&channel, Query::parse(request)?, client)).await
+            }
+            Method::PUT => {
+                let create = Create::parse(request)?;
+                let (channel, payload) = (open(create.needs())?, read_body(body).await?);
+                to_the_end(async move { create.run(&channel, &payload).await }).await
+            }
+            Method::POST => {
+                let append = Append::parse(request)?;
+                let (channel, payload) = (open(append.needs())?, read_body(body).await?);
+                match in_time(append.try_plain(&channel, &payload)).await? {
+                    Some(response) => Ok(response),
+                    None => to_the_end(async move { append.run(&channel, &payload).await }).await,
+                }
+            }
+            Method::DELETE => {
+                let channel = open(Permissions::DELETE)?;
+                to_the_end(async move { Ok(channel.delete().await.map(|()| empty(StatusCode::NO_CONTENT))?) })
+                    .await
+            }
+            _ => Err(Refusal::method("GET, HEAD, PUT, POST, DELETE")),
+        }
+    }
+}
+
+fn refuse_unsupported(name: &ChannelName, request: &Parts) -> Result<(), Refusal> {
+    let message = if name.as_str().split('/').next() == Some("__ds") {
+        "subscriptions are not supported, and the protocol reserves the names below __ds for them"
+    } else if request.headers.keys().any(|name| name.as_str().starts_with("stream-fork")) {
+        "forks are not supported"
+    } else {
+        return Ok(());
+    };
+    // Clients would try again for ever after a 501.
+    Err(Refusal::new(StatusCode::BAD_REQUEST, "unsupported", message))
+}
+
+/// Runs a write of several steps, which a client that disconnects must not interrupt.
+fn to_the_end(
+    write: impl Future<Output = Result<Response, Refusal>> + Send + 'static,
+) -> impl Future<Output = Result<Response, Refusal>> {
+    let task = tokio::spawn(in_time(Box::pin(write)));
+    async { task.await.map_err(Refusal::unavailable)? }
+}
+
+async fn in_time<T>(write: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+    let late = |_| {
+        Refusal::unavailable(
+            "the write has not finished in time, and may or may not be stored; the channel may be full",
+        )
+    };
+    timeout(TIMEOUT, write).await.map_err(late)?
+}

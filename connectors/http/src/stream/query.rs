@@ -1,0 +1,109 @@
+//! The parameters of a read. Unknown ones are ignored, as the protocol demands.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use hyper::header::IF_NONE_MATCH;
+use hyper::http::request::Parts;
+use netchan::Start;
+use netchan_formats::time::{self, When};
+
+use super::headers::StreamOffset;
+use crate::access::header;
+use crate::response::Refusal;
+
+/// Cursors count intervals of this many seconds since 2024-10-09.
+const CURSOR_INTERVAL: u64 = 20;
+const CURSOR_EPOCH: u64 = 1_728_432_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Live {
+    No,
+    LongPoll,
+    Events,
+}
+
+/// Our additions to the protocol's own form of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Format {
+    Lines,
+    Records,
+}
+
+#[derive(Debug)]
+pub(super) struct Query {
+    pub(super) start: Start,
+    pub(super) live: Live,
+    pub(super) format: Option<Format>,
+    pub(super) filter: Option<String>,
+    pub(super) if_none_match: String,
+    cursor: Option<u64>,
+}
+
+impl Query {
+    pub(super) fn parse(request: &Parts) -> Result<Query, Refusal> {
+        let get = |name: &str| {
+            let all = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
+            let mut values = all.filter(|(key, _)| key == name).map(|(_, value)| value.into_owned());
+            match (values.next(), values.next()) {
+                (value, None) => Ok(value),
+                _ => Err(Refusal::invalid(format!("the parameter {name} occurs twice"))),
+            }
+        };
+        let live = match get("live")?.as_deref() {
+            None | Some("false") => Live::No,
+            Some("long-poll") => Live::LongPoll,
+            Some("sse") => Live::Events,
+            Some(_) => return Err(Refusal::invalid("live must be long-poll or sse")),
+        };
+        let format = match get("format")?.as_deref() {
+            None => None,
+            Some("lines") => Some(Format::Lines),
+            Some("records") => Some(Format::Records),
+            Some(_) => return Err(Refusal::invalid("format must be lines or records")),
+        };
+        let beginning = beginning(get("since")?, get("last")?)?;
+        let resumed = header(request, "last-event-id").filter(|id| live == Live::Events && !id.is_empty());
+        // Clients repeat the other parameters with each new offset, so the offset comes first.
+        let start = match resumed.or(get("offset")?.as_deref()) {
+            None if live != Live::No && beginning.is_none() => {
+                return Err(Refusal::invalid(
+                    "a live read needs a start: offset=now, offset=-1, since or last",
+                ));
+            }
+            None | Some("-1") => beginning.unwrap_or(Start::Earliest),
+            Some("now") => Start::Latest,
+            Some(offset) => Start::Resume(StreamOffset::parse(offset)?),
+        };
+        Ok(Query {
+            start,
+            live,
+            format,
+            filter: get("filter")?.filter(|filter| !filter.is_empty()),
+            if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
+            cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
+        })
+    }
+
+    /// The cursor for the client's next request. It only makes that URL new to caches.
+    pub(super) fn next_cursor(&self) -> u64 {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        (now.saturating_sub(CURSOR_EPOCH) / CURSOR_INTERVAL)
+            .max(self.cursor.map_or(0, |given| given.saturating_add(1)))
+    }
+}
+
+fn beginning(since: Option<String>, last: Option<String>) -> Result<Option<Start>, Refusal> {
+    Ok(Some(match (since, last) {
+        (None, None) => return Ok(None),
+        (Some(since), None) => {
+            match time::parse(&since).map_err(|why| Refusal::invalid(format!("since: {why}")))? {
+                When::Ago(ago) => Start::Ago(ago),
+                When::At(time) => Start::Time(time),
+            }
+        }
+        (None, Some(last)) => {
+            Start::Last(last.parse().map_err(|_| Refusal::invalid("last must be a number of records"))?)
+        }
+        (Some(_), Some(_)) => return Err(Refusal::invalid("since and last cannot be combined")),
+    }))
+}

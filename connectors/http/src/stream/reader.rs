@@ -1,0 +1,147 @@
+//! Fills chunks from a receiver. It stops at a gap, so that the client gets the records before it, and then the reason.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll};
+
+use hyper::StatusCode;
+use netchan::{Error, ErrorKind, GapReason, Offset, Position, Receiver, RecordBatch, Start};
+
+use super::channel::{Channel, Found, beginning};
+use super::chunk::Chunk;
+use super::headers::{NEXT_OFFSET, StreamOffset};
+use super::query::Query;
+use crate::response::{Refusal, WithHeaders};
+
+/// Bytes that the node reads ahead. They are wasted at the end of each response.
+const WINDOW: u64 = 512 << 10;
+/// Records that are added to a chunk between two looks at its size.
+const STEP: usize = 1024;
+
+/// Why a chunk has no more records.
+pub(super) enum Stop {
+    /// More may be there.
+    Partial,
+    UpToDate,
+    Closed,
+    Failed(Refusal),
+}
+
+pub(super) struct Reader {
+    receiver: Receiver,
+    pub(super) chunk: Chunk,
+    /// After the records of the chunk, and those that the filter left out.
+    pub(super) position: Position,
+    /// The channel's end when the request came, and whether that is final.
+    end: Offset,
+    is_sealed: bool,
+    /// Records from here on are left for the next request.
+    pub(super) until: Offset,
+}
+
+impl Reader {
+    pub(super) async fn open(
+        channel: &Channel,
+        Found { state, info }: &Found,
+        query: &Query,
+    ) -> Result<Reader, Refusal> {
+        if matches!(query.start, Start::Resume(position) if position.log != info.id) {
+            return Err(other_log());
+        }
+        let mut builder = channel.receiver(query.start).window(WINDOW);
+        if let Some(filter) = &query.filter {
+            builder = builder.filter(filter);
+        }
+        let mut receiver = builder.open().await?;
+        let position = match query.start {
+            Start::Resume(position) => position,
+            _ => beginning(&mut receiver, info.id)?,
+        };
+        let chunk = Chunk::new(query.format, &state.config.media_type);
+        Ok(Reader { receiver, chunk, position, end: info.next, is_sealed: info.sealed, until: Offset::NONE })
+    }
+
+    /// Adds records until the chunk has `size` bytes, or there are no more. If it `waits`, it does so for a first record. Cancel safe.
+    pub(super) async fn fill(&mut self, size: usize, waits: bool) -> Stop {
+        poll_fn(|cx| self.poll_fill(cx, size, waits)).await
+    }
+
+    /// Where a cancelled [`fill`](Self::fill) stood.
+    pub(super) fn paused(&self) -> Stop {
+        match self.position.offset {
+            offset if offset < self.end => Stop::Partial,
+            offset if offset == self.end && self.is_sealed => Stop::Closed,
+            _ => Stop::UpToDate,
+        }
+    }
+
+    fn poll_fill(&mut self, cx: &mut Context<'_>, size: usize, waits: bool) -> Poll<Stop> {
+        loop {
+            let next = self.receiver.poll_recv_borrowed(cx, STEP);
+            let after = self.receiver.position().unwrap_or(self.position);
+            let batch = match next {
+                Poll::Ready(Ok(Some(batch))) => batch,
+                Poll::Ready(Err(error)) => return Poll::Ready(Stop::Failed(failure(error, after))),
+                Poll::Ready(Ok(None)) => {
+                    self.position = after;
+                    return Poll::Ready(Stop::Closed);
+                }
+                Poll::Pending => {
+                    self.position = after;
+                    let goes_on = after.offset < self.end || (waits && self.chunk.is_empty());
+                    return if goes_on { Poll::Pending } else { Poll::Ready(self.paused()) };
+                }
+            };
+            if let Err(refusal) = self.push(&batch, after) {
+                return Poll::Ready(Stop::Failed(refusal));
+            }
+            let is_full = self.chunk.len() >= size;
+            if after.offset >= self.until || (is_full && after.offset == self.end) {
+                return Poll::Ready(self.paused());
+            }
+            if is_full {
+                return Poll::Ready(Stop::Partial);
+            }
+        }
+    }
+
+    fn push(&mut self, batch: &RecordBatch, after: Position) -> Result<(), Refusal> {
+        for record in batch.iter().take_while(|record| record.offset < self.until) {
+            let next = Position { offset: record.offset.plus(1), ..after };
+            self.chunk.push(batch.channel(), &record, next).map_err(|error| {
+                let message = format!(
+                    "the record at offset {} is not valid JSON ({error}); format=records shows it",
+                    record.offset
+                );
+                continue_at(
+                    Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid_record", message),
+                    StreamOffset(next),
+                )
+            })?;
+            self.position = next;
+        }
+        self.position = after;
+        Ok(())
+    }
+}
+
+fn failure(error: Error, after: Position) -> Refusal {
+    let gone = |code| continue_at(Refusal::new(StatusCode::GONE, code, &error), StreamOffset(after));
+    match error.kind() {
+        ErrorKind::Gap { from, to, why } => {
+            let reason = if why == GapReason::Retention { "retention" } else { "damaged" };
+            gone("gap").field("from", from.0).field("to", to.0).field("reason", reason)
+        }
+        ErrorKind::Truncated { end, .. } => gone("rollback").field("from", end.0),
+        ErrorKind::OtherLog => other_log(),
+        _ => error.into(),
+    }
+}
+
+fn other_log() -> Refusal {
+    let message = "the offset belongs to another log: the channel was deleted and created again, or restored from a copy";
+    continue_at(Refusal::new(StatusCode::GONE, "other_log", message), -1)
+}
+
+fn continue_at(refusal: Refusal, offset: impl std::fmt::Display) -> Refusal {
+    refusal.field("next", offset.to_string()).with(NEXT_OFFSET, offset)
+}

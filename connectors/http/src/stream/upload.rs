@@ -1,0 +1,129 @@
+//! Reads the body of a write within its limits, and splits it into records.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::StatusCode;
+use hyper::body::Body;
+use hyper::header::{CONTENT_ENCODING, RETRY_AFTER};
+use hyper::http::request::Parts;
+use netchan_proto::limits::MAX_BATCH_RECORDS;
+use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::headers::MediaType;
+use crate::limits::{MAX_BODY, TIMEOUT};
+use crate::response::{Refusal, WithHeaders};
+
+/// The memory that a waiting write takes besides its body.
+const OVERHEAD: usize = 16 << 10;
+
+/// The body of a request, before it is read.
+pub(crate) type Upload = UnsyncBoxBody<Bytes, Refusal>;
+
+/// A whole body, which counts towards the memory of all.
+pub(super) struct Payload {
+    bytes: Vec<u8>,
+    memory: OwnedSemaphorePermit,
+}
+
+impl Payload {
+    /// Calls `permit` before it takes the first byte.
+    pub(super) async fn read(
+        request: &Parts,
+        mut body: Upload,
+        memory: &Arc<Semaphore>,
+        permit: impl Fn() -> Result<(), Refusal>,
+    ) -> Result<Payload, Refusal> {
+        if request.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
+            return Err(Refusal::new(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "unsupported",
+                "compressed bodies are not supported",
+            ));
+        }
+        let reserve = |bytes: usize| {
+            Arc::clone(memory).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX)).map_err(
+                |_| {
+                    let message = "too many writes are waiting, and nothing was stored; try again";
+                    Refusal::new(StatusCode::TOO_MANY_REQUESTS, "busy", message).with(RETRY_AFTER, 1)
+                },
+            )
+        };
+        let check_size = |bytes: u64| match bytes > MAX_BODY as u64 {
+            true => Err(Refusal::too_large(format!("a body has at most {MAX_BODY} bytes"))),
+            false => Ok(()),
+        };
+        check_size(body.size_hint().lower())?;
+        let mut payload = Payload { bytes: Vec::new(), memory: reserve(OVERHEAD)? };
+        let reading = async {
+            while let Some(frame) = body.frame().await {
+                let part = frame?.into_data().unwrap_or_default();
+                if payload.is_empty() && !part.is_empty() {
+                    permit()?;
+                }
+                check_size((payload.bytes.len() + part.len()) as u64)?;
+                payload.memory.merge(reserve(part.len())?);
+                payload.bytes.extend_from_slice(&part);
+            }
+            Ok(payload)
+        };
+        let late =
+            |_| Refusal::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body did not arrive in time");
+        timeout(TIMEOUT, reading).await.map_err(late)?
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
+    /// A record for each element of a JSON array, and one for any other body that is not empty.
+    pub(super) fn records(&self, media_type: &MediaType) -> Result<Vec<&[u8]>, Refusal> {
+        if self.is_empty() {
+            return Ok(Vec::new());
+        }
+        if !media_type.is_json() {
+            return Ok(vec![&self.bytes]);
+        }
+        // Files from Windows may begin with a byte order mark.
+        let text = self.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.bytes);
+        let invalid = |error| Refusal::invalid(format!("the body is not valid JSON: {error}"));
+        if !text.trim_ascii_start().starts_with(b"[") {
+            return Ok(vec![serde_json::from_slice::<&RawValue>(text).map_err(invalid)?.get().as_bytes()]);
+        }
+        let mut json = serde_json::Deserializer::from_slice(text);
+        let records = json
+            .deserialize_seq(Elements)
+            .and_then(|records| json.end().map(|()| records))
+            .map_err(invalid)?;
+        records
+            .ok_or_else(|| Refusal::too_large(format!("an array has at most {MAX_BATCH_RECORDS} elements")))
+    }
+}
+
+/// Collects the elements of an array, unless they are too many for an append.
+struct Elements;
+
+impl<'a> Visitor<'a> for Elements {
+    type Value = Option<Vec<&'a [u8]>>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+        let mut records = Vec::new();
+        while let Some(element) = array.next_element::<&RawValue>()? {
+            if records.len() == MAX_BATCH_RECORDS {
+                return IgnoredAny.visit_seq(array).map(|_| None);
+            }
+            records.push(element.get().as_bytes());
+        }
+        Ok(Some(records))
+    }
+}

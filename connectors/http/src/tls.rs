@@ -1,0 +1,51 @@
+//! The certificate of a server, which can be read again while it runs.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use netchan::{Error, ErrorKind};
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::TlsAcceptor;
+
+#[derive(Debug)]
+pub(crate) struct Certificate {
+    chain: PathBuf,
+    key: PathBuf,
+    config: Mutex<Arc<ServerConfig>>,
+}
+
+impl Certificate {
+    pub(crate) fn read(chain: PathBuf, key: PathBuf) -> Result<Certificate, Error> {
+        Ok(Certificate { config: Mutex::new(config(&chain, &key)?), chain, key })
+    }
+
+    pub(crate) fn reload(&self) -> Result<(), Error> {
+        let config = config(&self.chain, &self.key)?;
+        *self.config.lock().unwrap_or_else(PoisonError::into_inner) = config;
+        Ok(())
+    }
+
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
+        Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner)).into()
+    }
+}
+
+fn config(chain: &Path, key: &Path) -> Result<Arc<ServerConfig>, Error> {
+    let unusable = |path: &Path, what: &str, error: &dyn Display| {
+        Error::new(
+            ErrorKind::Config,
+            format!("cannot use {} as the {what} for HTTPS: {error}", path.display()),
+        )
+    };
+    let certificates = CertificateDer::pem_file_iter(chain).and_then(Iterator::collect);
+    let certificates = certificates.map_err(|error| unusable(chain, "certificate", &error))?;
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, "private key", &error))?;
+    ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .and_then(|builder| builder.with_no_client_auth().with_single_cert(certificates, key))
+        .map(Arc::new)
+        .map_err(|error| unusable(chain, "certificate", &error))
+}

@@ -1,0 +1,42 @@
+//! The methods for programs that serve a node's channels by another protocol.
+
+use netchan_proto::wire::Note;
+use netchan_proto::{ChannelName, Permissions, ProducerId, Rights, Token};
+
+use super::Node;
+use crate::api::time_limit::RunInTime;
+use crate::driver::Runtime;
+use crate::error::{Error, ErrorKind};
+
+impl<Rt: Runtime> Node<Rt> {
+    /// Returns the rights that this node gives a client with this token now, or `None` if it refuses the client. A node without
+    /// tokens gives all rights to everybody. Tokens are compared in constant time.
+    pub fn rights(&self, token: Option<&[u8]>) -> Option<Rights> {
+        let (tokens, _) = self.0.node().tokens().get();
+        if tokens.is_empty() {
+            return Some(Permissions::ALL.into());
+        }
+        tokens.rights_of_bearer(&Token::new(token?).ok()?)
+    }
+
+    /// Lists the channels of this node's own data directory in which a producer has a note. If that producer's last append had a
+    /// note, this may be the one before, or an empty one. [`Sender::producer`](crate::Sender::producer) is exact.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if the node does not hold a data directory.
+    ///
+    /// # Cancel safety
+    /// Cancel safe.
+    pub fn own_notes(&self, producer: ProducerId) -> Rt::Output<Result<Vec<(ChannelName, Note)>, Error>> {
+        let node = self.0.node();
+        let list = move || {
+            let store = node
+                .served_store()
+                .ok_or_else(|| Error::new(ErrorKind::Config, "this node holds no data directory"))?;
+            let mut notes = store.state().notes_of(producer);
+            let channels = if notes.is_empty() { Vec::new() } else { store.list(None, "", usize::MAX) };
+            Ok(channels.into_iter().filter_map(|info| Some((info.name, notes.remove(&info.id)?))).collect())
+        };
+        Rt::try_run(async move { Rt::spawn_blocking(list).await? })
+    }
+}
