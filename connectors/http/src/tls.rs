@@ -33,6 +33,7 @@ impl Certificate {
     }
 }
 
+#[allow(deprecated, reason = "the node uses `ring` too, and a program should need only one provider")]
 fn config(chain: &Path, key: &Path) -> Result<Arc<ServerConfig>, Error> {
     let unusable = |path: &Path, what: &str, error: &dyn Display| {
         Error::new(
