@@ -10,7 +10,7 @@ use super::units::duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(crate) struct Http {
-    /// Serve a web page at http://ADDR/, and each channel at /v1/stream/NAME
+    /// Serve channels over HTTP, and a web page at http://ADDR/
     ///
     /// An address beyond loopback requires a token and --http-cert, or --insecure. See docs/http.md.
     #[arg(long, value_name = "ADDR", env = "NETCHAN_HTTP", value_parser = address)]
