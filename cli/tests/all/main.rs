@@ -33,6 +33,7 @@ mod followed_directories;
 mod followed_files;
 mod followed_rotations;
 mod help;
+mod http;
 mod ineffective_options;
 mod inputs;
 mod listening;

@@ -1,0 +1,197 @@
+//! `netchan serve --http`, with curl. The tests of `netchan-http` cover the routes.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+
+use crate::documentation::repository;
+use crate::program::{Process, TIMEOUT, TestDir, is_missing, wait_until};
+
+const SERVE: &str = "netchan serve --listen none --http 127.0.0.1:0";
+const TLS: &str = "--http-cert node.pem --http-key node.key";
+const CURL: &str = "curl --disable --silent --noproxy '*'";
+const STATUS: &str = "-o /dev/null -w '%{http_code}'";
+
+/// Starts a node, and returns the URL of its channel `a`.
+fn start(dir: &TestDir, command: &str) -> (Process, String) {
+    let mut node = dir.spawn_command(dir.shell(&format!("exec {command}")));
+    let line = node.wait_for_line("page is at");
+    (node, line.rsplit(' ').next().unwrap().replace("0.0.0.0", "127.0.0.1") + "v1/stream/a")
+}
+
+fn stdout(dir: &TestDir, script: &str) -> String {
+    String::from_utf8(dir.spawn_command(dir.shell(script)).wait().stdout).unwrap()
+}
+
+fn status(dir: &TestDir, args: &str) -> String {
+    stdout(dir, &format!("{CURL} {STATUS} {args}"))
+}
+
+fn new_certificate(dir: &TestDir) {
+    let new = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    fs::write(dir.path("node.pem"), new.cert.pem()).unwrap();
+    fs::write(dir.path("node.key"), new.signing_key.serialize_pem()).unwrap();
+}
+
+#[test]
+fn the_first_example_of_the_manual_works() {
+    if is_missing("curl") {
+        return;
+    }
+    let (dir, page) = (TestDir::new(), fs::read_to_string(repository().join("docs/http.md")).unwrap());
+    let example = page.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+    let (serve, rest) = example.split_once(" &\n").unwrap();
+    let (node, url) = start(&dir, &(serve.replace(":4437", ":0") + " --listen none"));
+    let script = rest.replace("127.0.0.1:4437", url.split('/').nth(2).unwrap()).replace("curl", CURL);
+    let (coffee, tea) = (r#"{"item":"coffee"}"#, r#"{"item":"tea"}"#);
+    assert_eq!(stdout(&dir, &script), format!("[{coffee},{tea}]{tea}\n{coffee}\n{tea}\n"));
+    node.signal("TERM");
+    node.wait().success();
+}
+
+#[test]
+fn wrong_options_are_explained() {
+    let (dir, used) = (TestDir::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    for (options, code, text) in [
+        ("4437", 2, "--http"),
+        ("127.0.0.1:0 --stdio", 2, "--stdio"),
+        (&used.local_addr().unwrap().to_string(), 1, "cannot serve HTTP on"),
+        ("127.0.0.1:0 --http-cert node.pem", 1, "--http-key"),
+        (&format!("127.0.0.1:0 {TLS}"), 1, "cannot use node.pem"),
+        ("127.0.0.1:0 --listen none --http-origin app.example.com", 1, "not an origin"),
+        ("127.0.0.1:0 --listen none --http-long-poll 2h", 1, "an hour"),
+    ] {
+        let said = dir.run(&format!("serve --http {options}")).code(code).stderr;
+        assert!(said.contains(text), "{options}: {said}");
+    }
+    dir.spawn("serve --listen none --http-origin *").wait_for_line("no effect without --http");
+}
+
+#[test]
+fn the_configuration_file_opens_the_port_and_metrics_serve_no_records() {
+    if is_missing("curl") {
+        return;
+    }
+    let dir = TestDir::new();
+    let config = "[defaults]\nhttp = '127.0.0.1:0'\nhttp_origin = ['https://a.example', 'https://b.example']\nhttp_long_poll = '100ms'";
+    fs::write(dir.path("config.toml"), config).unwrap();
+    dir.run_with_stdin("send a --listen none --config config.toml", b"x\n").success();
+    let (mut node, url) =
+        start(&dir, "netchan serve --listen none --config config.toml --metrics 127.0.0.1:0");
+    assert_eq!(
+        status(&dir, &format!("-H 'Origin: https://b.example' '{url}?live=long-poll&offset=now'")),
+        "204"
+    );
+    assert_eq!(status(&dir, &format!("-H 'Origin: https://c.example' {url}")), "403");
+    let line = node.wait_for_line("metrics are at");
+    for (path, code) in [("metrics", "200"), ("v1/stream/a", "404"), ("v1/node", "404")] {
+        assert_eq!(status(&dir, &line.rsplit(' ').next().unwrap().replace("metrics", path)), code);
+    }
+}
+
+#[test]
+fn sighup_reads_the_token_and_the_certificate_again() {
+    if is_missing("curl") {
+        return;
+    }
+    let dir = TestDir::new();
+    new_certificate(&dir);
+    fs::write(dir.path("token"), "old").unwrap();
+    let (mut node, url) = start(&dir, &format!("{SERVE} {TLS} --token-file token"));
+    let put = |token| status(&dir, &format!("--cacert node.pem -X PUT --oauth2-bearer {token} {url}"));
+    assert_eq!(["old", "new"].map(put), ["201", "401"]);
+    new_certificate(&dir);
+    fs::write(dir.path("token"), "new").unwrap();
+    node.signal("HUP");
+    node.wait_for_line("the tokens were read again");
+    assert_eq!(["old", "new"].map(put), ["401", "200"]);
+    fs::write(dir.path("node.key"), "").unwrap();
+    node.signal("HUP");
+    node.wait_for_line("remains as before");
+    assert_eq!(put("new"), "200");
+}
+
+#[test]
+fn an_address_beyond_loopback_needs_a_strong_token_and_tls_or_insecure() {
+    let dir = TestDir::new();
+    let isolated =
+        |command: &str| format!("unshare --map-root-user --net sh -c 'ip link set lo up && exec {command}'");
+    if is_missing("curl") || stdout(&dir, &isolated("nsenter --version")).is_empty() {
+        return netchan_suite::skip("network namespaces, and the programs curl, ip and nsenter");
+    }
+    new_certificate(&dir);
+    dir.run("token --file token").success();
+    fs::write(dir.path("weak"), "weak").unwrap();
+    let serve = |options: &str| isolated(&format!("netchan serve --listen none --http 0.0.0.0:0 {options}"));
+    for (options, advice) in [("--token-file token", "--http-cert"), (TLS, "--token-file")] {
+        let said = dir.spawn_command(dir.shell(&format!("exec {}", serve(options)))).wait().code(1).stderr;
+        assert!(said.contains(advice) && said.contains("--insecure"), "{said}");
+    }
+    // A client that is let in learns that the channel does not exist.
+    for (options, codes) in [
+        (&*format!("{TLS} --token-file token --grant read=weak"), ["404", "401"]),
+        ("--insecure --token-file weak", ["401", "404"]),
+        ("--insecure", ["404", "404"]),
+    ] {
+        let (node, url) = start(&dir, &serve(options));
+        let curl = format!("nsenter --target {} --user --net --preserve-credentials {CURL}", node.child.id());
+        let get = |file| {
+            stdout(&dir, &format!("{curl} {STATUS} --cacert node.pem --oauth2-bearer $(cat {file}) {url}"))
+        };
+        assert_eq!(["token", "weak"].map(get), codes, "{options}");
+    }
+}
+
+#[test]
+fn connections_get_a_sixth_of_the_open_files() {
+    let dir = TestDir::new();
+    let (mut node, url) = start(&dir, &format!("sh -c 'ulimit -n 240; exec {SERVE}'"));
+    let connect = |_| TcpStream::connect(url.split('/').nth(2).unwrap()).unwrap();
+    let mut all: Vec<_> = (0..=40).map(connect).collect();
+    all[40].set_read_timeout(Some(TIMEOUT)).unwrap();
+    assert_eq!(all[40].read(&mut [0]).unwrap(), 0);
+    node.wait_for_line("40 HTTP connections are open");
+}
+
+#[test]
+fn requests_work_while_a_sender_holds_the_directory_and_afterwards() {
+    if is_missing("curl") {
+        return;
+    }
+    let dir = TestDir::new();
+    let (sender, mut input) = dir.spawn_piped("send a --listen none");
+    input.write_all(b"native\n").unwrap();
+    wait_until("the sender's socket", || dir.path("data/socket").exists().then_some(()));
+    let (_node, url) = start(&dir, SERVE);
+    let read = || stdout(&dir, &format!("{CURL} {url}?format=lines"));
+    wait_until("the record", || (read() == "native\n").then_some(()));
+    let post = |args| status(&dir, &format!("-H Content-Type:application/octet-stream {args} {url}"));
+    let once = "-H Producer-Id:p -H Producer-Epoch:0 -H Producer-Seq:0 -d once";
+    assert_eq!(["-d plain", once].map(post), ["204", "200"]);
+    drop(input);
+    sender.wait().success();
+    wait_until("the takeover", || (post(once) == "204").then_some(()));
+    assert_eq!(read(), "native\nplain\nonce\n");
+}
+
+#[test]
+fn a_bucket_keeps_the_type_expiry_and_producers_and_a_copy_does_not() {
+    if is_missing("curl") {
+        return;
+    }
+    let dir = TestDir::new();
+    let once = "-H Content-Type:text/csv -H Producer-Id:p -H Producer-Epoch:0 -H Producer-Seq:0 -d x";
+    let (mut node, url) = start(&dir, &format!("{SERVE} --data-dir first --bucket file://$PWD/backup"));
+    node.wait_for_line("serving");
+    assert_eq!(status(&dir, &format!("-X PUT -H Content-Type:text/csv -H Stream-TTL:9999 {url}")), "201");
+    assert_eq!(status(&dir, &format!("{once} {url}")), "200");
+    node.signal("TERM");
+    node.wait().success();
+    dir.run(&format!("restore file://{}", dir.path("backup").display())).success();
+    dir.run("copy a a2").success();
+    let (_node, url) = start(&dir, SERVE);
+    assert_eq!(status(&dir, &format!("{once} {url}")), "204");
+    let [restored, copy] = ["", "2"].map(|end| stdout(&dir, &format!("{CURL} --head {url}{end}")));
+    assert!(restored.contains("text/csv") && restored.contains("stream-ttl: 9999"), "{restored}");
+    assert!(copy.contains("octet-stream") && !copy.contains("stream-ttl"), "{copy}");
+}

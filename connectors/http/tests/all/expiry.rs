@@ -1,0 +1,87 @@
+//! `Stream-TTL` and `Stream-Expires-At`.
+
+use netchan::Node;
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::fixture::{SECOND, Site, wait_until};
+use crate::notes::{CONFIG, after_crash, store};
+
+const TTL: &str = "stream-ttl: 100";
+/// The note of a channel that expired in 1970.
+const EXPIRED: &[u8] = b"\x01\0\x02\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0text/plain";
+
+async fn expiring() -> Site {
+    let site = Site::in_memory().await;
+    site.call("PUT a", &[TTL], "").await.is(201);
+    site
+}
+
+async fn exists_after(site: &Site, seconds: u32) -> bool {
+    sleep(seconds * SECOND).await;
+    site.has("a").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_writes_and_starts_renew_the_idle_time() {
+    let mut site = expiring().await;
+    assert!(exists_after(&site, 90).await);
+    site.read("a").await;
+    assert!(exists_after(&site, 90).await);
+    site.call("POST a", &[], "1").await.is(204);
+    assert!(exists_after(&site, 90).await);
+    site.send("a", &["2"]).await;
+    assert!(exists_after(&site, 90).await);
+    site.replace_service();
+    assert!(exists_after(&site, 90).await);
+    site.call("HEAD a", &[], "").await.is(200);
+    assert!(!exists_after(&site, 15).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn connected_receivers_and_workers_keep_only_their_channel() {
+    let site = expiring().await;
+    site.send("a/b", &["x"]).await;
+    let _other = site.node.receiver("a/b").open().await.unwrap();
+    let receiver = site.node.receiver("a").open().await.unwrap();
+    assert!(exists_after(&site, 150).await);
+    drop(receiver);
+    let worker = site.node.worker("a").open().await.unwrap();
+    assert!(exists_after(&site, 150).await);
+    drop(worker);
+    assert!(!exists_after(&site, 150).await);
+    assert!(site.has("a/b").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_channel_of_the_same_name_does_not_expire() {
+    let site = expiring().await;
+    site.node.delete("a").await.unwrap();
+    site.send("a", &["x"]).await;
+    assert!(exists_after(&site, 300).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_expires_without_a_service() {
+    let Site { node, service, .. } = expiring().await;
+    drop(service);
+    sleep(300 * SECOND).await;
+    node.info("a").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_channel_expires_after_a_restart_without_any_request() {
+    let site = after_crash(CONFIG, EXPIRED).await;
+    wait_until(async || !site.has("a").await).await;
+}
+
+#[tokio::test]
+async fn a_request_expires_a_channel_that_another_program_holds() {
+    let dir = TempDir::new().unwrap();
+    let holder = Node::builder().data_dir(dir.path()).shared(true).start().await.unwrap();
+    store(&holder, CONFIG, EXPIRED).await;
+    let site = Site::start(Node::builder().shared(true), dir).await;
+    assert!(!site.node.is_holder());
+    site.get("a").await.is(404);
+    assert!(!site.has("a").await);
+}

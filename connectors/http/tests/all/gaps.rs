@@ -1,0 +1,107 @@
+//! Records are never skipped silently.
+
+use std::fs;
+use std::process::Command;
+
+use netchan::{Before, Node, Offset};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::fixture::Site;
+
+/// Asserts that every kind of read at `offset` gets 410 with these fields. Returns the records after the problem.
+async fn gone(site: &Site, offset: &str, fields: Value) -> String {
+    let mut next = Value::Null;
+    for query in ["", "format=lines", "live=long-poll", "live=sse", "filter=offset==99"] {
+        let mut error = site.get(&format!("a?offset={offset}&{query}")).await.is(410).json().await;
+        error.as_object_mut().unwrap().remove("message").unwrap();
+        next = error.as_object_mut().unwrap().remove("next").unwrap();
+        assert_eq!(error, fields, "{query}");
+    }
+    site.read(&format!("a?offset={}", next.as_str().unwrap())).await
+}
+
+/// NC-HTP-004
+#[tokio::test]
+async fn truncated_records_are_a_gap() {
+    let site = Site::new().await;
+    let offset = site.call("PUT a", &[], "0").await.offset();
+    let site = site.restart().await;
+    site.send("a", &["1", "2", "3"]).await;
+    for (to, rest) in [(3, "[3]"), (4, "[]")] {
+        site.node.truncate("a", Before::Offset(Offset(to))).await.unwrap();
+        let gap = json!({"error": "gap", "from": 1, "to": to, "reason": "retention"});
+        assert_eq!(gone(&site, &offset, gap).await, rest);
+        assert_eq!(site.read("a").await, rest);
+    }
+}
+
+/// NC-HTP-004
+#[tokio::test]
+async fn a_read_ends_before_damaged_records() {
+    let site = Site::new().await;
+    site.call("PUT a", &[], "0").await.is(201);
+    site.send("a", &["123456789"]).await;
+    site.send("a", &["2"]).await;
+    let dir = site.stop().await;
+    let channel = fs::read_dir(dir.path().join("channels")).unwrap().next().unwrap().unwrap().path();
+    let segment = channel.join(format!("{:020}.log", 0));
+    let mut bytes = fs::read(&segment).unwrap();
+    let at = memchr::memmem::find(&bytes, b"123456789").unwrap();
+    bytes[at] ^= 1;
+    fs::write(segment, bytes).unwrap();
+
+    let site = Site::start(Node::builder(), dir).await;
+    let before = site.get("a").await.is(200).has("stream-up-to-date", "");
+    let gap = json!({"error": "gap", "from": 1, "to": 2, "reason": "damaged"});
+    assert_eq!(gone(&site, &before.offset(), gap).await, "[2]");
+    assert_eq!(before.text().await, "[0]");
+    let mut events = site.get("a?live=sse&offset=-1").await;
+    assert_eq!(events.next_is("data").await.data, "[0]");
+    assert_eq!(events.next_is("error").await.json()["reason"], "damaged");
+    events.next_is("").await;
+    site.get("a?format=records").await.is(200).body().await.unwrap_err();
+}
+
+/// NC-HTP-004
+#[tokio::test]
+async fn an_older_copy_of_the_directory_is_a_rollback() {
+    let site = Site::new().await;
+    site.call("PUT a", &[], "0").await.is(201);
+    let (dir, copy) = (site.stop().await, TempDir::new().unwrap());
+    assert!(
+        Command::new("cp").arg("-a").arg(dir.path().join(".")).arg(copy.path()).status().unwrap().success()
+    );
+    let site = Site::start(Node::builder(), dir).await;
+    let offset = site.produce((0, 0), &[], "[1,2]").await.is(200).offset();
+    site.stop().await;
+
+    let site = Site::start(Node::builder(), copy).await;
+    assert_eq!(gone(&site, &offset, json!({"error": "rollback", "from": 1})).await, "[]");
+    site.produce((0, 1), &[], "3").await.is(409).error("sequence_gap").await;
+    site.send("a", &["7", "8", "9"]).await;
+    assert_eq!(gone(&site, &offset, json!({"error": "rollback", "from": 1})).await, "[7,8,9]");
+}
+
+/// NC-HTP-004
+#[tokio::test]
+async fn a_channel_that_was_created_again_is_another_log() {
+    let site = Site::new().await;
+    let offset = site.call("PUT a", &[], "0").await.offset();
+    site.call("DELETE a", &[], "").await.is(204);
+    site.call("PUT a", &[], "[1,2]").await.is(201);
+    assert_eq!(gone(&site, &offset, json!({"error": "other_log"})).await, "[1,2]");
+}
+
+#[tokio::test]
+async fn a_read_of_json_ends_before_a_record_that_is_something_else() {
+    let site = Site::new().await;
+    site.call("PUT a", &[], "").await.is(201);
+    site.send("a", &["0", "1,2", "3"]).await;
+    let before = site.get("a").await.has("stream-up-to-date", "");
+    let error =
+        site.get(&format!("a?offset={}", before.offset())).await.is(422).error("invalid_record").await;
+    assert_eq!(before.text().await, "[0]");
+    assert_eq!(site.read(&format!("a?offset={}", error["next"].as_str().unwrap())).await, "[3]");
+    assert_eq!(site.read("a?format=lines").await, "0\n1,2\n3\n");
+}

@@ -1,0 +1,14 @@
+//! Channels over HTTP, through the public API. The protocol's conformance suite covers what the protocol itself defines.
+#![cfg(test)]
+
+mod access;
+mod arbitrary;
+mod expiry;
+mod fixture;
+mod gaps;
+mod limits;
+mod live;
+mod notes;
+mod reading;
+mod server;
+mod writing;
