@@ -78,8 +78,6 @@ pub const FILTER_TURN: u64 = 256 << 10;
 pub const FILTER_JOB: u64 = 64 << 20;
 /// Producers whose sequence numbers a log remembers.
 pub const MAX_PRODUCERS: usize = 4096;
-/// Producer ids that begin with these bytes are for the node's own use. Their notes can make it seal or delete a channel.
-pub const RESERVED_PRODUCERS: [u8; 6] = *b"\xffnode\xff";
 /// Unanswered AWAIT frames on one stream.
 pub const MAX_AWAITS: usize = 64;
 /// Bytes of a channel name pattern.

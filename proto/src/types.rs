@@ -167,6 +167,11 @@ identity!(
     SessionId
 );
 
+impl ProducerId {
+    /// Ids that begin with these bytes are for the node's own use. Their notes can make it seal or delete a channel.
+    pub const RESERVED_PREFIX: [u8; 6] = *b"\xffnode\xff";
+}
+
 /// The text is not an id, which has 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an id has 32 hexadecimal digits")]

@@ -68,7 +68,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
         status.warn("--advertise has no effect without --listen, --join or --lan");
     }
     let _metrics = metrics.serve(&node, status);
-    http.serve(&args.http, &node, status)?;
+    if let Err(error) = http.serve(&args.http, &node, status) {
+        node.shutdown(SHUTDOWN).await?;
+        return Err(error);
+    }
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     if args.supervised {
         // If the parent is gone, the end of stdin stops the node in order.

@@ -59,7 +59,7 @@ async fn an_order_reaches_a_live_reader_that_does_not_delay_the_stop() {
         lines
     };
     let client = async {
-        ask("POST /order HTTP/1.0\r\nContent-Length: 3\r\n\r\ntea", "HTTP/1.0 201 Created").await;
+        drop(ask("POST /order HTTP/1.0\r\nContent-Length: 3\r\n\r\ntea", "HTTP/1.0 201 Created").await);
         let reader =
             ask("GET /netchan/v1/stream/orders?offset=-1&live=sse&format=lines HTTP/1.0\r\n\r\n", "data:tea")
                 .await;

@@ -79,11 +79,15 @@ impl Origins {
 
     /// Returns true if no stranger can have pointed this host at the server.
     fn trusts(&self, host: &str) -> bool {
-        let Ok(parsed) = host.to_ascii_lowercase().parse::<Authority>() else { return false };
-        let name = parsed.host().trim_matches(['[', ']']);
-        name.rsplit('.').next() == Some("localhost")
-            || name.parse::<IpAddr>().is_ok()
-            || self.0.iter().any(|origin| authority(origin) == Some(parsed.as_str()))
+        let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
+        let name = host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(name, _)| name);
+        name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case("localhost"))
+            || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || self
+                .0
+                .iter()
+                .filter_map(|origin| authority(origin))
+                .any(|known| known.eq_ignore_ascii_case(host))
     }
 }
 

@@ -12,12 +12,10 @@ pub(crate) const MAX_BODY: usize = netchan_proto::limits::MAX_PAYLOAD;
 pub(crate) const BODY_MEMORY: usize = 128 << 20;
 /// Bytes of a media type, of `Stream-Seq` and of `Producer-Id`. A note has room for one of them.
 pub(crate) const MAX_TEXT: usize = 200;
-/// A response takes no more records once it has this many bytes.
-pub(crate) const LARGE_CHUNK: usize = 4 << 20;
-/// Large chunks that may wait for their clients.
-pub(crate) const MAX_LARGE_CHUNKS: usize = 32;
-/// The same size for further responses, and for events.
-pub(crate) const SMALL_CHUNK: usize = 64 << 10;
+/// The answer to a long poll takes no more records once it has this many bytes. Longer responses are sent in such parts.
+pub(crate) const CHUNK: usize = 256 << 10;
+/// The same for an event.
+pub(crate) const EVENT: usize = 64 << 10;
 /// The time for a request's head, for its body, and for storing it. A client that reads nothing for this long is disconnected.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a long poll waits, unless the program sets another time.

@@ -1,6 +1,6 @@
 //! Responses: their bodies, and the form that all errors have.
 
-use std::fmt::{self, Display};
+use std::fmt::{self, Display, Write};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -86,7 +86,10 @@ pub(crate) trait WithHeaders: Sized {
 
     /// A value with control characters is left out, so that none can begin another header.
     fn with(mut self, name: impl IntoHeaderName, value: impl Display) -> Self {
-        if let Ok(value) = HeaderValue::try_from(value.to_string()) {
+        let mut text = String::with_capacity(64); // the length of an offset
+        if write!(text, "{value}").is_ok()
+            && let Ok(value) = HeaderValue::try_from(text)
+        {
             self.header_map().insert(name, value);
         }
         self
@@ -167,10 +170,15 @@ impl WithHeaders for Refusal {
 impl From<Error> for Refusal {
     fn from(error: Error) -> Refusal {
         match error.kind() {
-            ErrorKind::NoChannel | ErrorKind::Deleted => Refusal::not_found(error),
+            ErrorKind::NoChannel | ErrorKind::Deleted => {
+                Refusal::not_found("this machine has no such channel; PUT creates it")
+            }
             ErrorKind::Target | ErrorKind::Filter | ErrorKind::BeyondEnd => Refusal::invalid(error),
             ErrorKind::Partitioned { count } => {
-                Refusal::new(StatusCode::CONFLICT, "partitioned", error).field("partitions", count)
+                let message = format!(
+                    "the channel has {count} partitions: add the number of one to its name, as in NAME@0"
+                );
+                Refusal::new(StatusCode::CONFLICT, "partitioned", message).field("partitions", count)
             }
             ErrorKind::Sealed
             | ErrorKind::Exists
@@ -179,7 +187,7 @@ impl From<Error> for Refusal {
             | ErrorKind::Conflict { .. } => Refusal::conflict(error),
             ErrorKind::Forgotten => {
                 let message = "so many other producers have written that the channel has forgotten this Producer-Id or its \
-                               Stream-Seq; compare with its last records, and continue under a new Producer-Id";
+                               Stream-Seq; compare with its last records, and continue with a new Producer-Id and no Stream-Seq";
                 Refusal::new(StatusCode::CONFLICT, "forgotten", message)
             }
             ErrorKind::TooLarge => Refusal::too_large(error),

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tower_service::Service as _;
 
 use crate::access::Exposure;
-use crate::limits::{MAX_CONNECTIONS, MAX_HEAD, SMALL_CHUNK, TIMEOUT};
+use crate::limits::{EVENT, MAX_CONNECTIONS, MAX_HEAD, TIMEOUT};
 use crate::listen;
 use crate::metrics::{health, ready};
 use crate::response::{Refusal, Response};
@@ -32,7 +32,7 @@ use crate::service::Service;
 use crate::stall::WriteTimeout;
 use crate::tls::Certificate;
 
-/// A reader needs three file descriptors, and as many must remain for the node.
+/// A reader needs a second descriptor if another program has the data directory, and most must remain for the node.
 const DESCRIPTORS_PER_CONNECTION: u64 = 6;
 
 /// A port that serves a [`Service`]. Dropping it closes all connections.
@@ -208,7 +208,7 @@ impl Shared {
             http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(TIMEOUT)
-                .max_buf_size(2 * SMALL_CHUNK)
+                .max_buf_size(2 * EVENT)
                 .max_header_size(MAX_HEAD)
                 .serve_connection(TokioIo::new(socket), service_fn(|request| self.respond(request)))
         );

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use hyper::body::Body as _;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request};
@@ -134,7 +135,9 @@ impl Routes {
             (header::CACHE_CONTROL, "no-store"),
             (header::VARY, "Origin"),
         ];
-        for (name, value) in defaults {
+        // All but the first are about bodies and caches, and would only slow appends down.
+        let is_bare = request.method == Method::POST && response.body().is_end_stream();
+        for (name, value) in defaults.into_iter().take(if is_bare { 1 } else { usize::MAX }) {
             response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
         }
         if let Some(origin) = self.origins.allowed(&request) {

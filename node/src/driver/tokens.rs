@@ -15,7 +15,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
     }
 
     /// Whether peers of other machines need a token, or a certificate from an authority.
-    pub(super) fn knows_its_peers(&self, tokens: &AcceptedTokens) -> bool {
+    pub(crate) fn knows_its_peers(&self, tokens: &AcceptedTokens) -> bool {
         !tokens.is_empty() || self.tls().has_authorities()
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hyper::{HeaderMap, StatusCode};
-use netchan::{ChannelName, Node};
+use netchan::{ChannelName, ErrorKind, Node};
 use serde_json::Value;
 
 use super::format;
@@ -59,6 +59,9 @@ impl Monitor {
                 JSON,
                 format!("{}\n", found.iter().map(members::json).collect::<Value>()),
             ),
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                plain(StatusCode::SERVICE_UNAVAILABLE, "this machine's node has joined no cluster\n")
+            }
             Err(error) => plain(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
         }
     }

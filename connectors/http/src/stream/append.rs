@@ -150,7 +150,10 @@ impl Append {
         if let Some(id) = self.producer {
             let writer = producer.insert(state.writers.lock(id, channel.sender()).await?);
             if let Some(last) = repeated(&self.progress, writer.last.as_ref(), info.sealed)? {
-                return self.finish(StatusCode::NO_CONTENT, channel, found, last, None).await;
+                return self
+                    .finish(StatusCode::NO_CONTENT, channel, found, last, None)
+                    .await
+                    .map_err(unfinished);
             }
         }
         if info.sealed && (producer.is_some() || !payload.is_empty() || !self.progress.closes) {
@@ -163,25 +166,23 @@ impl Append {
             state.is_stale.store(true, Ordering::Relaxed);
         }
         let next = match producer {
-            Some(writer) => writer.store(&records, if_next, &self.progress).await?.next,
+            Some(writer) => writer.store(&records, if_next, Some(&self.progress)).await?.next,
             None if records.is_empty() => None,
-            None if self.is_ordered() => {
-                let writer = state.writers.lock(notes::sequencer(), channel.sender()).await?;
-                writer.store(&records, if_next, &self.progress).await?.next
-            }
+            None if self.is_ordered() => match state.writers.lock(notes::sequencer(), channel.sender()).await
+            {
+                // A request with a `Stream-Seq` was refused for that already. One that closes can do without a note.
+                Err(error) if error.kind() == ErrorKind::Forgotten => {
+                    Some(store_plain(channel, state, &records, if_next).await?.offset)
+                }
+                writer => writer?.store(&records, if_next, Some(&self.progress)).await?.next,
+            },
             None => {
                 let end = store_plain(channel, state, &records, if_next).await?;
                 return Ok(empty(StatusCode::NO_CONTENT).with(NEXT_OFFSET, StreamOffset(end)));
             }
         };
-        self.finish(
-            if is_data { StatusCode::OK } else { StatusCode::NO_CONTENT },
-            channel,
-            found,
-            &self.progress,
-            next,
-        )
-        .await
+        let status = if is_data { StatusCode::OK } else { StatusCode::NO_CONTENT };
+        self.finish(status, channel, found, &self.progress, next).await.map_err(unfinished)
     }
 
     fn records<'a>(&self, state: &State, payload: &'a Payload) -> Result<Vec<&'a [u8]>, Refusal> {
@@ -237,13 +238,13 @@ impl Append {
         Found { state, info }: &Found,
         stored: &Progress,
         mut next: Option<Offset>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, Error> {
         if stored.closes {
             next = Some(channel.node.seal(&channel.target).await?);
         } else if self.producer.is_some() && !stored.stream_seq.is_empty() && !info.sealed {
             let sequencer = state.writers.lock(notes::sequencer(), channel.sender()).await?;
             if sequencer.last.as_ref().is_none_or(|last| last.stream_seq < stored.stream_seq) {
-                sequencer.store(&[], None, stored).await?;
+                sequencer.store(&[], None, Some(stored)).await?;
             }
         }
         let response = empty(status)
@@ -254,6 +255,12 @@ impl Append {
             None => response,
         })
     }
+}
+
+/// A status below 500 would say that nothing was stored.
+fn unfinished(error: Error) -> Failure {
+    Refusal::unavailable(format!("any records are stored, but the rest of the request has failed: {error}"))
+        .into()
 }
 
 /// Compares a producer's request with its last one. Returns that if the request was stored before, and `None` if it is the next.
@@ -302,12 +309,15 @@ async fn store_plain(
     records: &[&[u8]],
     if_next: Option<Offset>,
 ) -> Result<Position, Error> {
-    let is_direct = channel.node.is_holder();
+    if !channel.node.is_holder() {
+        let writer = state.writers.lock(notes::plain(), channel.sender()).await?;
+        return end(channel, state, writer.store(records, if_next, None).await?.next).await;
+    }
     let sender = channel.sender().open().await?;
     let append = sender.append(records.iter().copied());
     let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
     let end = end(channel, state, appended.next).await?;
-    *lock(&state.sender) = is_direct.then_some((sender, end.epoch));
+    *lock(&state.sender) = Some((sender, end.epoch));
     Ok(end)
 }
 

@@ -48,6 +48,8 @@ pub(super) struct State {
     pub(super) writers: Writers,
     /// A sender that appends to the log directly. All its records have this epoch.
     pub(super) sender: Mutex<Option<(Sender, Epoch)>>,
+    /// Where a response was last broken off. A retry ends there, so that the read after it gets the reason.
+    pub(super) obstacle: Mutex<Option<Offset>>,
     /// The next request must load it again.
     pub(super) is_stale: AtomicBool,
 }
@@ -162,6 +164,7 @@ impl Channel {
             is_unsealable: described.settings.apply_to(&LogOptions::default()).unsealable,
             writers,
             sender: Mutex::default(),
+            obstacle: Mutex::default(),
             is_stale: AtomicBool::new(is_blank),
         })
     }
@@ -200,9 +203,9 @@ impl Channel {
         Ok(())
     }
 
-    /// Returns true if [`load`](Self::load) may delete the channel.
+    /// Returns true if [`load`](Self::load) may delete the channel, and need not wait for a write.
     pub(super) fn may_have_expired(&self) -> bool {
-        lock(&self.state).as_ref().is_some_and(|state| self.is_due(state))
+        lock(&self.state).as_ref().is_some_and(|state| self.is_due(state)) && self.turn.try_write().is_ok()
     }
 
     /// Closes idle senders. Returns true if the rest should stay in memory.

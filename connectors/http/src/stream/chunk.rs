@@ -1,11 +1,14 @@
 //! Writes records into the body of a response, or into the data of an event.
 
+use std::mem::{replace, take};
+
 use netchan::{BorrowedRecord, ChannelName, Position};
 use netchan_formats::{Encoder, Escape, Style};
 use serde_json::value::RawValue;
 
 use super::headers::MediaType;
 use super::query::Format;
+use crate::limits::{CHUNK, EVENT};
 use crate::response::PLAIN_TEXT;
 
 enum Form {
@@ -23,6 +26,8 @@ pub(super) struct Chunk {
     form: Form,
     pub(super) media_type: MediaType,
     bytes: Vec<u8>,
+    /// The opening bracket was written, perhaps in an earlier part.
+    is_in_array: bool,
 }
 
 impl Chunk {
@@ -36,7 +41,7 @@ impl Chunk {
                 (Form::Records(Box::new(encoder)), "application/x-ndjson")
             }
         };
-        Chunk { form, media_type: MediaType(media_type.to_owned()), bytes: Vec::new() }
+        Chunk { form, media_type: MediaType(media_type.to_owned()), bytes: Vec::new(), is_in_array: false }
     }
 
     /// Returns true if events need base64.
@@ -64,7 +69,7 @@ impl Chunk {
             Form::Joined => self.bytes.extend_from_slice(record.payload),
             Form::Array => {
                 serde_json::from_slice::<&RawValue>(record.payload)?;
-                self.bytes.push(if self.bytes.is_empty() { b'[' } else { b',' });
+                self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
                 self.bytes.extend_from_slice(record.payload);
             }
             Form::Lines => {
@@ -76,10 +81,16 @@ impl Chunk {
         Ok(())
     }
 
+    /// Takes the bytes of a body that goes on.
+    pub(super) fn take_part(&mut self) -> Vec<u8> {
+        replace(&mut self.bytes, Vec::with_capacity(CHUNK + EVENT))
+    }
+
+    /// Takes a whole body, or its last part.
     pub(super) fn take(&mut self) -> Vec<u8> {
         if matches!(self.form, Form::Array) {
-            self.bytes.extend_from_slice(if self.bytes.is_empty() { b"[]" } else { b"]" });
+            self.bytes.extend_from_slice(if take(&mut self.is_in_array) { b"]" } else { b"[]" });
         }
-        std::mem::take(&mut self.bytes)
+        take(&mut self.bytes)
     }
 }

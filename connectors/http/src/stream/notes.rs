@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 use netchan::{Error, ErrorKind, Note, ProducerId, Timestamp};
-use netchan_proto::limits::RESERVED_PRODUCERS;
 use sha2::{Digest, Sha256};
 
 use super::headers::MediaType;
@@ -23,6 +22,12 @@ pub(super) fn sequencer() -> ProducerId {
     reserved("sequence", "")
 }
 
+/// The producer of requests without a note, while another program holds the data directory. With a new one for each, the channel would
+/// soon forget all others.
+pub(super) fn plain() -> ProducerId {
+    reserved("plain", "")
+}
+
 /// The producer that stands for a `Producer-Id`.
 pub(super) fn producer(id: &str) -> ProducerId {
     reserved("producer/", id)
@@ -30,7 +35,7 @@ pub(super) fn producer(id: &str) -> ProducerId {
 
 fn reserved(kind: &str, name: &str) -> ProducerId {
     let hash = Sha256::new().chain_update(kind).chain_update(name).finalize();
-    ProducerId(std::array::from_fn(|at| *RESERVED_PRODUCERS.get(at).unwrap_or(&hash[at])))
+    ProducerId(std::array::from_fn(|at| *ProducerId::RESERVED_PREFIX.get(at).unwrap_or(&hash[at])))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

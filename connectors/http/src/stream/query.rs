@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use hyper::Version;
 use hyper::header::IF_NONE_MATCH;
 use hyper::http::request::Parts;
 use netchan::Start;
@@ -36,6 +37,8 @@ pub(super) struct Query {
     pub(super) format: Option<Format>,
     pub(super) filter: Option<String>,
     pub(super) if_none_match: String,
+    /// In HTTP/1.0, a response that was broken off looks complete.
+    pub(super) can_break_off: bool,
     cursor: Option<u64>,
 }
 
@@ -80,6 +83,7 @@ impl Query {
             format,
             filter: get("filter")?.filter(|filter| !filter.is_empty()),
             if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
+            can_break_off: request.version >= Version::HTTP_11,
             cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
         })
     }

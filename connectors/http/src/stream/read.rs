@@ -1,29 +1,28 @@
 //! GET and HEAD.
 //!
-//! The headers of a response say where its body ends. So the protocol's own form comes a chunk for each request, and its clients ask
-//! for the next. Our formats are for tools that ask once: they get all that the channel has.
+//! A read that is not live gets all that the channel has: the protocol allows less, but curl and its own clients would take that for all.
+//! The headers say where the body ends, so a failure after them can only break the response off.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::stream::unfold;
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use netchan::{ChannelName, Permissions, Position, Start};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
+use tokio::sync::SetOnce;
 use tokio::time::timeout;
 
-use super::channel::{Channel, Found};
+use super::channel::{Channel, Found, State, lock};
 use super::events;
 use super::headers::{CLOSED, EXPIRES_AT, NEXT_OFFSET, StreamOffset, TTL, UP_TO_DATE};
 use super::notes::Expiry;
 use super::query::{Live, Query};
 use super::reader::{Reader, Stop};
 use crate::access::Client;
-use crate::limits::{HEARTBEAT, LARGE_CHUNK, MAX_LARGE_CHUNKS, SMALL_CHUNK};
+use crate::limits::{CHUNK, EVENT, HEARTBEAT};
 use crate::response::{Body, Refusal, Response, WithHeaders, empty, typed};
 
 pub(super) async fn head(channel: &Channel) -> Result<Response, Refusal> {
@@ -51,17 +50,12 @@ pub(super) async fn describe(
 #[derive(Debug)]
 pub(super) struct Reads {
     long_poll: Duration,
-    large_chunks: Arc<Semaphore>,
     stopping: Arc<SetOnce<()>>,
 }
 
 impl Reads {
     pub(super) fn new(long_poll: Duration) -> Reads {
-        Reads {
-            long_poll,
-            large_chunks: Arc::new(Semaphore::new(MAX_LARGE_CHUNKS)),
-            stopping: Arc::default(),
-        }
+        Reads { long_poll, stopping: Arc::default() }
     }
 
     pub(super) fn stop(&self) {
@@ -85,21 +79,12 @@ impl Reads {
             name: channel.name.clone(),
             stopping: Arc::clone(&self.stopping),
         };
-        match (read.query.live, read.query.format) {
-            (Live::Events, _) => read.into_events().await,
-            (Live::No, Some(_)) if read.start.offset < found.info.next => {
-                let end = channel.position(found.info.id, found.info.next).await?;
-                read.into_all(end, if found.info.sealed { Stop::Closed } else { Stop::UpToDate }).await
+        match read.query.live {
+            Live::No => read.into_all(channel, found).await,
+            Live::LongPoll => {
+                read.begin(CHUNK, true, self.long_poll).await.map(|stop| read.into_chunk(&stop))
             }
-            (live, _) => {
-                let mut stop = read.fill(SMALL_CHUNK, live == Live::LongPoll, self.long_poll).await?;
-                let has_more = matches!(stop, Stop::Partial) && read.reader.chunk.len() >= SMALL_CHUNK;
-                let permit = Arc::clone(&self.large_chunks).try_acquire_owned().ok().filter(|_| has_more);
-                if permit.is_some() {
-                    stop = read.fill(LARGE_CHUNK, false, self.long_poll).await?;
-                }
-                read.into_chunk(stop, permit)
-            }
+            Live::Events => read.into_events().await,
         }
     }
 }
@@ -126,25 +111,24 @@ impl Read {
         Ok(stop.unwrap_or_else(|| self.reader.paused()))
     }
 
-    /// A failure before the first record becomes the status of the response.
-    fn begin(&self, stop: Stop) -> Result<Stop, Refusal> {
-        match stop {
+    /// The first [`fill`](Self::fill). A failure before any record becomes the status of the response.
+    async fn begin(&mut self, size: usize, waits: bool, time: Duration) -> Result<Stop, Refusal> {
+        match self.fill(size, waits, time).await? {
             Stop::Failed(refusal) if self.reader.chunk.is_empty() => Err(refusal),
             stop => Ok(stop),
         }
     }
 
-    fn into_chunk(mut self, stop: Stop, permit: Option<OwnedSemaphorePermit>) -> Result<Response, Refusal> {
-        let stop = self.begin(stop)?;
-        let is_timeout = self.query.live == Live::LongPoll
-            && self.reader.chunk.is_empty()
-            && !matches!(stop, Stop::Partial);
-        let body = Bytes::from_owner(Counted { bytes: self.reader.chunk.take(), _permit: permit });
-        let response = match is_timeout {
-            true => empty(StatusCode::NO_CONTENT),
-            false => typed(StatusCode::OK, &self.reader.chunk.media_type.0, body),
-        };
-        Ok(self.ending_at(response, self.reader.position, &stop))
+    fn into_chunk(mut self, stop: &Stop) -> Response {
+        let chunk = &mut self.reader.chunk;
+        let response =
+            if self.query.live == Live::LongPoll && chunk.is_empty() && !matches!(stop, Stop::Partial) {
+                empty(StatusCode::NO_CONTENT)
+            } else {
+                let body = chunk.take();
+                typed(StatusCode::OK, &chunk.media_type.0, body)
+            };
+        self.ending_at(response, self.reader.position, stop)
     }
 
     /// Adds the headers that say where the body ends, and removes a body that the client has already.
@@ -175,39 +159,76 @@ impl Read {
             .with_flag(CLOSED, is_closed)
     }
 
-    /// All records up to `end`. A failure breaks the response off, so that the client cannot take it for complete.
-    async fn into_all(mut self, end: Position, at_end: Stop) -> Result<Response, Refusal> {
-        self.reader.until = end.offset;
-        let first = self.fill(SMALL_CHUNK, false, HEARTBEAT).await.and_then(|stop| self.begin(stop))?;
-        let response =
-            self.ending_at(typed(StatusCode::OK, &self.reader.chunk.media_type.0, ""), end, &at_end);
-        if response.status() != StatusCode::OK {
-            return Ok(response);
+    async fn into_all(
+        mut self,
+        channel: &Channel,
+        Found { state, info }: Found,
+    ) -> Result<Response, Refusal> {
+        // Only the protocol's clients ask for the rest of a response that ends early.
+        let may_end_early = self.query.format.is_none();
+        let obstacle =
+            lock(&state.obstacle).filter(|at| may_end_early && self.start.offset < *at && *at < info.next);
+        let until = obstacle.unwrap_or(info.next);
+        let has_records = self.start.offset < until;
+        if has_records {
+            self.reader.until = until;
         }
-        let parts = unfold(Some((Box::new(self), first)), |next| async {
-            let (mut read, mut stop) = next?;
+        let first = self.begin(CHUNK, false, HEARTBEAT).await?;
+        if !has_records || (may_end_early && matches!(first, Stop::Failed(_))) {
+            return Ok(self.into_chunk(&first));
+        }
+        let at_end = match obstacle {
+            Some(_) => Stop::Partial,
+            None if info.sealed => Stop::Closed,
+            None => Stop::UpToDate,
+        };
+        let (end, media_type) = (channel.position(info.id, until).await?, &self.reader.chunk.media_type.0);
+        let response = self.ending_at(typed(StatusCode::OK, media_type, ""), end, &at_end);
+        Ok(match response.status() {
+            StatusCode::OK if self.is_complete() => response.map(|_| Body::whole(self.reader.chunk.take())),
+            StatusCode::OK if self.query.can_break_off => response.map(|_| self.into_parts(first, state)),
+            StatusCode::OK => {
+                let message = "a long response needs HTTP/1.1; in nginx, set `proxy_http_version 1.1`";
+                return Err(Refusal::new(StatusCode::BAD_REQUEST, "unsupported", message));
+            }
+            _ => response,
+        })
+    }
+
+    fn is_complete(&self) -> bool {
+        self.reader.unreadable.unwrap_or(self.reader.position.offset) >= self.reader.until
+    }
+
+    fn into_parts(self, first: Stop, state: Arc<State>) -> Body {
+        Body::streamed(unfold(Some((Box::new(self), first, state)), |next| async {
+            let (mut read, mut stop, state) = next?;
             let refusal = loop {
                 match stop {
+                    _ if read.is_complete() => return Some((Ok(read.reader.chunk.take().into()), None)),
                     _ if !read.reader.chunk.is_empty() => {
-                        return Some((Ok(read.reader.chunk.take().into()), Some((read, stop))));
+                        return Some((Ok(read.reader.chunk.take_part().into()), Some((read, stop, state))));
                     }
-                    Stop::UpToDate | Stop::Closed => return None,
-                    Stop::Failed(refusal) => break refusal,
-                    Stop::Partial => match read.fill(SMALL_CHUNK, false, HEARTBEAT).await {
+                    Stop::Partial => match read.fill(CHUNK, false, HEARTBEAT).await {
                         Ok(next) => stop = next,
                         Err(refusal) => break refusal,
                     },
+                    Stop::Failed(refusal) => break refusal,
+                    Stop::UpToDate | Stop::Closed => {
+                        break Refusal::unavailable("the channel has become shorter");
+                    }
                 }
             };
+            if let Some(offset) = read.reader.unreadable {
+                *lock(&state.obstacle) = Some(offset);
+            }
             // At an error, hyper drops what it has not written yet.
             tokio::task::yield_now().await;
             Some((Err(io::Error::other(refusal.json().to_string())), None))
-        });
-        Ok(response.map(|_| Body::streamed(parts)))
+        }))
     }
 
     async fn into_events(mut self) -> Result<Response, Refusal> {
-        let first = self.fill(SMALL_CHUNK, false, HEARTBEAT).await.and_then(|stop| self.begin(stop))?;
+        let first = self.begin(EVENT, false, HEARTBEAT).await?;
         let mut response = typed(StatusCode::OK, "text/event-stream", "")
             .with(CACHE_CONTROL, "no-cache, no-store")
             .with("x-accel-buffering", "no"); // or nginx would hold events back
@@ -219,7 +240,7 @@ impl Read {
             let (mut read, filled, waits) = next?;
             let stop = match filled {
                 Some(stop) => stop,
-                None => match read.fill(SMALL_CHUNK, waits, HEARTBEAT).await {
+                None => match read.fill(EVENT, waits, HEARTBEAT).await {
                     Ok(stop) => stop,
                     Err(refusal) => return Some((Ok(events::error(&refusal).into()), None)),
                 },
@@ -229,17 +250,5 @@ impl Read {
             Some((Ok(events.into()), goes_on.then_some((read, None, matches!(stop, Stop::UpToDate)))))
         });
         Ok(response.map(|_| Body::streamed(parts)))
-    }
-}
-
-/// A chunk that counts towards a limit until it is sent.
-struct Counted {
-    bytes: Vec<u8>,
-    _permit: Option<OwnedSemaphorePermit>,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Reader {
     is_sealed: bool,
     /// Records from here on are left for the next request.
     pub(super) until: Offset,
+    /// The damaged or invalid record at which it has failed.
+    pub(super) unreadable: Option<Offset>,
 }
 
 impl Reader {
@@ -57,7 +59,15 @@ impl Reader {
             _ => beginning(&mut receiver, info.id)?,
         };
         let chunk = Chunk::new(query.format, &state.config.media_type);
-        Ok(Reader { receiver, chunk, position, end: info.next, is_sealed: info.sealed, until: Offset::NONE })
+        Ok(Reader {
+            receiver,
+            chunk,
+            position,
+            end: info.next,
+            is_sealed: info.sealed,
+            until: Offset::NONE,
+            unreadable: None,
+        })
     }
 
     /// Adds records until the chunk has `size` bytes, or there are no more. If it `waits`, it does so for a first record. Cancel safe.
@@ -80,14 +90,19 @@ impl Reader {
             let after = self.receiver.position().unwrap_or(self.position);
             let batch = match next {
                 Poll::Ready(Ok(Some(batch))) => batch,
-                Poll::Ready(Err(error)) => return Poll::Ready(Stop::Failed(failure(error, after))),
+                Poll::Ready(Err(error)) => {
+                    if let ErrorKind::Gap { from, why: GapReason::Damaged, .. } = error.kind() {
+                        self.unreadable = Some(from);
+                    }
+                    return Poll::Ready(Stop::Failed(failure(error, after)));
+                }
                 Poll::Ready(Ok(None)) => {
                     self.position = after;
                     return Poll::Ready(Stop::Closed);
                 }
                 Poll::Pending => {
                     self.position = after;
-                    let goes_on = after.offset < self.end || (waits && self.chunk.is_empty());
+                    let goes_on = after.offset < self.end.min(self.until) || (waits && self.chunk.is_empty());
                     return if goes_on { Poll::Pending } else { Poll::Ready(self.paused()) };
                 }
             };
@@ -108,6 +123,7 @@ impl Reader {
         for record in batch.iter().take_while(|record| record.offset < self.until) {
             let next = Position { offset: record.offset.plus(1), ..after };
             self.chunk.push(batch.channel(), &record, next).map_err(|error| {
+                self.unreadable = Some(record.offset);
                 let message = format!(
                     "the record at offset {} is not valid JSON ({error}); format=records shows it",
                     record.offset

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::notes::Progress;
 
-/// Senders of all channels that stay open between requests. Each takes two file descriptors.
+/// Senders of all channels that stay open between requests. Each is a connection to the node.
 pub(super) const MAX_KEPT: usize = 64;
 /// How long they stay open.
 const KEPT_FOR: Duration = Duration::from_secs(2);
@@ -71,19 +71,20 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Stores the records together with the note.
+    /// Stores the records together with the note, if there is one.
     pub(super) async fn store(
         mut self,
         records: &[&[u8]],
         if_next: Option<Offset>,
-        progress: &Progress,
+        progress: Option<&Progress>,
     ) -> Result<Appended, Error> {
-        let append = self.sender.append(records.iter().copied()).note(progress.encode()?);
+        let append = self.sender.append(records.iter().copied());
+        let append = if let Some(progress) = progress { append.note(progress.encode()?) } else { append };
         let appended = if let Some(offset) = if_next { append.if_next(offset) } else { append }.await?;
         if let Ok(_permit) = self.room.try_acquire_owned() {
             *self.slot = Some(Kept {
                 sender: self.sender,
-                last: Some(progress.clone()),
+                last: progress.cloned().or(self.last),
                 since: Instant::now(),
                 _permit,
             });

@@ -105,3 +105,17 @@ async fn a_read_of_json_ends_before_a_record_that_is_something_else() {
     assert_eq!(site.read(&format!("a?offset={}", error["next"].as_str().unwrap())).await, "[3]");
     assert_eq!(site.read("a?format=lines").await, "0\n1,2\n3\n");
 }
+
+#[tokio::test]
+async fn a_long_response_is_broken_off_at_a_problem_and_its_retry_ends_before_it() {
+    let (site, value) = (Site::new().await, format!("{:?}", "x".repeat(300_000)));
+    site.call("PUT a", &[], "").await.is(201);
+    for record in [&value, &value, "{", &value, &value] {
+        site.send("a", &[record]).await;
+    }
+    assert!(site.get("a").await.is(200).body().await.is_err());
+    let before = site.get("a").await.is(200).has("stream-up-to-date", "");
+    let problem = site.get(&format!("a?offset={}", before.offset())).await.is(422);
+    let after = site.read(&format!("a?offset={}", problem.offset())).await;
+    assert!(before.text().await == after && after == format!("[{value},{value}]"));
+}

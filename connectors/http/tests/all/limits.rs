@@ -145,25 +145,30 @@ async fn a_client_that_reads_nothing_is_disconnected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_has_a_chunk_unless_it_has_a_format() {
+async fn a_long_poll_has_a_chunk_and_a_read_that_is_not_live_has_all() {
     let site = filled(6).await;
     site.node.seal("a").await.unwrap();
-    let first = site.get("a").await.has("stream-up-to-date", "").has("stream-closed", "");
+    let first =
+        site.get("a?offset=-1&live=long-poll").await.has("stream-up-to-date", "").has("stream-closed", "");
     let rest = site.get(&format!("a?offset={}", first.offset())).await.has("stream-closed", "true");
     let (first, rest) = (first.text().await.len(), rest.text().await.len());
-    assert_eq!((first / MIB, first + rest), (4, 6 * MIB));
+    assert_eq!((first, first + rest), (MIB / 4, 6 * MIB));
     assert_eq!(site.read("a?format=lines").await.len(), 6 * MIB + 48);
+    let event = site.get("a?offset=-1&live=sse&format=lines").await.next_is("data").await;
+    assert_eq!(event.data.len(), MIB / 8 + 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn chunks_are_small_while_32_large_ones_wait() {
+async fn a_long_response_needs_http_1_1() {
     let site = filled(1).await;
-    let mut waiting = join_all((0..32).map(|_| site.get("a"))).await;
-    assert_eq!(site.read("a").await.len(), MIB / 8);
-    waiting.pop();
-    assert_eq!(site.read("a").await.len(), MIB);
+    for (line, status) in [("GET a", 400), ("GET a?last=1", 200)] {
+        let mut request = request(line, &[], "");
+        *request.version_mut() = hyper::Version::HTTP_10;
+        site.answer(request).await.is(status);
+    }
 }
 
+// NC-HTP-010
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_refused_as_forgotten_stores_nothing() {
     let mut site = Site::in_memory().await;
@@ -177,12 +182,7 @@ async fn a_request_that_is_refused_as_forgotten_stores_nothing() {
     site.produce((0, 1), &[], "1").await.is(409).error("forgotten").await;
     site.produce((0, 0), &["producer-id: new"], "2").await.is(200);
     assert_eq!(site.read("a?last=2").await, "[0,2]");
-    let status = site.produce((0, 1), &["producer-id: new", "stream-seq: b"], "3").await.status();
-    let last = site.read("a?last=1").await;
-    // This request has neither a producer nor a `Stream-Seq` that could be forgotten.
-    let closed = site.call("POST a", &[CLOSE], "4").await.status();
-    assert!(
-        matches!((status, &*last, closed), (200, "[3]", 204) | (409, "[2]", 204)),
-        "{status} {last} {closed}"
-    );
+    site.produce((0, 1), &["producer-id: new", "stream-seq: b"], "3").await.is(200);
+    site.call("POST a", &[CLOSE], "4").await.is(204);
+    assert_eq!(site.read("a?last=3").await, "[2,3,4]");
 }

@@ -137,3 +137,20 @@ async fn a_request_that_cannot_be_done_stores_nothing() {
     }
     assert_eq!(site.read("a").await, "");
 }
+
+#[tokio::test]
+async fn plain_writes_through_another_program_all_use_one_producer() {
+    use sha2::{Digest, Sha256};
+
+    let dir = tempfile::tempdir().unwrap();
+    let holder = netchan::Node::builder().data_dir(dir.path()).start().await.unwrap();
+    let site = Site::start(netchan::Node::builder().shared(true), dir).await;
+    site.call("PUT a", &[], "").await.is(201);
+    for reply in futures_util::future::join_all((0..5).map(|_| site.call("POST a", &[], "1"))).await {
+        reply.is(204);
+    }
+    let id = [&netchan::ProducerId::RESERVED_PREFIX, &Sha256::digest("plain")[6..16]].concat();
+    let sender =
+        holder.sender("a").producer(netchan::ProducerId(id.try_into().unwrap())).open().await.unwrap();
+    assert_eq!(sender.producer().await.unwrap().next_sequence, 5);
+}

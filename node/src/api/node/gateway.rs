@@ -10,10 +10,11 @@ use crate::error::{Error, ErrorKind};
 
 impl<Rt: Runtime> Node<Rt> {
     /// Returns the rights that this node gives a client with this token now, or `None` if it refuses the client. A node without
-    /// tokens gives all rights to everybody. Tokens are compared in constant time.
+    /// tokens gives all rights to everybody, unless it [requires certificates](crate::NodeBuilder::tls_authorities).
+    /// Tokens are compared in constant time.
     pub fn rights(&self, token: Option<&[u8]>) -> Option<Rights> {
         let (tokens, _) = self.0.node().tokens().get();
-        if tokens.is_empty() {
+        if !self.0.knows_its_peers(&tokens) {
             return Some(Permissions::ALL.into());
         }
         tokens.rights_of_bearer(&Token::new(token?).ok()?)

@@ -3,9 +3,9 @@
 use std::num::NonZeroU16;
 use std::ops::Range;
 
-use netchan_proto::limits::{MAX_PRODUCERS, RESERVED_PRODUCERS};
+use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
-use netchan_proto::{ErrorCode, Offset, Permissions, Rights};
+use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, Claim, Log, LogError};
 
 use crate::core::channels::{check_compression, merge};
@@ -25,7 +25,8 @@ pub(super) fn claim(
         let text = format!("there is no channel {}, and the publisher does not create it", open.name);
         ErrorFrame::new(ErrorCode::NO_CHANNEL, text)
     };
-    if open.producer.0.starts_with(&RESERVED_PRODUCERS) {
+    let is_reserved = open.producer.0.starts_with(&ProducerId::RESERVED_PREFIX);
+    if is_reserved {
         rights.refusal(Permissions::ALL, Some(&open.name)).map_or(Ok(()), Err)?;
     }
     let store = node.store().ok_or_else(no_channel)?;
@@ -78,7 +79,8 @@ pub(super) fn claim(
         partitions: log.partitions(),
         known: Some(KnownProducers { from: claim.known_from, end: claim.end }),
     };
-    Ok(Claimed { log, claim, is_forgotten, opened })
+    // A reserved producer knows its place from its note, and not from its sequences.
+    Ok(Claimed { log, claim, is_forgotten: is_forgotten && !is_reserved, opened })
 }
 
 /// Stores or withdraws a [note](netchan_store::StateLog::put_note), after the records before it are durable. Blocks.
