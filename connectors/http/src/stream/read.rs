@@ -206,7 +206,7 @@ impl Read {
                 match stop {
                     _ if read.is_complete() => return Some((Ok(read.reader.chunk.take().into()), None)),
                     _ if !read.reader.chunk.is_empty() => {
-                        return Some((Ok(read.reader.chunk.take_part().into()), Some((read, stop, state))));
+                        return Some((Ok(read.reader.chunk.take_part()), Some((read, stop, state))));
                     }
                     Stop::Partial => match read.fill(CHUNK, false, HEARTBEAT).await {
                         Ok(next) => stop = next,
