@@ -303,19 +303,19 @@ pub(crate) fn sync_directory(dir: &Path) -> io::Result<()> {
 }
 
 /// Makes everything that was written to the file system of `dir` survive a power failure. For many new files this takes less
-/// time than to sync each of them and its directory.
+/// time than to sync each of them and its directory. Returns false if the system cannot do it.
 ///
 /// # Errors
 /// The disk failed.
-pub(crate) fn sync_file_system(dir: impl AsFd) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::fs::syncfs(dir)?;
-    #[cfg(not(target_os = "linux"))]
+pub(crate) fn sync_file_system(dir: impl AsFd) -> io::Result<bool> {
+    // Unit tests take the way of the other systems, where `sync` may return before the disk has the data.
+    #[cfg(all(target_os = "linux", not(test)))]
+    return Ok(rustix::fs::syncfs(dir).map(|()| true)?);
+    #[cfg(any(not(target_os = "linux"), test))]
     {
-        let _ = dir;
-        rustix::fs::sync();
+        drop(dir);
+        Ok(false)
     }
-    Ok(())
 }
 
 #[cfg(test)]

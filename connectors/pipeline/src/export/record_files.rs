@@ -127,12 +127,10 @@ impl RecordFiles {
 
 /// Syncs files with temporary names, and gives them their own.
 fn publish(dir: &Path, names: &[String]) -> std::io::Result<()> {
-    if names.len() <= FEW {
+    if names.len() <= FEW || !sync_file_system(File::open(dir)?)? {
         for name in names {
             File::open(part(dir, name))?.sync_data()?;
         }
-    } else {
-        sync_file_system(File::open(dir)?)?;
     }
     for name in names {
         fs::rename(part(dir, name), dir.join(name))?;

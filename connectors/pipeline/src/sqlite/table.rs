@@ -217,6 +217,8 @@ impl Table {
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // As in SQLite's own shell: an order may come before its customer.
         connection.pragma_update(None, "foreign_keys", false)?;
+        // On macOS, a commit would otherwise stay in the drive's cache.
+        connection.pragma_update(None, "fullfsync", true)?;
         functions::register(&connection)?;
         Ok(connection)
     }

@@ -30,6 +30,8 @@ const DEVICES: [&str; 6] = ["con", "prn", "aux", "nul", "com", "lpt"];
 pub(super) struct ConfinedDir {
     dir: OwnedFd,
     path: PathBuf,
+    /// The part of `path` that existed before it was opened. It may be empty.
+    existing: PathBuf,
 }
 
 impl ConfinedDir {
@@ -38,11 +40,12 @@ impl ConfinedDir {
     /// # Errors
     /// It cannot be created or opened.
     pub(super) fn open(path: &Path) -> Result<ConfinedDir> {
+        let existing = path.ancestors().find(|dir| dir.exists()).map(Path::to_owned).unwrap_or_default();
         fs::create_dir_all(path)
             .with_context(|| format!("the directory {} cannot be created", path.display()))?;
         let dir = open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())
             .with_context(|| format!("the directory {} cannot be opened", path.display()))?;
-        Ok(ConfinedDir { dir, path: path.to_owned() })
+        Ok(ConfinedDir { dir, path: path.to_owned(), existing })
     }
 
     /// Opens the channel's file to append, and returns it with its path. It is created if it is missing.
@@ -62,6 +65,12 @@ impl ConfinedDir {
             )));
         }
         Ok((file, path))
+    }
+
+    /// The directories that must be synced so that the name of a new file survives a power failure.
+    pub(super) fn directories_above(&self, file: &Path) -> impl Iterator<Item = PathBuf> {
+        let above = file.ancestors().skip(1).take_while(|dir| dir.starts_with(&self.existing));
+        above.map(|dir| Path::new(".").join(dir))
     }
 
     /// The directory itself.

@@ -5,7 +5,7 @@
 
 mod confined_dir;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,9 @@ use netchan_proto::{BorrowedRecord, ChannelName, Holder, NodeId, Position};
 use self::confined_dir::ConfinedDir;
 use crate::error::{Context, Result};
 use crate::export::event::{Event, Events};
-use crate::export::file::{Syncs, append, is_cut_off, is_deleted, lock_output, sync_file_system};
+use crate::export::file::{
+    Syncs, append, is_cut_off, is_deleted, lock_output, sync_directory, sync_file_system,
+};
 use crate::export::length::{Length, length_of, truncate_to};
 use crate::export::position::{FileEnd, Saved};
 use crate::export::stream::MAX_WRITE;
@@ -36,8 +38,8 @@ pub(crate) struct ChannelFiles {
     /// Bytes in all buffers.
     bytes: usize,
     open: usize,
-    /// A file was created since the last sync.
-    has_new: bool,
+    /// Directories whose new entries a power failure could still take away.
+    changed_dirs: BTreeSet<PathBuf>,
     syncs: Syncs,
     /// Lengths are saved with a position, so that they need checksums, and open files are locked.
     is_saved: bool,
@@ -68,7 +70,7 @@ impl ChannelFiles {
     /// The directory cannot be created.
     pub(crate) fn open(dir: &Path, encoder: Encoder) -> Result<ChannelFiles> {
         let (files, buffered, syncs) = Default::default();
-        let (dir, has_new, is_saved, expects_empty) = (ConfinedDir::open(dir)?, false, false, None);
+        let (dir, is_saved, expects_empty) = (ConfinedDir::open(dir)?, false, None);
         Ok(ChannelFiles {
             dir,
             encoder,
@@ -76,7 +78,7 @@ impl ChannelFiles {
             buffered,
             bytes: 0,
             open: 0,
-            has_new,
+            changed_dirs: BTreeSet::new(),
             syncs,
             is_saved,
             expects_empty,
@@ -193,7 +195,9 @@ impl ChannelFiles {
             if let Some(events) = self.expects_empty.take_if(|_| length > 0 && state.length.is_none()) {
                 events.report(Event::NotEmpty(path.clone()));
             }
-            self.has_new |= length == 0;
+            if length == 0 {
+                self.changed_dirs.extend(self.dir.directories_above(path));
+            }
             state.length = Some(Length::of(file, path, length));
             state.written_unterminated = is_cut_off(path, self.encoder.ending());
         }
@@ -242,8 +246,11 @@ impl ChannelFiles {
         self.syncs.run(|| {
             let mut unsynced: Vec<_> = self.files.iter_mut().filter(|(_, file)| file.is_unsynced).collect();
             unsynced.iter_mut().for_each(|(_, file)| file.is_unsynced = false);
-            if std::mem::take(&mut self.has_new) || unsynced.len() > MAX_OPEN {
-                return sync_file_system(self.dir.as_fd()).context("the output cannot be synced");
+            let changed_dirs = std::mem::take(&mut self.changed_dirs);
+            if (!changed_dirs.is_empty() || unsynced.len() > MAX_OPEN)
+                && sync_file_system(self.dir.as_fd()).context("the output cannot be synced")?
+            {
+                return Ok(());
             }
             for (channel, state) in unsynced {
                 // A sync through another descriptor writes the same data.
@@ -252,7 +259,9 @@ impl ChannelFiles {
                 file.sync_data()
                     .with_context(|| format!("the output {} cannot be synced", path.display()))?;
             }
-            Ok(())
+            changed_dirs.iter().try_for_each(|dir| {
+                sync_directory(dir).with_context(|| format!("{} cannot be synced", dir.display()))
+            })
         })
     }
 
@@ -301,6 +310,19 @@ mod tests {
 
     fn channel(name: &str) -> ChannelName {
         ChannelName::new(name).unwrap()
+    }
+
+    #[test]
+    fn the_directories_of_a_new_file_are_synced_one_by_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut output = open(&dir.path().join("new/out"), &BTreeMap::new()).unwrap();
+        output.learn_length(&channel("a/b")).unwrap();
+        assert_eq!(
+            output.changed_dirs,
+            ["", "new", "new/out", "new/out/a"].map(|name| dir.path().join(name)).into()
+        );
+        fs::remove_dir_all(dir.path().join("new/out/a")).unwrap();
+        assert!(output.sync().unwrap_err().to_string().contains("new/out/a cannot be synced"));
     }
 
     #[test]
