@@ -4,6 +4,11 @@
 //! node reads batches of up to 1 MiB for its peers, so the memory that a hostile peer makes it allocate would never be returned.
 //! Measured with `tests/attack` at full size (`NETCHAN_ATTACK=full`): a peak of 70 to 91 MiB without this, 54 to 59 MiB with it.
 
+/// The static program has another allocator, since musl's has one lock for all threads.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Blocks of at least this many bytes are unmapped when they are freed. It is more than a connection reads at once: those
 /// buffers come and go too often for that.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
