@@ -175,9 +175,8 @@ impl From<Error> for Refusal {
             }
             ErrorKind::Target | ErrorKind::Filter | ErrorKind::BeyondEnd => Refusal::invalid(error),
             ErrorKind::Partitioned { count } => {
-                let message = format!(
-                    "the channel has {count} partitions: add the number of one to its name, as in NAME@0"
-                );
+                let message =
+                    format!("the channel has {count} partitions: use one of them; the first is NAME@0");
                 Refusal::new(StatusCode::CONFLICT, "partitioned", message).field("partitions", count)
             }
             ErrorKind::Sealed

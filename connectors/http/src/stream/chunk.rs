@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use super::headers::MediaType;
 use super::query::Format;
+use super::upload::without_byte_order_mark;
 use crate::limits::{CHUNK, EVENT};
 use crate::response::PLAIN_TEXT;
 
@@ -19,6 +20,8 @@ enum Form {
     /// The payloads as a JSON array.
     Array,
     Lines,
+    /// Lines in which the line breaks of JSON are spaces.
+    JsonLines,
     /// A line of JSON for each record.
     Records(Box<Encoder>),
 }
@@ -39,6 +42,7 @@ impl Chunk {
         let (form, media_type) = match format {
             None if stored.is_json() => (Form::Array, &*stored.0),
             None => (Form::Joined, &*stored.0),
+            Some(Format::Lines) if stored.is_json() => (Form::JsonLines, PLAIN_TEXT),
             Some(Format::Lines) => (Form::Lines, PLAIN_TEXT),
             Some(Format::Records) => {
                 let encoder = Encoder::new(Style::Json, Vec::new(), Escape::Off).with_fields(false, true);
@@ -78,9 +82,19 @@ impl Chunk {
         match &mut self.form {
             Form::Joined => self.bytes.extend_from_slice(record.payload),
             Form::Array => {
-                serde_json::from_slice::<&RawValue>(record.payload)?;
+                let value = without_byte_order_mark(record.payload);
+                serde_json::from_slice::<&RawValue>(value)?;
                 self.bytes.push(if replace(&mut self.is_in_array, true) { b',' } else { b'[' });
-                self.bytes.extend_from_slice(record.payload);
+                self.bytes.extend_from_slice(value);
+            }
+            Form::JsonLines => {
+                self.bytes.extend(
+                    record
+                        .payload
+                        .iter()
+                        .map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }),
+                );
+                self.bytes.push(b'\n');
             }
             Form::Lines => {
                 self.bytes.extend_from_slice(record.payload);

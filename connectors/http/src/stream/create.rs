@@ -2,7 +2,7 @@
 //!
 //! A crash between the two leaves a blank channel, which the next PUT sets up. The same goes for one that was created natively.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use hyper::StatusCode;
 use hyper::header::LOCATION;
@@ -40,6 +40,9 @@ impl Create {
                 return Err(Refusal::invalid("Stream-TTL and Stream-Expires-At cannot be combined"));
             }
         };
+        if matches!(expiry, Expiry::At(time) if time <= SystemTime::now().into()) {
+            return Err(Refusal::invalid("the time of Stream-Expires-At has passed"));
+        }
         let media_type = MediaType::of(request)?.unwrap_or_else(MediaType::bytes);
         let server = request.extensions.get::<Scheme>().zip(host(request));
         let url = server.map(|(scheme, host)| format!("{scheme}://{host}{}", request.uri.path()));
@@ -59,6 +62,9 @@ impl Create {
         let alone = channel.turn.write().await;
         let found = match channel.load(&alone).await {
             Err(error) if error.kind() == ErrorKind::NoChannel => {
+                if channel.name.partition().is_some() {
+                    return Err(Refusal::invalid("partitions cannot be created over HTTP"));
+                }
                 channel.node.create(&channel.target, Settings::default()).await?;
                 channel.load(&alone).await?
             }

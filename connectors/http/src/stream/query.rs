@@ -37,6 +37,8 @@ pub(super) struct Query {
     pub(super) format: Option<Format>,
     pub(super) filter: Option<String>,
     pub(super) if_none_match: String,
+    /// It looks like a client of the protocol, which asks for the rest of a response that ends early.
+    pub(super) asks_again: bool,
     /// In HTTP/1.0, a response that was broken off looks complete.
     pub(super) can_break_off: bool,
     cursor: Option<u64>,
@@ -83,6 +85,7 @@ impl Query {
             format,
             filter: get("filter")?.filter(|filter| !filter.is_empty()),
             if_none_match: header(request, IF_NONE_MATCH).unwrap_or_default().to_owned(),
+            asks_again: format.is_none() && get("offset")?.is_some(),
             can_break_off: request.version >= Version::HTTP_11,
             cursor: get("cursor")?.and_then(|cursor| cursor.parse().ok()),
         })
@@ -100,7 +103,11 @@ fn beginning(since: Option<String>, last: Option<String>) -> Result<Option<Start
     Ok(Some(match (since, last) {
         (None, None) => return Ok(None),
         (Some(since), None) => {
-            match time::parse(&since).map_err(|why| Refusal::invalid(format!("since: {why}")))? {
+            // In a query, the plus sign of a zone becomes a space.
+            match time::parse(&since)
+                .or_else(|why| time::parse(&since.replace(' ', "+")).map_err(|_| why))
+                .map_err(|why| Refusal::invalid(format!("since: {why}")))?
+            {
                 When::Ago(ago) => Start::Ago(ago),
                 When::At(time) => Start::Time(time),
             }

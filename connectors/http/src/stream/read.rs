@@ -164,8 +164,7 @@ impl Read {
         channel: &Channel,
         Found { state, info }: Found,
     ) -> Result<Response, Refusal> {
-        // Only the protocol's clients ask for the rest of a response that ends early.
-        let may_end_early = self.query.format.is_none();
+        let may_end_early = self.query.asks_again;
         let obstacle =
             lock(&state.obstacle).filter(|at| may_end_early && self.start.offset < *at && *at < info.next);
         let until = obstacle.unwrap_or(info.next);

@@ -90,9 +90,9 @@ impl Payload {
         if !media_type.is_json() {
             return Ok(vec![&self.bytes]);
         }
-        // Files from Windows may begin with a byte order mark.
-        let text = self.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.bytes);
-        let invalid = |error| Refusal::invalid(format!("the body is not valid JSON: {error}"));
+        let text = without_byte_order_mark(&self.bytes);
+        let invalid =
+            |error| Refusal::invalid(format!("the body must be one JSON value or array, in UTF-8: {error}"));
         if !text.trim_ascii_start().starts_with(b"[") {
             return Ok(vec![serde_json::from_slice::<&RawValue>(text).map_err(invalid)?.get().as_bytes()]);
         }
@@ -104,6 +104,11 @@ impl Payload {
         records
             .ok_or_else(|| Refusal::too_large(format!("an array has at most {MAX_BATCH_RECORDS} elements")))
     }
+}
+
+/// Files from Windows may begin with one, which JSON does not allow.
+pub(super) fn without_byte_order_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// Collects the elements of an array, unless they are too many for an append.

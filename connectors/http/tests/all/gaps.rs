@@ -52,7 +52,7 @@ async fn a_read_ends_before_damaged_records() {
     fs::write(segment, bytes).unwrap();
 
     let site = Site::start(Node::builder(), dir).await;
-    let before = site.get("a").await.is(200).has("stream-up-to-date", "");
+    let before = site.get("a?offset=-1").await.is(200).has("stream-up-to-date", "");
     let gap = json!({"error": "gap", "from": 1, "to": 2, "reason": "damaged"});
     assert_eq!(gone(&site, &before.offset(), gap).await, "[2]");
     assert_eq!(before.text().await, "[0]");
@@ -98,7 +98,7 @@ async fn a_read_of_json_ends_before_a_record_that_is_something_else() {
     let site = Site::new().await;
     site.call("PUT a", &[], "").await.is(201);
     site.send("a", &["0", "1,2", "3"]).await;
-    let before = site.get("a").await.has("stream-up-to-date", "");
+    let before = site.get("a?offset=-1").await.has("stream-up-to-date", "");
     let error =
         site.get(&format!("a?offset={}", before.offset())).await.is(422).error("invalid_record").await;
     assert_eq!(before.text().await, "[0]");
@@ -114,7 +114,7 @@ async fn a_long_response_is_broken_off_at_a_problem_and_its_retry_ends_before_it
         site.send("a", &[record]).await;
     }
     assert!(site.get("a").await.is(200).body().await.is_err());
-    let before = site.get("a").await.is(200).has("stream-up-to-date", "");
+    let before = site.get("a?offset=-1").await.is(200).has("stream-up-to-date", "");
     let problem = site.get(&format!("a?offset={}", before.offset())).await.is(422);
     let after = site.read(&format!("a?offset={}", problem.offset())).await;
     assert!(before.text().await == after && after == format!("[{value},{value}]"));

@@ -154,3 +154,10 @@ async fn plain_writes_through_another_program_all_use_one_producer() {
         holder.sender("a").producer(netchan::ProducerId(id.try_into().unwrap())).open().await.unwrap();
     assert_eq!(sender.producer().await.unwrap().next_sequence, 5);
 }
+
+#[tokio::test]
+async fn a_channel_that_could_not_exist_is_refused() {
+    let site = Site::in_memory().await;
+    site.call("PUT a", &["stream-expires-at: 2020-01-01T00:00:00Z"], "1").await.is(400);
+    site.call("PUT a@1", &[], "1").await.is(400);
+}
