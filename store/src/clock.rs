@@ -3,7 +3,6 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use netchan_proto::Timestamp;
-use rustix::time::{ClockId, clock_gettime};
 
 /// A source of the current time. It may jump, also backwards: logs keep the times of their records increasing.
 pub trait Clock: Send + Sync {
@@ -31,13 +30,7 @@ impl Clock for SystemClock {
     }
 
     fn steady(&self) -> Option<Duration> {
-        // On other systems this clock goes on while the machine sleeps, or there is none that does.
-        #[cfg(not(any(target_os = "linux", target_os = "android")))]
-        let clock = ClockId::Monotonic;
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        let clock = ClockId::Boottime;
-        let time = clock_gettime(clock);
-        Some(Duration::new(u64::try_from(time.tv_sec).ok()?, u32::try_from(time.tv_nsec).ok()?))
+        crate::os::steady_time()
     }
 }
 

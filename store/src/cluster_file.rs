@@ -53,12 +53,9 @@ impl ClusterFile {
             return if path.exists() { fs::remove_file(path) } else { Ok(()) };
         }
         let temporary = path.with_extension("tmp");
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.write(true).create(true).truncate(true).open(&temporary)?;
+        let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&temporary)?;
         file.write_all(text.as_bytes())?;
-        file.sync_all()?;
+        crate::os::sync_all(&file)?;
         fs::rename(temporary, path)
     }
 }

@@ -297,9 +297,7 @@ pub(crate) fn is_short_of_space(error: &io::Error) -> bool {
 
 /// Whether there are no more file descriptors. The file that was to be opened is unchanged.
 pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
-    let of_process = rustix::io::Errno::MFILE.raw_os_error();
-    let of_system = rustix::io::Errno::NFILE.raw_os_error();
-    error.raw_os_error().is_some_and(|code| code == of_process || code == of_system)
+    crate::os::is_short_of_files(error)
 }
 
 /// The size as the command line takes it: `512K`.

@@ -54,6 +54,7 @@ mod link;
 mod log;
 mod meta;
 mod options;
+mod os;
 mod reserve;
 mod standby;
 mod state_log;

@@ -82,8 +82,7 @@ impl fmt::Debug for StoreOptions {
 
 /// Half of the files that this process may open. The rest is for connections and other uses.
 fn default_open_files() -> usize {
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    limit
+    crate::os::max_open_files()
         .and_then(|limit| usize::try_from(limit / 2).ok())
         .map_or(MAX_DEFAULT_FILES, |half| half.min(MAX_DEFAULT_FILES))
 }

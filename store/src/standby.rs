@@ -3,7 +3,7 @@
 //! It locks the file `standby` there, which has its settings for new channels, a line for each: number and value. While the file is locked,
 //! the holder applies those settings, and other programs leave the directory to that node. The file means nothing without its lock.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,15 +38,16 @@ impl Standby {
     /// Makes this node the standby. `None` if another one is.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// The file cannot be written. [`Unsupported`](io::ErrorKind::Unsupported) on Windows, where nobody could read the locked file.
     pub fn claim(&self, defaults: &Settings) -> io::Result<Option<StandbyLock>> {
         let Some(path) = self.0.as_ref().filter(|_| !self.is_waiting()) else { return Ok(None) };
+        if cfg!(windows) {
+            let what = "processes cannot share a data directory on Windows; give each its own";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+        }
         // It gets its name only when it is complete and locked.
         let new = path.with_extension(format!("new{}", std::process::id()));
-        let mut options = OpenOptions::new();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.write(true).create(true).truncate(true).open(&new)?;
+        let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&new)?;
         let lines: String =
             defaults.iter().map(|(setting, value)| format!("{} {value}\n", setting.number())).collect();
         let claimed =
@@ -94,8 +95,18 @@ impl Standby {
 mod tests {
     use super::*;
 
+    #[test]
+    #[cfg(windows)]
+    fn a_standby_is_refused_on_windows() -> io::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let claimed = Standby::of(Some(dir.path())).claim(&Settings::default());
+        assert!(claimed.is_err_and(|error| error.kind() == io::ErrorKind::Unsupported));
+        Ok(())
+    }
+
     /// NC-DSK-115
     #[test]
+    #[cfg_attr(windows, ignore = "there is no standby on Windows")]
     fn the_settings_of_one_standby_count_while_it_waits() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
         let (standby, limit) = (Standby::of(Some(dir.path())), Settings::default().max_bytes(Some(1 << 20)));

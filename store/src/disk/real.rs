@@ -1,14 +1,12 @@
 //! The machine's file system, below one directory.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::io::Errno;
-
 use super::{Disk, DiskFile, DiskLock, Open, Space};
+use crate::os;
 
 /// The most buffers that one pwritev takes (IOV_MAX of Linux and the BSDs).
 const MAX_PARTS: usize = 1024;
@@ -16,12 +14,14 @@ const MAX_PARTS: usize = 1024;
 /// A directory of the real file system.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
+    /// Canonical, so it begins with `\\?\` on Windows. `/` separates nothing in such a path, but `join` converts it.
     root: PathBuf,
 }
 
 impl RealDisk {
     /// The data directory `root`. Creates it and its parents if they are missing, durably, and so that only this user can open them. A
-    /// directory that exists keeps its permissions. The files in it are this user's alone, too.
+    /// directory that exists keeps its permissions. The files in it are this user's alone, too. On Windows, new files and
+    /// directories inherit the access control list of their parent instead.
     ///
     /// # Errors
     /// The file system's error.
@@ -47,7 +47,7 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn create_dir(&self, path: &str) -> io::Result<()> {
-        match private_dir().create(self.root.join(path)) {
+        match os::dir_builder().create(self.root.join(path)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
             other => other,
         }
@@ -63,8 +63,8 @@ impl Disk for RealDisk {
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew).mode(PRIVATE_FILE);
+        let mut options = os::file_options();
+        options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew);
         Ok(Arc::new(RealFile(options.open(self.root.join(path))?)))
     }
 
@@ -89,40 +89,40 @@ impl Disk for RealDisk {
     }
 
     fn space(&self) -> io::Result<Space> {
-        let stat = rustix::fs::statvfs(&self.root)?;
-        if stat.f_blocks == 0 {
+        let (total, free) = os::space(&self.root)?;
+        if total == 0 {
             // Some network and FUSE file systems do not know their size.
             return Err(io::ErrorKind::Unsupported.into());
         }
-        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
-        Ok(Space { total: bytes(stat.f_blocks), free: bytes(stat.f_bavail) })
+        Ok(Space { total, free })
     }
 
     fn max_file_len(&self) -> Option<u64> {
-        rustix::process::getrlimit(rustix::process::Resource::Fsize).current
+        os::max_file_len()
     }
 
     fn is_read_only(&self) -> bool {
-        let flags = rustix::fs::statvfs(&self.root).map(|stat| stat.f_flag);
-        flags.is_ok_and(|flags| flags.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+        os::is_read_only(&self.root)
     }
 
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
-        // The directory is locked too, if the file system supports that: somebody may remove the lock file.
-        let dir = File::open(&self.root)?;
+        let dir = os::lockable_dir(&self.root)?;
         let path = self.root.join(path);
         let (file, lock): (_, Lock) = if self.is_read_only() {
             // A copy need not have the lock file.
-            (File::open(path).or_else(|_| dir.try_clone())?, File::try_lock_shared)
+            let file =
+                File::open(path).map(Some).or_else(|_| dir.as_ref().map(File::try_clone).transpose())?;
+            (file, File::try_lock_shared)
         } else {
-            let mut options = OpenOptions::new();
-            options.read(true).write(true).create(true).truncate(false).mode(PRIVATE_FILE);
-            (options.open(path)?, File::try_lock)
+            let mut options = os::lock_file_options();
+            options.read(true).write(true).create(true).truncate(false);
+            (Some(options.open(path)?), File::try_lock)
         };
-        if let Err(TryLockError::WouldBlock) = lock(&dir) {
+        // Not every file system can lock a directory.
+        if let Some(Err(TryLockError::WouldBlock)) = dir.as_ref().map(lock) {
             return Ok(None);
         }
-        match lock(&file) {
+        match file.as_ref().map_or(Ok(()), lock) {
             Ok(()) => Ok(Some(Box::new(RealLock { _file: file, _dir: dir }))),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
@@ -133,22 +133,12 @@ impl Disk for RealDisk {
 /// Locks a file, for one process or shared.
 type Lock = fn(&File) -> Result<(), TryLockError>;
 
-/// Permissions of new files: only this user can read them.
-const PRIVATE_FILE: u32 = 0o600;
-
-/// Creates directories that only this user can open.
-fn private_dir() -> fs::DirBuilder {
-    let mut builder = fs::DirBuilder::new();
-    builder.mode(0o700);
-    builder
-}
-
 /// Creates a directory and its parents, as far as they are missing, and syncs the directories that they are in. Also that of a directory
 /// which exists: the process that created it may have been killed before it synced.
 fn create_durably(path: &Path) -> io::Result<()> {
     let absolute = std::path::absolute(path)?;
     let missing: Vec<&Path> = absolute.ancestors().take_while(|dir| !dir.exists()).collect();
-    private_dir().recursive(true).create(&absolute)?;
+    os::dir_builder().recursive(true).create(&absolute)?;
     let above = missing.iter().skip(1).filter_map(|dir| dir.parent());
     for parent in absolute.parent().into_iter().chain(above) {
         sync_dir(parent)?;
@@ -158,13 +148,8 @@ fn create_durably(path: &Path) -> io::Result<()> {
 
 /// Syncs a directory, where that is possible: some network and FUSE file systems neither need nor support it.
 fn sync_dir(path: &Path) -> io::Result<()> {
-    let cannot = |error: &io::Error| {
-        let unsupported =
-            [Errno::INVAL, Errno::ACCESS, Errno::PERM, Errno::OPNOTSUPP, Errno::NOSYS, Errno::BADF];
-        unsupported.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
-    };
-    match File::open(path).and_then(|dir| dir.sync_all()) {
-        Err(error) if cannot(&error) => {
+    match os::sync_dir(path) {
+        Err(error) if os::cannot_sync_dir(&error) => {
             tracing::debug!(path = %path.display(), %error, "this directory cannot be synced");
             Ok(())
         }
@@ -175,8 +160,8 @@ fn sync_dir(path: &Path) -> io::Result<()> {
 /// Closing the files releases the lock. The lock file itself stays: another process could have opened it, and would lock a removed file.
 #[derive(Debug)]
 struct RealLock {
-    _file: File,
-    _dir: File,
+    _file: Option<File>,
+    _dir: Option<File>,
 }
 
 impl DiskLock for RealLock {}
@@ -186,12 +171,7 @@ struct RealFile(File);
 
 impl DiskFile for RealFile {
     fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
-        loop {
-            match rustix::io::pread(&self.0, rustix::buffer::spare_capacity(into), at) {
-                Err(rustix::io::Errno::INTR) => {}
-                other => return other.map_err(io::Error::from),
-            }
-        }
+        os::read_at(&self.0, into, at)
     }
 
     #[cfg(target_os = "linux")]
@@ -201,27 +181,16 @@ impl DiskFile for RealFile {
 
     #[cfg(target_os = "linux")]
     fn try_read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        let into = &mut [io::IoSliceMut::new(into)];
-        Ok(rustix::io::preadv2(&self.0, into, at, rustix::io::ReadWriteFlags::NOWAIT)?)
+        os::try_read_at(&self.0, into, at)
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        write_all(parts, at, |parts, at| Ok(rustix::io::pwritev(&self.0, parts, at)?))
+        write_all(parts, at, |parts, at| os::write_at(&self.0, parts, at))
     }
 
-    #[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd"))]
     fn allocate(&self, len: u64) -> io::Result<()> {
-        // Without KEEP_SIZE, so that later syncs need not write a new length.
         let size = self.size()?;
-        if size >= len {
-            return Ok(());
-        }
-        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), size, len - size)?)
-    }
-
-    #[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd")))]
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        if self.size()? < len { self.0.set_len(len) } else { Ok(()) }
+        if size < len { os::allocate(&self.0, size, len) } else { Ok(()) }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -230,24 +199,11 @@ impl DiskFile for RealFile {
 
     #[cfg(target_os = "linux")]
     fn start_writeback(&self, bytes: std::ops::Range<u64>) -> io::Result<()> {
-        let (Ok(start), Ok(end)) = (i64::try_from(bytes.start), i64::try_from(bytes.end)) else {
-            return Ok(());
-        };
-        let file = std::os::fd::AsRawFd::as_raw_fd(&self.0);
-        #[allow(
-            unsafe_code,
-            reason = "rustix lacks the call, which makes a stream of 1 KiB records 3 to 20 % faster"
-        )]
-        // SAFETY: it takes numbers and no pointer, and the file is open while `self` is borrowed.
-        let status = unsafe { libc::sync_file_range(file, start, end - start, libc::SYNC_FILE_RANGE_WRITE) };
-        // Other errors say that the call is not available, as in some sandboxes.
-        let is_of_disk =
-            |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT));
-        (status != 0).then(io::Error::last_os_error).filter(is_of_disk).map_or(Ok(()), Err)
+        os::start_writeback(&self.0, bytes)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        os::sync_data(&self.0)
     }
 
     fn size(&self) -> io::Result<u64> {

@@ -2,9 +2,8 @@
 
 use std::io;
 
-use rustix::io::Errno;
-
 use super::{Sim, off};
+use crate::os::Errno;
 
 /// How an operation of a [`SimDisk`](super::SimDisk) fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,10 @@
 use std::io::{self, IoSlice};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustix::io::Errno;
-
 use super::faults::{Outcome, is_due};
 use super::{Sim, SimDisk, off};
 use crate::disk::DiskFile;
+use crate::os::Errno;
 
 #[derive(Debug)]
 pub(super) struct SimFile {

@@ -24,9 +24,8 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::io::Errno;
-
 use super::{Disk, DiskFile, DiskLock, Open, Space};
+use crate::os::Errno;
 pub use faults::Fault;
 use faults::Outcome;
 use file::SimFile;
@@ -362,7 +361,7 @@ impl Disk for SimDisk {
             return Err(off());
         }
         if sim.open_files >= sim.max_open_files {
-            return Err(rustix::io::Errno::MFILE.into());
+            return Err(Errno::MFILE.into());
         }
         let found = sim.lookup(path);
         let inode = match (how, found) {
@@ -429,7 +428,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, path: &str) -> io::Result<()> {
         let mut sim = self.sim();
         if sim.is_on && sim.open_files >= sim.max_open_files {
-            return Err(rustix::io::Errno::MFILE.into()); // a sync opens the directory
+            return Err(Errno::MFILE.into()); // a sync opens the directory
         }
         let outcome = sim.count()?;
         let dir = sim.dir(path)?;

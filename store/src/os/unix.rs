@@ -1,0 +1,156 @@
+//! System calls of Linux, macOS and the BSDs.
+
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, IoSlice};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+pub(crate) use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
+
+fn is_one_of(error: &io::Error, codes: &[Errno]) -> bool {
+    codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
+}
+
+/// Whether there are no more file descriptors. The file that was to be opened is unchanged.
+pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
+    is_one_of(error, &[Errno::MFILE, Errno::NFILE])
+}
+
+/// The time by a clock that nobody sets.
+pub(crate) fn steady_time() -> Option<Duration> {
+    // On other systems this clock goes on while the machine sleeps, or there is none that does.
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    let clock = ClockId::Monotonic;
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    let clock = ClockId::Boottime;
+    let time = clock_gettime(clock);
+    Some(Duration::new(u64::try_from(time.tv_sec).ok()?, u32::try_from(time.tv_nsec).ok()?))
+}
+
+pub(crate) fn max_open_files() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
+pub(crate) fn max_file_len() -> Option<u64> {
+    getrlimit(Resource::Fsize).current
+}
+
+/// The total and the available bytes of the volume that holds `dir`.
+pub(crate) fn space(dir: &Path) -> io::Result<(u64, u64)> {
+    let stat = rustix::fs::statvfs(dir)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+    Ok((bytes(stat.f_blocks), bytes(stat.f_bavail)))
+}
+
+pub(crate) fn is_read_only(dir: &Path) -> bool {
+    rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+}
+
+/// Creates files that only this user can read.
+pub(crate) fn file_options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o600);
+    options
+}
+
+pub(crate) fn lock_file_options() -> OpenOptions {
+    file_options()
+}
+
+/// Creates directories that only this user can open.
+pub(crate) fn dir_builder() -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    builder.mode(0o700);
+    builder
+}
+
+/// Opens a directory in order to lock it, because somebody may remove its lock file.
+pub(crate) fn lockable_dir(path: &Path) -> io::Result<Option<File>> {
+    File::open(path).map(Some)
+}
+
+pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
+    sync_all(&File::open(path)?)
+}
+
+/// Whether [`sync_dir`] failed because this directory can never be synced.
+pub(crate) fn cannot_sync_dir(error: &io::Error) -> bool {
+    is_one_of(
+        error,
+        &[
+            Errno::INVAL,
+            Errno::ACCESS,
+            Errno::PERM,
+            Errno::OPNOTSUPP,
+            Errno::NOTSUP,
+            Errno::NOSYS,
+            Errno::BADF,
+        ],
+    )
+}
+
+pub(crate) fn sync_all(file: &File) -> io::Result<()> {
+    file.sync_all().or_else(|error| fall_back_to_fsync(file, error))
+}
+
+pub(crate) fn sync_data(file: &File) -> io::Result<()> {
+    file.sync_data().or_else(|error| fall_back_to_fsync(file, error))
+}
+
+/// On macOS std syncs with `F_FULLFSYNC`, which some file systems lack. Other errors are final: a second sync could hide lost writes.
+fn fall_back_to_fsync(file: &File, error: io::Error) -> io::Result<()> {
+    let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+    if cfg!(target_vendor = "apple") && is_one_of(&error, &unsupported) {
+        return Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?);
+    }
+    Err(error)
+}
+
+/// Reads into the spare capacity of `into`.
+pub(crate) fn read_at(file: &File, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
+    Ok(rustix::io::retry_on_intr(|| rustix::io::pread(file, rustix::buffer::spare_capacity(into), at))?)
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn try_read_at(file: &File, into: &mut [u8], at: u64) -> io::Result<usize> {
+    let into = &mut [io::IoSliceMut::new(into)];
+    Ok(rustix::io::preadv2(file, into, at, rustix::io::ReadWriteFlags::NOWAIT)?)
+}
+
+/// Writes some bytes of `parts`, and returns their number.
+pub(crate) fn write_at(file: &File, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
+    Ok(rustix::io::pwritev(file, parts, at)?)
+}
+
+/// Extends a file from `size` to `len` bytes, and reserves their space.
+#[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd"))]
+pub(crate) fn allocate(file: &File, size: u64, len: u64) -> io::Result<()> {
+    // Without KEEP_SIZE, so that later syncs need not write a new length.
+    Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), size, len - size)?)
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd")))]
+pub(crate) fn allocate(file: &File, _size: u64, len: u64) -> io::Result<()> {
+    file.set_len(len)
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn start_writeback(file: &File, bytes: std::ops::Range<u64>) -> io::Result<()> {
+    let (Ok(start), Ok(end)) = (i64::try_from(bytes.start), i64::try_from(bytes.end)) else {
+        return Ok(());
+    };
+    let file = std::os::fd::AsRawFd::as_raw_fd(file);
+    #[allow(
+        unsafe_code,
+        reason = "rustix lacks the call, which makes a stream of 1 KiB records 3 to 20 % faster"
+    )]
+    // SAFETY: it takes numbers and no pointer, and the file is open while it is borrowed.
+    let status = unsafe { libc::sync_file_range(file, start, end - start, libc::SYNC_FILE_RANGE_WRITE) };
+    // Other errors say that the call is not available, as in some sandboxes.
+    let is_of_disk =
+        |error: &io::Error| matches!(error.raw_os_error(), Some(libc::EIO | libc::ENOSPC | libc::EDQUOT));
+    (status != 0).then(io::Error::last_os_error).filter(is_of_disk).map_or(Ok(()), Err)
+}
