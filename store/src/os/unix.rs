@@ -10,6 +10,9 @@ pub(crate) use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
+/// The errors of macOS for an `fcntl` that the file system lacks.
+const UNSUPPORTED_FCNTL: [Errno; 4] = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
+
 fn is_one_of(error: &io::Error, codes: &[Errno]) -> bool {
     codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
@@ -72,6 +75,15 @@ pub(crate) fn lockable_dir(path: &Path) -> io::Result<Option<File>> {
     File::open(path).map(Some)
 }
 
+pub(crate) fn close_locked(file: File) {
+    drop(file);
+}
+
+/// Open files never keep a rename from succeeding here.
+pub(crate) fn retry_while_in_use(rename: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    rename()
+}
+
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     sync_all(&File::open(path)?)
 }
@@ -102,8 +114,7 @@ pub(crate) fn sync_data(file: &File) -> io::Result<()> {
 
 /// On macOS std syncs with `F_FULLFSYNC`, which some file systems lack. Other errors are final: a second sync could hide lost writes.
 fn fall_back_to_fsync(file: &File, error: io::Error) -> io::Result<()> {
-    let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
-    if cfg!(target_vendor = "apple") && is_one_of(&error, &unsupported) {
+    if cfg!(target_vendor = "apple") && is_one_of(&error, &UNSUPPORTED_FCNTL) {
         return Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?);
     }
     Err(error)
@@ -132,7 +143,29 @@ pub(crate) fn allocate(file: &File, size: u64, len: u64) -> io::Result<()> {
     Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), size, len - size)?)
 }
 
-#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd")))]
+#[cfg(target_vendor = "apple")]
+pub(crate) fn allocate(file: &File, size: u64, len: u64) -> io::Result<()> {
+    let mut request = libc::fstore_t {
+        fst_flags: libc::F_ALLOCATEALL,
+        fst_posmode: libc::F_PEOFPOSMODE, // the length counts from the end of the space that the file has
+        fst_offset: 0,
+        fst_length: i64::try_from(len - size).map_err(|_| Errno::FBIG)?,
+        fst_bytesalloc: 0,
+    };
+    let descriptor = std::os::fd::AsRawFd::as_raw_fd(file);
+    #[allow(
+        unsafe_code,
+        reason = "rustix's fallocate asks for the whole length again each time a file grows"
+    )]
+    // SAFETY: F_PREALLOCATE takes a pointer to an `fstore_t`, which outlives the call. The file is open while it is borrowed.
+    let status = unsafe { libc::fcntl(descriptor, libc::F_PREALLOCATE, &raw mut request) };
+    match (status == -1).then(io::Error::last_os_error) {
+        Some(error) if !is_one_of(&error, &UNSUPPORTED_FCNTL) => Err(error),
+        _ => file.set_len(len),
+    }
+}
+
+#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd", target_vendor = "apple")))]
 pub(crate) fn allocate(file: &File, _size: u64, len: u64) -> io::Result<()> {
     file.set_len(len)
 }
