@@ -56,6 +56,6 @@ impl ClusterFile {
         let mut file = crate::os::file_options().write(true).create(true).truncate(true).open(&temporary)?;
         file.write_all(text.as_bytes())?;
         crate::os::sync_all(&file)?;
-        fs::rename(temporary, path)
+        crate::os::retry_while_in_use(|| fs::rename(&temporary, &path))
     }
 }

@@ -187,11 +187,18 @@ pub(crate) const SMALL_MAX: usize = 4096;
 
 /// Reads a small file; `None` if there is none.
 pub(crate) fn read_small(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, StoreError> {
-    let file = match disk.open(path, Open::Read) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(failed("opening", path))?,
-    };
-    contents(&*file).map(Some).map_err(failed("reading", path))
+    let mut attempts = 1;
+    loop {
+        let file = match disk.open(path, Open::Read) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            other => other.map_err(failed("opening", path))?,
+        };
+        match contents(&*file) {
+            // On Windows a file may become unreadable when it is replaced.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && attempts < 3 => attempts += 1,
+            read => return read.map(Some).map_err(failed("reading", path)),
+        }
+    }
 }
 
 /// The contents of a small file that is open.

@@ -262,6 +262,10 @@ impl Upload {
                 self.draft.outrun.insert(file.log);
                 self.needs_next_cut = true;
             }
+            // On Windows a deletion closes the held file, and may then fail.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && self.held.contains_key(&file) => {
+                self.held.remove(&file);
+            }
             Err(error) => {
                 self.unreadable_since =
                     self.unreadable_since.or(Some(now)).filter(|_| !is_short_of_files(&error));

@@ -4,6 +4,7 @@
 //! removed directory entry is durable once the directory was synced. A file's bytes are durable once the file was synced through the
 //! handle that wrote them.
 
+mod handles;
 mod real;
 mod sim;
 
@@ -115,7 +116,8 @@ pub trait Disk: Send + Sync + fmt::Debug {
 /// A lock that is held until it is dropped.
 pub trait DiskLock: Send + Sync + fmt::Debug {}
 
-/// An open file.
+/// An open file. On Windows its methods may fail with [`NotFound`](io::ErrorKind::NotFound) once the file was removed or replaced, or
+/// its directory renamed.
 pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Reads at byte `at` into the spare capacity of `into`. Returns the number of bytes; 0 at the end of the file.
     ///

@@ -1,10 +1,12 @@
 //! The machine's file system, below one directory.
 
+use std::fmt;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::handles::Handles;
 use super::{Disk, DiskFile, DiskLock, Open, Space};
 use crate::os;
 
@@ -12,10 +14,17 @@ use crate::os;
 const MAX_PARTS: usize = 1024;
 
 /// A directory of the real file system.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RealDisk {
     /// Canonical, so it begins with `\\?\` on Windows. `/` separates nothing in such a path, but `join` converts it.
     root: PathBuf,
+    handles: Handles,
+}
+
+impl fmt::Debug for RealDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RealDisk").field("root", &self.root).finish()
+    }
 }
 
 impl RealDisk {
@@ -28,7 +37,7 @@ impl RealDisk {
     pub fn new(root: impl Into<PathBuf>) -> io::Result<RealDisk> {
         let root = root.into();
         create_durably(&root)?;
-        Ok(RealDisk { root: root.canonicalize()? })
+        RealDisk::existing(root)
     }
 
     /// The data directory `root`, which must exist. For programs that only read.
@@ -36,7 +45,8 @@ impl RealDisk {
     /// # Errors
     /// The file system's error.
     pub fn existing(root: impl AsRef<Path>) -> io::Result<RealDisk> {
-        Ok(RealDisk { root: root.as_ref().canonicalize()? })
+        let root = root.as_ref().canonicalize()?;
+        Ok(RealDisk { handles: Handles::of(&root), root })
     }
 
     /// The data directory.
@@ -65,7 +75,7 @@ impl Disk for RealDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = os::file_options();
         options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew);
-        Ok(Arc::new(RealFile(options.open(self.root.join(path))?)))
+        self.handles.open(path, how, || Ok(Arc::new(RealFile(options.open(self.root.join(path))?))))
     }
 
     fn size(&self, path: &str) -> io::Result<u64> {
@@ -73,11 +83,13 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.root.join(from), self.root.join(to))
+        os::retry_while_in_use(|| {
+            self.handles.rename(from, to, || fs::rename(self.root.join(from), self.root.join(to)))
+        })
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
-        fs::remove_file(self.root.join(path))
+        self.handles.remove(self, path, || fs::remove_file(self.root.join(path)))
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
@@ -123,7 +135,7 @@ impl Disk for RealDisk {
             return Ok(None);
         }
         match file.as_ref().map_or(Ok(()), lock) {
-            Ok(()) => Ok(Some(Box::new(RealLock { _file: file, _dir: dir }))),
+            Ok(()) => Ok(Some(Box::new(RealLock { file, _dir: dir }))),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }
@@ -139,6 +151,9 @@ fn create_durably(path: &Path) -> io::Result<()> {
     let absolute = std::path::absolute(path)?;
     let missing: Vec<&Path> = absolute.ancestors().take_while(|dir| !dir.exists()).collect();
     os::dir_builder().recursive(true).create(&absolute)?;
+    if cfg!(windows) && os::is_read_only(&absolute) {
+        return Ok(()); // a sync needs write access there
+    }
     let above = missing.iter().skip(1).filter_map(|dir| dir.parent());
     for parent in absolute.parent().into_iter().chain(above) {
         sync_dir(parent)?;
@@ -160,11 +175,19 @@ fn sync_dir(path: &Path) -> io::Result<()> {
 /// Closing the files releases the lock. The lock file itself stays: another process could have opened it, and would lock a removed file.
 #[derive(Debug)]
 struct RealLock {
-    _file: Option<File>,
+    file: Option<File>,
     _dir: Option<File>,
 }
 
 impl DiskLock for RealLock {}
+
+impl Drop for RealLock {
+    fn drop(&mut self) {
+        if let Some(file) = self.file.take() {
+            os::close_locked(file);
+        }
+    }
+}
 
 #[derive(Debug)]
 struct RealFile(File);

@@ -16,7 +16,7 @@ use super::files::{file_exists, has_entries, read_decoded, segment_bytes, segmen
 use super::verify_report::{VerifyProgress, VerifyReport};
 use super::verify_segment::{Chain, SegmentCheck};
 use crate::StoreError;
-use crate::disk::{Disk, Open};
+use crate::disk::{Disk, Open, if_found};
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
 use crate::meta::{self, Meta, join};
@@ -168,7 +168,10 @@ fn verify_log(
             report: &mut report,
             progress,
         };
-        check.run()?;
+        // On Windows a segment may become unreadable when it is trimmed.
+        if if_found(check.run())?.is_none() {
+            chain.forget();
+        }
     }
     if closed.is_sealed && !report.sealed && has_entries(disk, dir) {
         let newest = segments.last().map_or(dir, |(path, _)| path);

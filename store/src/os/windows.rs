@@ -85,6 +85,26 @@ pub(crate) fn lockable_dir(_path: &Path) -> io::Result<Option<File>> {
     Ok(None)
 }
 
+/// Closing alone may release the lock only later ("LockFileEx").
+pub(crate) fn close_locked(file: File) {
+    let _ = file.unlock();
+}
+
+/// Repeats a refused rename for about a second, because virus scanners and indexers open new files for a moment.
+pub(crate) fn retry_while_in_use(rename: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    for attempt in 0..10 {
+        match rename() {
+            Err(error)
+                if is_one_of(&error, &[codes::ERROR_ACCESS_DENIED, codes::ERROR_SHARING_VIOLATION]) =>
+            {
+                std::thread::sleep(Duration::from_millis(1 << attempt));
+            }
+            done => return done,
+        }
+    }
+    rename()
+}
+
 fn open_dir_for_writing(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }

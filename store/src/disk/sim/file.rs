@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::faults::{Outcome, is_due};
+use super::windows::deny_if;
 use super::{Sim, SimDisk, off};
 use crate::disk::DiskFile;
 use crate::os::Errno;
@@ -23,6 +24,7 @@ impl Drop for SimFile {
         let mut sim = self.disk.sim();
         if sim.generation == self.generation {
             sim.open_files = sim.open_files.saturating_sub(1);
+            sim.close_handle(self.inode);
         }
     }
 }
@@ -32,6 +34,9 @@ impl SimFile {
     pub(super) fn new(disk: &SimDisk, sim: &mut Sim, inode: u64, is_writable: bool) -> io::Result<SimFile> {
         let reported = Mutex::new(sim.file(inode)?.reported_at_opening());
         sim.open_files += 1;
+        if let Some(windows) = &mut sim.windows {
+            *windows.handles.entry(inode).or_default() += 1;
+        }
         Ok(SimFile { disk: disk.clone(), inode, generation: sim.generation, is_writable, reported })
     }
 
@@ -44,7 +49,13 @@ impl SimFile {
         if !self.is_writable {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        self.alive()
+        self.unlocked()
+    }
+
+    fn unlocked(&self) -> io::Result<MutexGuard<'_, Sim>> {
+        let sim = self.alive()?;
+        deny_if(sim.is_locked(self.inode))?;
+        Ok(sim)
     }
 
     /// The length that the file can have, at most `len`.
@@ -83,7 +94,7 @@ fn to_usize(len: u64) -> io::Result<usize> {
 
 impl DiskFile for SimFile {
     fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
-        let mut sim = self.alive()?;
+        let mut sim = self.unlocked()?;
         let file = sim.file(self.inode)?;
         let start = to_usize(at)?.min(file.now.len());
         let spare = into.capacity() - into.len();
@@ -98,7 +109,7 @@ impl DiskFile for SimFile {
         if (at / CACHED) % 2 == 1 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let mut sim = self.alive()?;
+        let mut sim = self.unlocked()?;
         let file = sim.file(self.inode)?;
         let bytes = file.now.get(to_usize(at)?..).unwrap_or_default();
         let len = into.len().min(bytes.len()).min(to_usize(CACHED - at % CACHED)?).min(PIECE);
@@ -154,6 +165,7 @@ impl DiskFile for SimFile {
 
     fn sync(&self) -> io::Result<()> {
         let mut sim = self.alive()?;
+        deny_if(sim.windows.is_some() && !self.is_writable)?;
         sim.syncs += 1;
         let mut outcome = sim.count()?;
         if is_due(&mut sim.failing_sync) && outcome == Outcome::Done {

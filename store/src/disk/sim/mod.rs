@@ -14,29 +14,33 @@
 //! | `inode` | a file and a directory: on disk, in memory, and after a power cut |
 //! | `file` | an open file |
 //! | `faults` | which operations fail, and how |
+//! | `windows` | the operations that Windows refuses |
 
 mod faults;
 mod file;
 mod inode;
+mod windows;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::handles::Handles;
 use super::{Disk, DiskFile, DiskLock, Open, Space};
 use crate::os::Errno;
 pub use faults::Fault;
 use faults::Outcome;
 use file::SimFile;
 use inode::{Dir, DirOperation, File, Inode};
+use windows::{Windows, deny_if};
 
 /// The inode of the data directory.
 const ROOT: u64 = 0;
 
 /// A simulated disk. Clones are the same disk.
 #[derive(Clone)]
-pub struct SimDisk(Arc<Mutex<Sim>>);
+pub struct SimDisk(Arc<Mutex<Sim>>, Handles);
 
 #[derive(Clone)]
 struct Sim {
@@ -62,6 +66,8 @@ struct Sim {
     open_files: usize,
     max_open_files: usize,
     locked: bool,
+    /// Present if the rules of Windows apply.
+    windows: Option<Windows>,
 }
 
 fn off() -> io::Error {
@@ -134,6 +140,9 @@ impl Sim {
             }
         }
         (self.is_on, self.cut_at) = (true, None);
+        if let Some(windows) = &mut self.windows {
+            windows.delete_pending.clear();
+        }
         self.end_processes();
     }
 
@@ -142,6 +151,7 @@ impl Sim {
         self.generation += 1;
         self.locked = false;
         self.open_files = 0;
+        self.close_all_handles();
     }
 
     fn lose_writeback(&mut self) {
@@ -158,27 +168,44 @@ impl Sim {
 impl SimDisk {
     /// An empty disk. `seed` decides what survives a power cut.
     pub fn new(seed: u64) -> SimDisk {
-        SimDisk(Arc::new(Mutex::new(Sim {
-            random: fastrand::Rng::with_seed(seed),
-            inodes: BTreeMap::from([(ROOT, Inode::Dir(Dir::default()))]),
-            next_inode: ROOT + 1,
-            generation: 0,
-            is_on: true,
-            operations: 0,
-            syncs: 0,
-            bytes_read: 0,
-            cut_at: None,
-            fault: None,
-            is_read_only: false,
-            failing_sync: None,
-            failing_write: None,
-            capacity: u64::MAX,
-            max_file_len: u64::MAX,
-            is_full: false,
-            open_files: 0,
-            max_open_files: usize::MAX,
-            locked: false,
-        })))
+        SimDisk(
+            Arc::new(Mutex::new(Sim {
+                random: fastrand::Rng::with_seed(seed),
+                inodes: BTreeMap::from([(ROOT, Inode::Dir(Dir::default()))]),
+                next_inode: ROOT + 1,
+                generation: 0,
+                is_on: true,
+                operations: 0,
+                syncs: 0,
+                bytes_read: 0,
+                cut_at: None,
+                fault: None,
+                is_read_only: false,
+                failing_sync: None,
+                failing_write: None,
+                capacity: u64::MAX,
+                max_file_len: u64::MAX,
+                is_full: false,
+                open_files: 0,
+                max_open_files: usize::MAX,
+                locked: false,
+                windows: None,
+            })),
+            Handles::default(),
+        )
+    }
+
+    /// An empty disk that treats open files as a [`RealDisk`](super::RealDisk) does on the strictest file systems of Windows.
+    pub fn windows(seed: u64) -> SimDisk {
+        let disk = SimDisk::new(seed);
+        disk.sim().windows = Some(Windows::default());
+        SimDisk(disk.0, Handles::tracked())
+    }
+
+    /// The same disk as another program sees it. Under the rules of [Windows](SimDisk::windows), its open files are in the store's way.
+    #[must_use]
+    pub fn other_program(&self) -> SimDisk {
+        SimDisk(Arc::clone(&self.0), Handles::default())
     }
 
     fn sim(&self) -> MutexGuard<'_, Sim> {
@@ -191,7 +218,9 @@ impl SimDisk {
         let mut sim = self.sim().clone();
         sim.random = fastrand::Rng::with_seed(seed);
         sim.locked = false;
-        SimDisk(Arc::new(Mutex::new(sim)))
+        sim.close_all_handles();
+        let handles = if sim.windows.is_some() { Handles::tracked() } else { Handles::default() };
+        SimDisk(Arc::new(Mutex::new(sim)), handles)
     }
 
     /// Kills the process that uses the disk: its handles fail and its locks are released, but all that it wrote stays. After
@@ -356,26 +385,29 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
-        let mut sim = self.sim();
-        if !sim.is_on {
-            return Err(off());
-        }
-        if sim.open_files >= sim.max_open_files {
-            return Err(Errno::MFILE.into());
-        }
-        let found = sim.lookup(path);
-        let inode = match (how, found) {
-            (Open::CreateNew, Ok(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
-            (Open::CreateNew, Err(_)) => {
-                let outcome = sim.count()?.unless_failed()?;
-                let inode = sim.make(path, Inode::File(File::default()))?;
-                outcome.result()?;
-                inode
+        self.1.open(path, how, || {
+            let mut sim = self.sim();
+            if !sim.is_on {
+                return Err(off());
             }
-            (Open::Write, Ok(_)) if sim.is_read_only => return Err(Errno::ROFS.into()),
-            (_, found) => found?,
-        };
-        Ok(Arc::new(SimFile::new(self, &mut sim, inode, how != Open::Read)?))
+            if sim.open_files >= sim.max_open_files {
+                return Err(Errno::MFILE.into());
+            }
+            sim.check_not_pending(path)?;
+            let found = sim.lookup(path);
+            let inode = match (how, found) {
+                (Open::CreateNew, Ok(_)) => return Err(io::ErrorKind::AlreadyExists.into()),
+                (Open::CreateNew, Err(_)) => {
+                    let outcome = sim.count()?.unless_failed()?;
+                    let inode = sim.make(path, Inode::File(File::default()))?;
+                    outcome.result()?;
+                    inode
+                }
+                (Open::Write, Ok(_)) if sim.is_read_only => return Err(Errno::ROFS.into()),
+                (_, found) => found?,
+            };
+            Ok(Arc::new(SimFile::new(self, &mut sim, inode, how != Open::Read)?))
+        })
     }
 
     fn size(&self, path: &str) -> io::Result<u64> {
@@ -384,31 +416,42 @@ impl Disk for SimDisk {
             return Err(off());
         }
         let inode = sim.lookup(path)?;
+        sim.check_not_pending(path)?;
         Ok(sim.file(inode)?.now.len() as u64)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut sim = self.sim();
-        let outcome = sim.count()?.unless_failed()?;
-        let inode = sim.lookup(from)?;
-        let ((from_dir, from), (to_dir, to)) = (Sim::split(from), Sim::split(to));
-        if from_dir != to_dir {
-            return Err(io::ErrorKind::Unsupported.into());
-        }
-        sim.dir(from_dir)?.apply(DirOperation::Rename(from.to_owned(), to.to_owned(), inode));
-        outcome.result()
+        self.1.rename(from, to, || {
+            let mut sim = self.sim();
+            sim.check_rename(from, to)?;
+            let outcome = sim.count()?.unless_failed()?;
+            let inode = sim.lookup(from)?;
+            let ((from_dir, from), (to_dir, to)) = (Sim::split(from), Sim::split(to));
+            if from_dir != to_dir {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
+            sim.dir(from_dir)?.apply(DirOperation::Rename(from.to_owned(), to.to_owned(), inode));
+            outcome.result()
+        })
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
-        let mut sim = self.sim();
-        if sim.is_on {
-            let inode = sim.lookup(path)?;
-            sim.file(inode)?;
-        }
-        let outcome = sim.count()?.unless_failed()?;
-        let (dir, name) = Sim::split(path);
-        sim.dir(dir)?.apply(DirOperation::Unlink(name.to_owned()));
-        outcome.result()
+        self.1.remove(self, path, || {
+            let mut sim = self.sim();
+            if sim.is_on {
+                let inode = sim.lookup(path)?;
+                sim.file(inode)?;
+                sim.check_not_pending(path)?;
+                deny_if(sim.is_locked(inode))?;
+            }
+            let outcome = sim.count()?.unless_failed()?;
+            if sim.defer_removal(path) {
+                return outcome.result();
+            }
+            let (dir, name) = Sim::split(path);
+            sim.dir(dir)?.apply(DirOperation::Unlink(name.to_owned()));
+            outcome.result()
+        })
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
@@ -467,6 +510,9 @@ impl Disk for SimDisk {
             return Ok(None);
         }
         sim.locked = true;
+        if let (Ok(inode), Some(windows)) = (sim.lookup(path), &mut sim.windows) {
+            windows.lock = Some(inode);
+        }
         let generation = sim.generation;
         Ok(Some(Box::new(SimLock { disk: self.clone(), generation })))
     }
