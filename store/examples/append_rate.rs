@@ -12,7 +12,7 @@
 
 use std::error::Error;
 use std::fs::{File, OpenOptions};
-use std::os::unix::fs::FileExt;
+use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -63,11 +63,12 @@ fn this_thread() -> Waker {
 }
 
 /// MB/s of 1 MiB writes with an fdatasync each.
-fn write_sync(file: &File) -> Result<f64, Failure> {
+fn write_sync(mut file: &File) -> Result<f64, Failure> {
     let block = vec![b'x'; MIB];
+    file.rewind()?;
     let begin = Instant::now();
-    for n in 0..WRITTEN {
-        file.write_all_at(&block, n * MIB as u64)?;
+    for _ in 0..WRITTEN {
+        file.write_all(&block)?;
         file.sync_data()?;
     }
     Ok((WRITTEN as usize * MIB) as f64 / begin.elapsed().as_secs_f64() / 1e6)

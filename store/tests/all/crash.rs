@@ -4,6 +4,7 @@ mod found;
 
 use std::sync::Arc;
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 use netchan_proto::batch::{Batch, BatchBuilder, BatchHeader, Stamp};
 use netchan_proto::{AsRecord, Durability, Epoch, Offset, Position, ProducerId, Start, Timestamp};
@@ -67,12 +68,12 @@ fn workload(disk: &SimDisk, durability: Durability) -> (Vec<String>, Vec<(String
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_durable_and_serves_nothing_wrong() {
     for durability in [Durability::Sync, Durability::Os] {
-        let whole = SimDisk::new(0);
+        let whole = sim_disk(0);
         workload(&whole, durability);
         let operations = whole.operations();
         assert!(operations > 60, "{operations}");
         for cut in 1..=operations {
-            let disk = SimDisk::new(cut);
+            let disk = sim_disk(cut);
             disk.cut_power_at(cut);
             let (durable, state) = workload(&disk, durability);
             disk.crash();
@@ -108,7 +109,7 @@ fn a_power_cut_at_any_operation_loses_nothing_durable_and_serves_nothing_wrong()
 // NC-DSK-036, NC-DSK-045
 #[test]
 fn a_failed_sync_poisons_the_log_and_acknowledges_nothing() {
-    let disk = SimDisk::new(3);
+    let disk = sim_disk(3);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     append(&log, "durable");
@@ -139,7 +140,7 @@ fn a_failed_sync_poisons_the_log_and_acknowledges_nothing() {
 
 #[test]
 fn a_failed_write_poisons_the_log_and_reopening_goes_on_without_a_gap() {
-    let disk = SimDisk::new(3);
+    let disk = sim_disk(3);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Os)).unwrap();
     for text in numbered(0..10) {
@@ -160,7 +161,7 @@ fn a_failed_write_poisons_the_log_and_reopening_goes_on_without_a_gap() {
 
 #[test]
 fn a_nearly_full_volume_refuses_appends_and_takes_them_again() {
-    let disk = SimDisk::new(3);
+    let disk = sim_disk(3);
     disk.set_capacity(400 << 10);
     let clock = HandClock::default();
     let options = netchan_store::StoreOptions { min_free_percent: 5, ..options(&clock) };
@@ -184,7 +185,7 @@ fn a_nearly_full_volume_refuses_appends_and_takes_them_again() {
 
 #[test]
 fn on_a_full_disk_the_log_stalls_and_goes_on_by_itself_once_there_is_room() {
-    let disk = SimDisk::new(3);
+    let disk = sim_disk(3);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     append(&log, "x");
@@ -212,7 +213,7 @@ fn a_disk_that_gets_full_at_a_roll_loses_nothing_durable_whatever_happens_next()
     let mut lost = 0;
     for room in 0..40 {
         for cut in [None, Some(1), Some(2), Some(3), Some(5), Some(8)] {
-            let disk = SimDisk::new(room);
+            let disk = sim_disk(room);
             let store = open(&disk);
             let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
             let mut sent = Vec::new();
@@ -265,7 +266,7 @@ fn some_groups(disk: &SimDisk) -> (Store, Log, Vec<String>) {
 // NC-DSK-041, NC-DSK-042
 #[test]
 fn a_torn_tail_is_cut_and_kept_aside() {
-    let disk = SimDisk::new(4);
+    let disk = sim_disk(4);
     let (store, log, texts_sent) = some_groups(&disk);
     let path = segment(&log, 0);
     drop((store, log));
@@ -300,7 +301,7 @@ fn a_torn_tail_is_cut_and_kept_aside() {
 #[test]
 fn on_a_full_disk_a_log_with_a_torn_tail_is_read_and_goes_on_once_there_is_room() {
     for durability in [Durability::Sync, Durability::Os] {
-        let disk = SimDisk::new(14);
+        let disk = sim_disk(14);
         let (store, log, texts_sent) = some_groups(&disk);
         let path = segment(&log, 0);
         let dir = path.rsplit_once('/').unwrap().0;
@@ -356,7 +357,7 @@ fn on_a_full_disk_a_log_with_a_torn_tail_is_read_and_goes_on_once_there_is_room(
 // NC-DSK-043, NC-DSK-044
 #[test]
 fn any_flipped_bit_below_the_durable_mark_is_told_and_cuts_nothing() {
-    let disk = SimDisk::new(5);
+    let disk = sim_disk(5);
     let (store, log, sent) = some_groups(&disk);
     let path = segment(&log, 0);
     store.close();
@@ -399,7 +400,7 @@ fn any_flipped_bit_below_the_durable_mark_is_told_and_cuts_nothing() {
 #[test]
 fn a_batch_of_another_history_of_the_same_log_is_not_taken() {
     let history = |second: &str| {
-        let disk = SimDisk::new(5);
+        let disk = sim_disk(5);
         let store = open(&disk);
         let log = store.create_or_open(&name("a"), &netchan_store::LogOptions::default()).unwrap();
         let mut ends = Vec::new();
@@ -426,7 +427,7 @@ fn a_batch_of_another_history_of_the_same_log_is_not_taken() {
 // NC-DSK-042
 #[test]
 fn without_a_clean_close_later_batches_vouch_for_what_was_durable() {
-    let disk = SimDisk::new(5);
+    let disk = sim_disk(5);
     let (store, log, sent) = some_groups(&disk);
     let path = segment(&log, 0);
     drop((store, log));
@@ -457,7 +458,7 @@ fn without_a_clean_close_later_batches_vouch_for_what_was_durable() {
 // NC-DSK-044
 #[test]
 fn damage_in_a_closed_segment_is_told_with_its_range() {
-    let disk = SimDisk::new(5);
+    let disk = sim_disk(5);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     let sent = numbered(0..200);
@@ -507,7 +508,7 @@ fn damage_in_a_closed_segment_is_told_with_its_range() {
 
 #[test]
 fn damaged_meta_is_made_again_and_removes_nothing() {
-    let disk = SimDisk::new(5);
+    let disk = sim_disk(5);
     let (store, log, sent) = some_groups(&disk);
     let meta = format!("channels/{}/meta", log.id());
     let id = log.id();
@@ -524,7 +525,7 @@ fn damaged_meta_is_made_again_and_removes_nothing() {
 // NC-DSK-050, NC-DSK-051
 #[test]
 fn each_opening_that_appends_has_an_epoch_and_positions_beyond_its_end_are_truncated() {
-    let disk = SimDisk::new(6);
+    let disk = sim_disk(6);
     let mut position = None;
     let mut lost = false;
     for seed in 0..20u32 {
@@ -565,7 +566,7 @@ fn each_opening_that_appends_has_an_epoch_and_positions_beyond_its_end_are_trunc
 // NC-DSK-060
 #[test]
 fn a_published_record_counts_once_over_crashes() {
-    let disk = SimDisk::new(8);
+    let disk = sim_disk(8);
     let producer = ProducerId([5; 16]);
     let sent = numbered(0..400);
     let mut random = fastrand::Rng::with_seed(8);
@@ -607,7 +608,7 @@ fn a_published_record_counts_once_over_crashes() {
 
 #[test]
 fn local_and_published_records_share_a_log_and_keep_their_producers() {
-    let disk = SimDisk::new(9);
+    let disk = sim_disk(9);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     let (one, two) = (ProducerId([1; 16]), ProducerId([2; 16]));
@@ -631,7 +632,7 @@ fn local_and_published_records_share_a_log_and_keep_their_producers() {
 // NC-DSK-070
 #[test]
 fn the_state_log_keeps_the_last_value_over_compaction_and_power_cuts() {
-    let disk = SimDisk::new(10);
+    let disk = sim_disk(10);
     let value = |n: u32| vec![u8::try_from(n % 251).unwrap(); 40_000];
     for round in 0..6 {
         let store = open(&disk);
@@ -665,7 +666,7 @@ fn the_state_log_keeps_the_last_value_over_compaction_and_power_cuts() {
 #[test]
 fn a_roll_back_is_told_even_when_retention_has_passed_over_it() {
     for seed in 0..20 {
-        let disk = SimDisk::new(seed);
+        let disk = sim_disk(seed);
         let store = open(&disk);
         let log = store.create_or_open(&name("a"), &small(Durability::Os)).unwrap();
         append(&log, "of the epoch's first, synced group");
@@ -702,7 +703,7 @@ fn a_roll_back_is_told_even_when_retention_has_passed_over_it() {
 /// Bytes rot after they were written and read, too: what is behind the damage can still be reached.
 #[test]
 fn a_header_that_rots_while_the_log_is_open_hides_its_own_batch_only() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     for n in 0..200 {
@@ -727,7 +728,7 @@ fn a_header_that_rots_while_the_log_is_open_hides_its_own_batch_only() {
 /// A body that rots is never served, and hides nothing but its own batch, whatever its bytes look like.
 #[test]
 fn a_body_that_rots_is_told_and_what_follows_is_served() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     for n in 0..200 {
@@ -757,7 +758,7 @@ fn a_body_that_rots_is_told_and_what_follows_is_served() {
 #[test]
 fn a_segment_whose_first_sync_failed_has_a_head_after_the_next_power_cut() {
     for seed in 0..20 {
-        let disk = SimDisk::new(seed);
+        let disk = sim_disk(seed);
         let store = open(&disk);
         let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
         let mut failed = false;
@@ -791,7 +792,7 @@ fn a_segment_whose_first_sync_failed_has_a_head_after_the_next_power_cut() {
 fn a_seal_that_was_found_after_its_sync_failed_outlives_the_next_power_cut() {
     for killed in [false, true] {
         for seed in 0..10 {
-            let disk = SimDisk::new(seed);
+            let disk = sim_disk(seed);
             let store = open(&disk);
             let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
             append(&log, "x");
@@ -818,7 +819,7 @@ fn a_seal_that_was_found_after_its_sync_failed_outlives_the_next_power_cut() {
 #[test]
 fn a_power_cut_brings_no_room_back_into_a_segment_that_is_closed() {
     for seed in 0..200 {
-        let disk = SimDisk::new(seed);
+        let disk = sim_disk(seed);
         let store = open(&disk);
         let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
         for n in 0..30 {
@@ -842,3 +843,17 @@ fn a_power_cut_brings_no_room_back_into_a_segment_that_is_closed() {
         }
     }
 }
+
+also_under_windows_rules!(
+    a_power_cut_at_any_operation_loses_nothing_durable_and_serves_nothing_wrong,
+    a_failed_sync_poisons_the_log_and_acknowledges_nothing,
+    a_failed_write_poisons_the_log_and_reopening_goes_on_without_a_gap,
+    a_disk_that_gets_full_at_a_roll_loses_nothing_durable_whatever_happens_next,
+    a_torn_tail_is_cut_and_kept_aside,
+    on_a_full_disk_a_log_with_a_torn_tail_is_read_and_goes_on_once_there_is_room,
+    damaged_meta_is_made_again_and_removes_nothing,
+    the_state_log_keeps_the_last_value_over_compaction_and_power_cuts,
+    a_segment_whose_first_sync_failed_has_a_head_after_the_next_power_cut,
+    a_seal_that_was_found_after_its_sync_failed_outlives_the_next_power_cut,
+    a_power_cut_brings_no_room_back_into_a_segment_that_is_closed,
+);

@@ -3,6 +3,19 @@
 
 #![allow(clippy::unwrap_used)] // a panic is a failed test
 
+/// Repeats tests of the calling module with the rules of Windows on each disk from [`rig::sim_disk`].
+macro_rules! also_under_windows_rules {
+    ($($test:ident),+ $(,)?) => {
+        mod windows_rules {
+            $(#[test]
+            fn $test() {
+                crate::rig::WINDOWS_RULES.set(true);
+                super::$test();
+            })+
+        }
+    };
+}
+
 mod ages;
 mod append_queue;
 mod atomic_appends;
@@ -44,4 +57,5 @@ mod state_log;
 mod truncation;
 mod verify;
 mod visibility;
+mod windows_rules;
 mod writeback;

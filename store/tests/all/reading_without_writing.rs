@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 use netchan_proto::{AsRecord, Durability, Offset, Timestamp};
 use netchan_store::disk::{Disk, Fault, SimDisk};
@@ -14,7 +15,7 @@ fn numbered(count: u64) -> Vec<String> {
 
 /// A disk with a channel whose process was killed, or has closed its store.
 fn used(sent: &[String], durability: Durability, is_closed: bool) -> SimDisk {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(durability)).unwrap();
     for text in sent {
@@ -70,7 +71,7 @@ fn records_of_a_failed_sync_count_as_durable_only_once_they_are_on_disk() {
         texts(&open(&disk).open_existing(&name("a")).unwrap().unwrap()).len()
     };
     for durability in [Durability::Sync, Durability::Os] {
-        let disk = SimDisk::new(1);
+        let disk = sim_disk(1);
         let store = open(&disk);
         let log = store.create_or_open(&name("a"), &small(durability)).unwrap();
         append(&log, "0");
@@ -99,7 +100,7 @@ fn records_of_a_failed_sync_count_as_durable_only_once_they_are_on_disk() {
 // NC-DSK-045
 #[test]
 fn a_seal_counts_as_durable_only_once_it_is_on_disk() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     append(&log, "0");
@@ -221,3 +222,9 @@ fn a_read_only_disk_can_be_read_and_nothing_else() {
     disk.set_read_only(false);
     assert_eq!(open(&disk).open_existing(&name("a")).unwrap().unwrap().id(), id);
 }
+
+also_under_windows_rules!(
+    a_full_disk_can_be_read_and_emptied,
+    a_read_only_disk_can_be_read_up_to_damage,
+    a_read_only_disk_can_be_read_and_nothing_else,
+);

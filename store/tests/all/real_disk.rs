@@ -8,11 +8,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::rig::{durable, name, read_from, small, texts, wait};
-use netchan_proto::{AsRecord, Durability, Offset, Start};
+use netchan_proto::{AsRecord, Durability, Offset};
 use netchan_store::disk::{Disk, Open, RealDisk};
 use netchan_store::{
-    AppendError, Commit, Log, LogError, LogOptions, Retention, Store, StoreError, StoreOptions, TailRead,
-    Watermark,
+    AppendError, Commit, Log, LogError, LogOptions, Store, StoreError, StoreOptions, TailRead, Watermark,
 };
 
 fn open(dir: &tempfile::TempDir) -> Store {
@@ -241,6 +240,8 @@ fn open_segments(dir: &tempfile::TempDir) -> usize {
 #[cfg(target_os = "linux")]
 #[test]
 fn however_many_segments_are_told_of_searched_and_trimmed_few_files_stay_open() {
+    use netchan_proto::Start;
+    use netchan_store::Retention;
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir);
     let log = store.create_or_open(&name("many"), &small(Durability::Os)).unwrap();
@@ -347,6 +348,7 @@ fn what_is_in_the_systems_memory_is_read_without_waiting() {
 }
 
 // NC-DSK-008
+#[cfg(unix)]
 #[test]
 fn what_the_store_creates_is_private_and_a_directory_that_exists_keeps_its_permissions() {
     use std::os::unix::fs::PermissionsExt;

@@ -1,13 +1,14 @@
 //! A channel that is deleted and made again: who is late with the old one is told, and never reads of the new one.
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 use netchan_proto::{Durability, Offset, Position, Start};
-use netchan_store::disk::{Fault, SimDisk};
+use netchan_store::disk::Fault;
 use netchan_store::{LogError, StoreError, Watermark};
 
 #[test]
 fn a_late_reader_of_a_channel_that_was_deleted_and_made_again_is_told_so_and_reads_nothing_of_the_new_one() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let old = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     for n in 0..40 {
@@ -54,7 +55,7 @@ fn a_late_reader_of_a_channel_that_was_deleted_and_made_again_is_told_so_and_rea
 /// that is acknowledged after that, nor does one of the channel that is gone come back.
 #[test]
 fn a_deletion_that_failed_blocks_no_name() {
-    let filled = SimDisk::new(1);
+    let filled = sim_disk(1);
     let store = open(&filled);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     append(&log, "old");
@@ -93,3 +94,8 @@ fn a_deletion_that_failed_blocks_no_name() {
     }
     assert!(stayed > 0 && went > 0, "{stayed} stayed, {went} went");
 }
+
+also_under_windows_rules!(
+    a_late_reader_of_a_channel_that_was_deleted_and_made_again_is_told_so_and_reads_nothing_of_the_new_one,
+    a_deletion_that_failed_blocks_no_name,
+);

@@ -7,6 +7,7 @@ use netchan_proto::{CursorName, Durability, NodeId, Offset, Position, Timestamp}
 use netchan_store::disk::{Disk, Fault, SimDisk};
 use netchan_store::{Log, StoreError, renew_ids, repair, verify};
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 
 const CHANNELS: [&str; 2] = ["open", "sealed"];
@@ -33,7 +34,7 @@ fn records() -> Vec<String> {
 
 /// Channels of several segments, each with a cursor and a producer's note; and the directory of the open one.
 fn filled() -> (SimDisk, String) {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let [open, sealed] = CHANNELS.map(|channel| {
         let log = store.create_or_open(&name(channel), &small(Durability::Sync)).unwrap();
@@ -148,3 +149,9 @@ fn a_log_without_its_oldest_segment_and_with_a_torn_tail_goes_on() {
     log.seal().unwrap();
     verify(&disk, &[], |log| assert!(log.is_intact(), "{log:?}"), |_| ()).unwrap();
 }
+
+also_under_windows_rules!(
+    all_ids_are_new_or_none_wherever_a_renewal_is_interrupted,
+    damage_is_refused_and_a_repaired_log_keeps_its_gap,
+    a_log_without_its_oldest_segment_and_with_a_torn_tail_goes_on,
+);

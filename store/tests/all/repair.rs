@@ -12,6 +12,7 @@ mod steps;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 use netchan_proto::{Durability, Offset};
 use netchan_store::disk::{Disk, Fault, SimDisk};
@@ -20,7 +21,7 @@ use proptest::prelude::*;
 
 /// Twenty-one records in batches of one to three: three segments, closed cleanly.
 fn closed(is_sealed: bool) -> (SimDisk, Vec<String>, Vec<String>) {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     let mut sent = Vec::new();
@@ -386,7 +387,7 @@ fn what_stands_behind_the_beginning_of_the_next_segment_is_not_read_and_goes_asi
 
 /// A log of another name, with records in the same places.
 fn foreign(path: &str) -> Vec<u8> {
-    let disk = SimDisk::new(2);
+    let disk = sim_disk(2);
     let store = open(&disk);
     store.create_or_open(&name("other"), &small(Durability::Sync)).unwrap();
     let log = store.create_or_open(&name("another"), &small(Durability::Sync)).unwrap();
@@ -532,7 +533,7 @@ fn what_cannot_be_mended_is_left_as_it_is_and_told() {
     disk.overwrite("state/meta", disk.contents(&files[3]).unwrap());
     left(&disk, "its meta belongs to another log");
     // More pieces than are made files of.
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let large = netchan_store::LogOptions { segment_bytes: 1 << 20, ..small(Durability::Sync) };
     let log = store.create_or_open(&name("a"), &large).unwrap();
@@ -597,7 +598,7 @@ fn of_a_log_without_a_segment_what_closing_noted_is_declared_lost() {
         assert!(matches!(log.read(Offset(3), 100), Err(LogError::Damaged { to: Offset(21), .. })));
     }
     // One that was sealed before there was a record in it, and has lost its seal alone.
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
     log.seal().unwrap();
@@ -631,7 +632,7 @@ fn path_in(files: &[String], base: u64) -> String {
 #[test]
 fn of_two_channels_of_one_name_the_younger_is_told_and_of_none_nothing() {
     let (disk, files, _) = closed(false);
-    let other = SimDisk::new(5);
+    let other = sim_disk(5);
     let store = open(&other);
     store.create_or_open(&name("b"), &small(Durability::Sync)).unwrap();
     let log = store.create_or_open(&name("a"), &small(Durability::Sync)).unwrap();
@@ -688,7 +689,7 @@ fn the_digest_of_a_sealed_channel_is_told_beside_its_node_whatever_room_stands_b
 
 #[test]
 fn repairing_keeps_few_files_open_however_many_segments_there_are() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let store = open(&disk);
     let log = store.create_or_open(&name("a"), &small(Durability::Os)).unwrap();
     for n in 0..300 {
@@ -763,3 +764,11 @@ proptest! {
         prop_assert!(again.iter().all(|log| log.steps.is_empty()), "{:?} after {:?}", again, done);
     }
 }
+
+also_under_windows_rules!(
+    the_power_may_go_at_every_operation_of_a_repair_and_of_what_follows_it,
+    a_damaged_batch_becomes_a_declared_loss_between_what_holds,
+    what_stands_behind_the_beginning_of_the_next_segment_is_not_read_and_goes_aside,
+    a_segment_of_another_log_goes_aside_wherever_it_stands,
+    a_damaged_identity_goes_aside_and_the_node_opens_with_another,
+);

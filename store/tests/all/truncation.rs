@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::rig::sim_disk;
 use crate::rig::*;
 use netchan_proto::{AsRecord, Durability, Offset, Position, Start, Timestamp};
 use netchan_store::disk::{Disk, SimDisk};
@@ -35,7 +36,7 @@ fn segments(disk: &SimDisk, log: &Log) -> usize {
 #[test]
 fn every_record_before_the_offset_goes_and_no_other_and_it_stays_so() {
     for before in 0..=30 {
-        let disk = SimDisk::new(1);
+        let disk = sim_disk(1);
         let (store, log) = some(&disk, Durability::Sync);
         let had = segments(&disk, &log);
         let seen = log.change_count();
@@ -89,7 +90,7 @@ fn every_record_before_the_offset_goes_and_no_other_and_it_stays_so() {
 // NC-DSK-090
 #[test]
 fn by_time_every_older_record_goes() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (_store, log) = some(&disk, Durability::Sync);
     let (records, _) = read_from(&log, Offset(0), 1 << 20);
     for at in [0, 1, 7, 20, 29] {
@@ -105,7 +106,7 @@ fn by_time_every_older_record_goes() {
 // NC-DSK-092
 #[test]
 fn nothing_goes_that_is_not_durable_and_nothing_that_is_to_come() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (store, log) = some(&disk, Durability::Os);
     append(&log, "only queued");
     assert_eq!(log.truncate_before(Offset(1000)).unwrap(), Offset(31));
@@ -122,7 +123,7 @@ fn nothing_goes_that_is_not_durable_and_nothing_that_is_to_come() {
 // NC-DSK-092
 #[test]
 fn a_position_before_the_cut_is_told_a_gap_and_one_after_it_holds() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (_store, log) = some(&disk, Durability::Sync);
     log.truncate_before(Offset(20)).unwrap();
     for offset in [3, 20, 25, 30] {
@@ -138,7 +139,7 @@ fn a_position_before_the_cut_is_told_a_gap_and_one_after_it_holds() {
 // NC-DSK-091
 #[test]
 fn a_sealed_log_that_is_truncated_whole_stays_sealed_at_its_end() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (store, log) = some(&disk, Durability::Sync);
     log.seal().unwrap();
     let digest = log.digest();
@@ -156,7 +157,7 @@ fn a_sealed_log_that_is_truncated_whole_stays_sealed_at_its_end() {
 // NC-DSK-091
 #[test]
 fn a_log_that_failed_and_is_opened_anew_begins_where_it_was_truncated() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (store, log) = some(&disk, Durability::Sync);
     log.truncate_before(Offset(10)).unwrap();
     disk.fail_sync(1);
@@ -171,7 +172,7 @@ fn a_log_that_failed_and_is_opened_anew_begins_where_it_was_truncated() {
 // NC-DSK-091
 #[test]
 fn a_log_that_was_deleted_is_closed_to_who_would_truncate_it() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let (store, log) = some(&disk, Durability::Sync);
     store.delete(&name("a")).unwrap();
     assert!(matches!(log.truncate_before(Offset(10)), Err(StoreError::Closed)));
@@ -184,7 +185,7 @@ fn a_log_that_was_deleted_is_closed_to_who_would_truncate_it() {
 fn cut_anywhere_it_is_done_or_not_begun_and_what_is_left_is_whole() {
     for before in [1, 7, 13, 22, 30] {
         for cut in 1.. {
-            let disk = SimDisk::new(cut);
+            let disk = sim_disk(cut);
             let (store, log) = some(&disk, Durability::Sync);
             disk.cut_power_at(cut);
             let done = log.truncate_before(Offset(before)).is_ok();
@@ -223,7 +224,7 @@ fn oldest(disk: &SimDisk, log: &Log) -> u64 {
 // NC-DSK-081, NC-DSK-091
 #[test]
 fn whatever_fails_of_a_truncation_the_next_one_removes_what_it_has_left() {
-    let whole = SimDisk::new(1);
+    let whole = sim_disk(1);
     some(&whole, Durability::Sync).0.close();
     for operation in 1.. {
         let disk = whole.fork(operation);
@@ -258,3 +259,8 @@ fn whatever_fails_of_a_truncation_the_next_one_removes_what_it_has_left() {
     log.truncate_before(Offset(26)).unwrap();
     assert!(segments(&disk, &log) <= 2);
 }
+
+also_under_windows_rules!(
+    cut_anywhere_it_is_done_or_not_begun_and_what_is_left_is_whole,
+    whatever_fails_of_a_truncation_the_next_one_removes_what_it_has_left,
+);

@@ -13,6 +13,7 @@ use crate::rig::{HandClock, options};
 
 // Pitfall 23
 #[test]
+#[cfg_attr(windows, ignore = "the lock file cannot be removed on Windows, and there is no cat")]
 fn a_lock_is_held_though_its_file_is_removed_and_is_not_handed_to_a_child() {
     let _alone = alone();
     let dir = tempfile::tempdir().unwrap();

@@ -9,7 +9,7 @@ use netchan_store::disk::Disk;
 use netchan_store::{LogError, Retention};
 
 use super::*;
-use crate::rig::{segment, try_open};
+use crate::rig::{segment, sim_disk, try_open};
 
 fn flip(disk: &SimDisk, path: &str, at: usize) {
     let mut bytes = disk.contents(path).unwrap();
@@ -46,7 +46,7 @@ fn a_stop_that_cannot_upload_the_rest_is_an_error_and_the_next_start_does_it() {
 #[test]
 fn a_channel_that_is_never_synced_on_request_is_uploaded() {
     let bucket = Memory::default();
-    let owner = Owner::start(&SimDisk::new(1), &bucket.options()).unwrap();
+    let owner = Owner::start(&sim_disk(1), &bucket.options()).unwrap();
     let log = owner.store.create_or_open(&name("a"), &small(Durability::Os)).unwrap();
     until(|| {
         append(&log, "x");
@@ -105,7 +105,7 @@ fn what_was_deleted_without_the_bucket_leaves_it() {
 // NC-BKT-040
 #[test]
 fn evicted_segments_are_read_from_the_bucket_and_an_outage_is_no_gap() {
-    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let (disk, bucket) = (sim_disk(1), Memory::default());
     let owner = Owner::start(&disk, &bucket.options().local_size(30_000)).unwrap();
     send(&owner.store, 0..300);
     until(|| owner.replica.status().local_bytes <= 30_000);
@@ -131,7 +131,7 @@ fn evicted_segments_are_read_from_the_bucket_and_an_outage_is_no_gap() {
 
 #[test]
 fn eviction_frees_the_volume_and_a_lack_of_space_removes_nothing_that_is_evicted() {
-    let disk = SimDisk::new(1);
+    let disk = sim_disk(1);
     let owner = Owner::start(&disk, &Memory::default().options().local_size(0)).unwrap();
     let log = send(&owner.store, 0..60);
     until(|| owner.replica.status().local_bytes < 13_000 && disk.open_files() == 2);
@@ -142,7 +142,7 @@ fn eviction_frees_the_volume_and_a_lack_of_space_removes_nothing_that_is_evicted
 
 #[test]
 fn a_backup_that_is_larger_than_the_disk_is_served_also_after_a_restore_has_filled_it() {
-    let ((_, bucket, _), disk) = (backed_up(1000), SimDisk::new(2));
+    let ((_, bucket, _), disk) = (backed_up(1000), sim_disk(2));
     disk.set_capacity(400_000);
     assert!(matches!(refusal(bucket.restore(&disk)), BucketError::Disk(_)));
     restore_newest(Arc::new(disk.clone()), Arc::new(bucket.clone()), &mut |_| ()).unwrap();
@@ -157,7 +157,7 @@ fn a_backup_that_is_larger_than_the_disk_is_served_also_after_a_restore_has_fill
 #[test]
 fn entries_are_written_while_retention_is_faster_than_the_upload() {
     let (bucket, now) = (Memory::default(), netchan_proto::Instant(0));
-    let (disk, options) = (Arc::new(SimDisk::new(1)), bucket.options().scaled(512, 1000));
+    let (disk, options) = (Arc::new(sim_disk(1)), bucket.options().scaled(512, 1000));
     let (replica, mut engine) = Replica::simulate(disk, &options, [1; 16], Box::new(|| ()), now).unwrap();
     let mut answer_one = || {
         engine.step(now);
@@ -191,10 +191,17 @@ fn a_mend_beside_evicted_segments_fills_a_hole_and_changes_nothing_else() {
 #[test]
 fn an_owner_notices_that_its_objects_were_deleted() {
     let bucket = Memory::default();
-    let owner = Owner::start(&SimDisk::new(1), &bucket.options().scaled(1024, 2)).unwrap();
+    let owner = Owner::start(&sim_disk(1), &bucket.options().scaled(1024, 2)).unwrap();
     bucket.objects().clear();
     until(|| {
         send(&owner.store, 0..1);
         owner.replica.status().error.is_some_and(|error| error.contains("missing"))
     });
 }
+
+also_under_windows_rules!(
+    a_start_fetches_missing_and_short_files_and_a_damaged_end,
+    damage_in_an_old_segment_does_not_spread_and_is_mended,
+    what_was_deleted_without_the_bucket_leaves_it,
+    evicted_segments_are_read_from_the_bucket_and_an_outage_is_no_gap,
+);

@@ -101,7 +101,7 @@ fn some_channels_are_restored_with_all_partitions_into_a_new_directory_that_the_
 
 #[test]
 fn evicted_records_do_not_keep_deleted_ones_in_the_bucket() {
-    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let (disk, bucket) = (sim_disk(1), Memory::default());
     let store = open(&disk);
     send(&store, 0..50);
     let large = store.create_or_open(&name("large"), &small(Durability::Sync)).unwrap();
@@ -142,7 +142,7 @@ fn the_history_outlives_the_entry_of_the_newest_checkpoint() {
 fn a_salvage_leaves_the_directory_of_a_follower_alone() {
     let (disk, bucket, _) = backed_up(5);
     let safe = bucket.options().mode(BucketMode::Safe).takeover(DAY / 24);
-    let (owner, copy) = (Owner::start(&disk, &safe).unwrap(), SimDisk::new(2));
+    let (owner, copy) = (Owner::start(&disk, &safe).unwrap(), sim_disk(2));
     let follower = Replica::start(Arc::new(copy.clone()), &safe).unwrap();
     until(|| linked_url(&copy).is_ok_and(|url| url.is_some()));
     let salvaged = Restore::new(bucket.clone()).salvage().onto(Arc::new(copy.fork(3)), &mut |_| ());
@@ -150,3 +150,5 @@ fn a_salvage_leaves_the_directory_of_a_follower_alone() {
     drop(follower);
     owner.close();
 }
+
+also_under_windows_rules!(a_deleted_channel_can_be_restored_until_it_leaves_the_history,);

@@ -20,7 +20,7 @@ use netchan_store::bucket::{
 use netchan_store::disk::SimDisk;
 use netchan_store::{Log, Store, StoreError, StoreOptions};
 
-use crate::rig::{append, name, open, small, texts};
+use crate::rig::{append, name, open, sim_disk, small, texts};
 
 /// One node's view of a bucket.
 #[derive(Clone, Debug, Default)]
@@ -55,7 +55,7 @@ impl Memory {
         &self,
         options: impl FnOnce(Restore) -> Restore,
     ) -> Result<(SimDisk, Restored), StoreError> {
-        let disk = SimDisk::new(9);
+        let disk = sim_disk(9);
         let restored =
             options(Restore::new(self.for_another_node())).onto(Arc::new(disk.clone()), &mut |_| ())?;
         disk.lose_all();
@@ -67,7 +67,7 @@ impl Memory {
     }
 
     fn restored(&self) -> SimDisk {
-        let disk = SimDisk::new(9);
+        let disk = sim_disk(9);
         self.restore(&disk).unwrap();
         disk.lose_all();
         disk
@@ -149,7 +149,7 @@ fn send(store: &Store, numbers: std::ops::Range<u32>) -> Log {
 
 /// A directory and a bucket that both have so many records, and their closed log.
 fn backed_up(count: u32) -> (SimDisk, Memory, Log) {
-    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let (disk, bucket) = (sim_disk(1), Memory::default());
     let owner = Owner::start(&disk, &bucket.options()).unwrap();
     let log = send(&owner.store, 0..count);
     owner.close();

@@ -5,7 +5,7 @@ use netchan_store::bucket::{BucketMode, BucketRole};
 use netchan_store::disk::Disk;
 
 use super::*;
-use crate::rig::{durable, segment, try_open};
+use crate::rig::{durable, segment, sim_disk, try_open};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -17,7 +17,7 @@ fn safe(bucket: &Memory, takeover: Duration) -> BucketOptions {
 #[test]
 fn records_of_many_logs_wait_for_the_bucket_and_share_its_entries() {
     let bucket = Memory::default();
-    let owner = Owner::start(&SimDisk::new(1), &safe(&bucket, HOUR)).unwrap();
+    let owner = Owner::start(&sim_disk(1), &safe(&bucket, HOUR)).unwrap();
     let create = |at| owner.store.create_or_open(&name(&format!("c{at}")), &small(Durability::Sync)).unwrap();
     let logs: Vec<Log> = (0..100).map(create).collect();
     bucket.set_away(true);
@@ -35,14 +35,14 @@ fn records_of_many_logs_wait_for_the_bucket_and_share_its_entries() {
 // NC-BKT-025 NC-BKT-044 NC-BKT-040
 #[test]
 fn an_owner_that_was_cut_off_acknowledges_nothing_and_sets_its_records_aside() {
-    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let (disk, bucket) = (sim_disk(1), Memory::default());
     let first = Owner::start(&disk, &safe(&bucket, Duration::from_millis(200))).unwrap();
     send(&first.store, 0..2);
     bucket.set_away(true);
     until(|| first.replica.role() == BucketRole::CutOff);
     let log = send(&first.store, 0..0);
     append(&log, "never acknowledged");
-    let second = Owner::start(&SimDisk::new(2), &safe(&bucket.for_another_node(), HOUR)).unwrap();
+    let second = Owner::start(&sim_disk(2), &safe(&bucket.for_another_node(), HOUR)).unwrap();
     send(&second.store, 2..4);
     bucket.set_away(false);
     assert!(log.sync().is_err() && log.durable() == Offset(2));
@@ -65,7 +65,7 @@ fn an_owner_that_was_cut_off_acknowledges_nothing_and_sets_its_records_aside() {
 fn nobody_takes_a_backup_over_until_its_owner_has_changed_to_safe_mode() {
     let (disk, bucket, _) = backed_up(2);
     send(&open(&disk), 2..20);
-    let follower = Replica::start(Arc::new(SimDisk::new(2)), &safe(&bucket, Duration::ZERO)).unwrap();
+    let follower = Replica::start(Arc::new(sim_disk(2)), &safe(&bucket, Duration::ZERO)).unwrap();
     until(|| follower.status().error.is_some());
     let requests = follower.status().requests;
     until(|| follower.status().requests > requests + 1);
@@ -76,14 +76,16 @@ fn nobody_takes_a_backup_over_until_its_owner_has_changed_to_safe_mode() {
 
 #[test]
 fn an_owner_that_cannot_read_its_records_leaves_the_bucket_to_a_follower() {
-    let (disk, bucket) = (SimDisk::new(1), Memory::default());
+    let (disk, bucket) = (sim_disk(1), Memory::default());
     let first = Owner::start(&disk, &safe(&bucket, Duration::from_millis(200))).unwrap();
     let log = send(&first.store, 0..2);
     disk.remove_file(&segment(&log, 0)).unwrap();
     append(&log, "never acknowledged");
     assert!(log.sync().is_err());
     assert_eq!(
-        texts(&send(&Owner::start(&SimDisk::new(2), &safe(&bucket, HOUR)).unwrap().store, 0..0)),
+        texts(&send(&Owner::start(&sim_disk(2), &safe(&bucket, HOUR)).unwrap().store, 0..0)),
         records(0..2)
     );
 }
+
+also_under_windows_rules!(an_owner_that_was_cut_off_acknowledges_nothing_and_sets_its_records_aside,);

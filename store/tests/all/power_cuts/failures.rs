@@ -10,7 +10,7 @@ use netchan_store::{Log, LogError, Store};
 use super::check::{check, whole};
 use super::life;
 use super::script::{CHANNEL, Script, Told, play_to_failure};
-use crate::rig::{commit, name};
+use crate::rig::{WINDOWS_RULES, commit, name, sim_disk};
 
 /// Scripts that every test run takes.
 const SLICE: u64 = 6;
@@ -35,7 +35,7 @@ impl Drop for Where {
 fn fails(seed: u64, operation: u64, fault: Fault) -> bool {
     let _where = Where(seed, operation, fault);
     let script = Script::new(seed);
-    let disk = SimDisk::new(seed);
+    let disk = sim_disk(seed);
     disk.fail_at(operation, fault);
     let (told, open) = play_to_failure(&disk, &script);
     if disk.has_pending_fault() {
@@ -139,7 +139,9 @@ fn whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on() {
     let wanted = std::env::var("NETCHAN_FAULTS").map_or(SLICE, |scripts| scripts.parse().unwrap());
     let stride = if wanted > SLICE { 1 } else { STRIDE };
     let (scripts, count) = (AtomicU64::new(0), AtomicU64::new(0));
+    let windows_rules = WINDOWS_RULES.get();
     let work = || {
+        WINDOWS_RULES.set(windows_rules);
         loop {
             let seed = scripts.fetch_add(1, Ordering::Relaxed);
             if seed >= wanted {
@@ -160,3 +162,5 @@ fn whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on() {
     });
     println!("{} failures of operations of {wanted} scripts", count.into_inner());
 }
+
+also_under_windows_rules!(whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on,);

@@ -20,6 +20,7 @@ use std::time::Instant;
 
 use netchan_store::disk::SimDisk;
 
+use crate::rig::{WINDOWS_RULES, sim_disk};
 use check::check;
 use script::{Script, Told, play};
 
@@ -80,7 +81,7 @@ struct Played {
 fn played(seed: u64, operation: u64) -> Option<Played> {
     let _where = Where { script: seed, operation, how: How::Cut, subset: 0 };
     let script = Script::new(seed);
-    let disk = SimDisk::new(seed);
+    let disk = sim_disk(seed);
     let told = play(&disk, &script, operation);
     (!disk.is_on()).then_some(Played { script, seed, operation, disk, told })
 }
@@ -168,7 +169,9 @@ fn whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_re
     let (scripts, operations, cuts) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let failed = AtomicBool::new(false);
     let began = Instant::now();
+    let windows_rules = WINDOWS_RULES.get();
     let work = || {
+        WINDOWS_RULES.set(windows_rules);
         let is_enough = || cuts.load(Ordering::Relaxed) >= wanted;
         while !is_enough() && !failed.load(Ordering::Relaxed) {
             let script = scripts.fetch_add(1, Ordering::Relaxed);
@@ -199,3 +202,5 @@ fn whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_re
     );
     assert!(cuts >= wanted && operations >= cuts / SUBSETS);
 }
+
+also_under_windows_rules!(whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_read,);

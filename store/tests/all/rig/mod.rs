@@ -3,6 +3,7 @@ pub(crate) mod full;
 mod hooked_disk;
 mod wait;
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Waker};
@@ -14,6 +15,15 @@ use netchan_store::{Batches, Buffer, Clock, Commit, Log, LogError, LogOptions, P
 
 pub(crate) use hooked_disk::HookedDisk;
 pub(crate) use wait::{durable, wait};
+
+thread_local! {
+    /// True if this thread's test runs under the rules of Windows.
+    pub(crate) static WINDOWS_RULES: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn sim_disk(seed: u64) -> SimDisk {
+    if WINDOWS_RULES.get() { SimDisk::windows(seed) } else { SimDisk::new(seed) }
+}
 
 /// A clock that is set by hand and goes on by a microsecond each time it is read.
 #[derive(Clone, Default)]
