@@ -29,6 +29,7 @@ pub mod error;
 pub mod event;
 pub mod job;
 pub mod machine;
+mod os;
 pub mod reply;
 pub mod server;
 mod sync;

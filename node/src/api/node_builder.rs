@@ -72,6 +72,8 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// Whether several programs may use the data directory. The first one holds it and the others work
     /// through it; when it ends, one of them takes over. By default, [`start`](Self::start) fails while
     /// another program holds the directory.
+    ///
+    /// On Windows, `start` refuses this setting, [`guest`](Self::guest) and [`standby`](Self::standby) with [`ErrorKind::Config`].
     pub fn shared(mut self, shared: bool) -> NodeBuilder<Rt> {
         self.settings.shared = shared;
         self

@@ -360,6 +360,7 @@ async fn exchange<Rt: Runtime>(
         while turns < TURNS && !cluster.has_left() {
             match (socket.receive)(&mut buffer, cx) {
                 Poll::Ready(Ok((len, from))) => cluster.received(from, &buffer[..len]),
+                Poll::Ready(Err(error)) if crate::os::concerns_one_datagram(&error) => {}
                 // Tried again at the next deadline, which is near.
                 Poll::Ready(Err(error)) => {
                     tracing::debug!(%error, "receiving a datagram failed");

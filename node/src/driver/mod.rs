@@ -46,3 +46,6 @@ pub use self::runtime::{
 };
 pub use self::tls::TlsMode;
 pub use self::write_vectored::write_vectored;
+#[cfg(windows)]
+#[doc(hidden)]
+pub use crate::os::windows::{bind_tcp, bind_udp, socket_pair, socket_pair_through};

@@ -137,6 +137,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Rt::check()?;
         let runtime = Rt::new();
         let committer = settings.in_memory.then(|| memory::open(&runtime, &mut settings)).transpose()?;
+        if (settings.shared || settings.guest || settings.standby) && !crate::os::CAN_SHARE {
+            let what = "programs cannot share a data directory on Windows: remove shared(), guest() and standby(), \
+                        and connect to the address of the node that holds it";
+            return Err(Error::new(ErrorKind::Config, what));
+        }
         if settings.listen.is_some() && settings.data_dir.is_none() && !settings.joining.is_member {
             let what = "a node without a data directory cannot listen, unless it joins a cluster";
             return Err(Error::new(ErrorKind::Config, what));

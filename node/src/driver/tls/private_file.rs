@@ -23,11 +23,7 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 /// Creates the file, and its directory, if they are missing.
 fn write(path: &Path, options: &mut OpenOptions, content: &[u8]) -> io::Result<()> {
     let mut dirs = DirBuilder::new();
-    #[cfg(unix)]
-    {
-        std::os::unix::fs::OpenOptionsExt::mode(options, 0o600);
-        std::os::unix::fs::DirBuilderExt::mode(&mut dirs, 0o700);
-    }
+    crate::os::make_private(options, &mut dirs);
     if let Some(dir) = path.parent() {
         dirs.recursive(true).create(dir)?;
     }
