@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,7 +11,6 @@ use std::time::Instant as Moment;
 
 use async_io::Async;
 use bytes::BytesMut;
-use netchan_node::core::location::listen_at;
 use netchan_node::reply::oneshot;
 use netchan_node::{Error, Remote, Sender};
 use netchan_node::{
@@ -25,6 +23,7 @@ use netchan_node::{
 use netchan_proto::Instant;
 use netchan_proto::conn::Outbound;
 
+use crate::os;
 use crate::sockets::{self, ByteStream, Listener, Stream};
 
 /// smol: its executor, its timers, its sockets.
@@ -75,22 +74,22 @@ impl Runtime for Smol {
     }
 
     fn connect_unix(path: &Path) -> BoxFuture<io::Result<Stream>> {
-        Box::pin(sockets::connect_unix(path.to_owned()))
+        Box::pin(os::connect_unix(path.to_owned()))
     }
 
     fn pair() -> io::Result<(Stream, Stream)> {
-        let (near, far) = Async::<UnixStream>::pair()?;
-        Ok((Stream::unix(near), Stream::unix(far)))
+        let (near, far) = os::socket_pair()?;
+        Ok((Stream::local(Async::new(near)?), Stream::local(Async::new(far)?)))
     }
 
     fn listen(addresses: &[SocketAddr]) -> io::Result<(Listener, SocketAddr)> {
-        let listener = TcpListener::bind(addresses)?;
+        let listener: TcpListener = os::bind_tcp(addresses)?;
         let address = listener.local_addr()?;
         Ok((Listener::Tcp(Arc::new(Async::new(listener)?)), address))
     }
 
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
-        let socket = Arc::new(Async::<UdpSocket>::bind(address)?);
+        let socket = Arc::new(Async::<UdpSocket>::new(os::bind_udp(address)?)?);
         let sending = Arc::clone(&socket);
         Ok(Datagrams {
             address: socket.get_ref().local_addr()?,
@@ -109,8 +108,7 @@ impl Runtime for Smol {
     }
 
     fn listen_unix(path: &Path) -> io::Result<Option<Listener>> {
-        let listener = listen_at(path, |path| UnixListener::bind(path))?;
-        Ok(Some(Listener::Socket(Async::new(listener)?)))
+        os::listen_unix(path)
     }
 
     fn accept(listener: &Arc<Listener>, keepalive: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod adapter;
+mod os;
 mod sockets;
 
 pub use adapter::Smol;

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
-use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,10 +10,11 @@ use std::task::{Context, Poll};
 use async_io::Async;
 use bytes::BytesMut;
 use netchan_node::Remote;
-use netchan_node::core::location::SocketPath;
 use netchan_node::driver::{Accepted, Keepalive, ReadSize, write_vectored};
 use netchan_proto::conn::Outbound;
 use smol::io::{AsyncRead, AsyncWrite};
+
+use crate::os::LocalStream;
 
 /// A byte stream: any type that implements `AsyncRead` and `AsyncWrite`.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -25,7 +24,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> ByteStream for S {}
 /// The kinds of streams. Sockets keep their type, because closing an `Async` only flushes it.
 enum Transport {
     Tcp(Async<TcpStream>),
-    Unix(Async<UnixStream>),
+    Local(Async<LocalStream>),
     Other(Box<dyn ByteStream>),
 }
 
@@ -33,7 +32,7 @@ impl Transport {
     fn bytes(&mut self) -> Pin<&mut dyn ByteStream> {
         Pin::new(match self {
             Transport::Tcp(socket) => socket,
-            Transport::Unix(socket) => socket,
+            Transport::Local(socket) => socket,
             Transport::Other(bytes) => &mut **bytes,
         })
     }
@@ -50,8 +49,8 @@ impl Stream {
         Stream { transport: Transport::Other(Box::new(bytes)), read_size: ReadSize::default() }
     }
 
-    pub(crate) fn unix(socket: Async<UnixStream>) -> Stream {
-        Stream { transport: Transport::Unix(socket), read_size: ReadSize::default() }
+    pub(crate) fn local(socket: Async<LocalStream>) -> Stream {
+        Stream { transport: Transport::Local(socket), read_size: ReadSize::default() }
     }
 
     fn tcp(socket: Async<TcpStream>, keepalive: Keepalive) -> Stream {
@@ -77,7 +76,7 @@ impl Stream {
     pub(crate) fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.transport {
             Transport::Tcp(socket) => Poll::Ready(socket.get_ref().shutdown(Shutdown::Write)),
-            Transport::Unix(socket) => Poll::Ready(socket.get_ref().shutdown(Shutdown::Write)),
+            Transport::Local(socket) => Poll::Ready(socket.get_ref().shutdown(Shutdown::Write)),
             Transport::Other(bytes) => Pin::new(bytes).poll_close(cx),
         }
     }
@@ -95,7 +94,8 @@ pub enum Listener {
     /// From other machines.
     Tcp(Arc<Async<TcpListener>>),
     /// From programs on this machine.
-    Socket(Async<UnixListener>),
+    #[cfg(unix)]
+    Socket(Async<std::os::unix::net::UnixListener>),
 }
 
 impl Listener {
@@ -106,8 +106,9 @@ impl Listener {
                 let (stream, address) = listener.accept().await?;
                 Ok(Accepted { stream: Stream::tcp(stream, keepalive), address: Some(address) })
             }
+            #[cfg(unix)]
             Listener::Socket(listener) => {
-                Ok(Accepted { stream: Stream::unix(listener.accept().await?.0), address: None })
+                Ok(Accepted { stream: Stream::local(listener.accept().await?.0), address: None })
             }
         }
     }
@@ -130,10 +131,4 @@ pub(crate) async fn resolve(remote: Remote) -> io::Result<Vec<SocketAddr>> {
 /// Connects to an address.
 pub(crate) async fn connect(address: SocketAddr, keepalive: Keepalive) -> io::Result<Stream> {
     Ok(Stream::tcp(Async::<TcpStream>::connect(address).await?, keepalive))
-}
-
-/// Connects to the program that holds a data directory.
-pub(crate) async fn connect_unix(path: PathBuf) -> io::Result<Stream> {
-    let socket = SocketPath::new(&path)?;
-    Ok(Stream::unix(Async::<UnixStream>::connect(socket.path()).await?))
 }

@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
-use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -12,7 +11,6 @@ use std::time::{Duration, Instant as Moment};
 use bytes::BytesMut;
 use netchan_node::api::Handles;
 use netchan_node::api::blocking::{BlockingRuntime, Receiver, Sender};
-use netchan_node::core::location::{SocketPath, listen_at};
 use netchan_node::driver::{
     Accepted, BoxFuture, ConnectWith, Datagrams, FAR_FUTURE, FromStream, Keepalive, Runtime, Timer,
 };
@@ -26,7 +24,7 @@ use socket2::Socket;
 
 use crate::sockets::{Listener, Stream, or_wait};
 use crate::threads::{Spawned, spawn_blocking};
-use crate::wait;
+use crate::{os, wait};
 
 /// Plain threads: the caller's, one for each served connection, publisher and listener.
 #[derive(Debug)]
@@ -74,22 +72,22 @@ impl Runtime for Std {
 
     fn connect_unix(path: &Path) -> BoxFuture<io::Result<Stream>> {
         let path = path.to_owned();
-        blocking_io(move || Stream::new(UnixStream::connect(SocketPath::new(&path)?.path())?))
+        blocking_io(move || Stream::new(os::connect_unix(&path)?))
     }
 
     fn pair() -> io::Result<(Stream, Stream)> {
-        let (near, far) = UnixStream::pair()?;
+        let (near, far) = os::socket_pair()?;
         Ok((Stream::new(near)?, Stream::new(far)?))
     }
 
     fn listen(addresses: &[SocketAddr]) -> io::Result<(Listener, SocketAddr)> {
-        let listener = TcpListener::bind(addresses)?;
+        let listener: TcpListener = os::bind_tcp(addresses)?;
         let address = listener.local_addr()?;
         Ok((listener.into(), address))
     }
 
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
-        let socket = UdpSocket::bind(address)?;
+        let socket: UdpSocket = os::bind_udp(address)?;
         socket.set_nonblocking(true)?;
         let (address, sending, receiving) = (socket.local_addr()?, socket.try_clone()?, socket.try_clone()?);
         let socket = Arc::new(Socket::from(socket));
@@ -101,7 +99,7 @@ impl Runtime for Std {
     }
 
     fn listen_unix(path: &Path) -> io::Result<Option<Listener>> {
-        Ok(Some(listen_at(path, |path| UnixListener::bind(path))?.into()))
+        Ok(os::listen_unix(path)?.map(Listener::from))
     }
 
     fn accept(listener: &Arc<Listener>, keepalive: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {
@@ -150,8 +148,9 @@ impl FromStream<TcpStream> for Std {
 }
 
 /// A Unix connection. It and its clones become non-blocking.
-impl FromStream<UnixStream> for Std {
-    fn from_stream(stream: UnixStream) -> io::Result<Stream> {
+#[cfg(unix)]
+impl FromStream<std::os::unix::net::UnixStream> for Std {
+    fn from_stream(stream: std::os::unix::net::UnixStream) -> io::Result<Stream> {
         Stream::new(stream)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Receivers and requests run on the calling thread. Each listener, each served connection and each sender to another
 //! node has a thread of its own, which uses two file descriptors beside its socket. Connecting, and calls that may block
-//! on the disk, start a thread for as long as they take. Needs `poll(2)`, and so Unix.
+//! on the disk, start a thread for as long as they take.
 #![forbid(unsafe_code)]
 
 mod adapter;

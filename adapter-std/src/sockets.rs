@@ -3,8 +3,6 @@
 use std::future::{Future, poll_fn};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::thread::Builder;
@@ -15,6 +13,7 @@ use netchan_proto::conn::Outbound;
 use rustix::event::PollFlags;
 use socket2::Socket;
 
+use crate::os::{OwnedSocket, socket_pair};
 use crate::wait::ready_for;
 
 /// Bytes copied at a time between a program's stream and its socket.
@@ -31,11 +30,11 @@ pub struct Stream {
 }
 
 impl Stream {
-    pub(crate) fn new(socket: impl Into<OwnedFd>) -> io::Result<Stream> {
+    pub(crate) fn new(socket: impl Into<OwnedSocket>) -> io::Result<Stream> {
         Stream::with(socket, Keepalive::default())
     }
 
-    pub(crate) fn with(socket: impl Into<OwnedFd>, keepalive: Keepalive) -> io::Result<Stream> {
+    pub(crate) fn with(socket: impl Into<OwnedSocket>, keepalive: Keepalive) -> io::Result<Stream> {
         let socket = Socket::from(socket.into());
         socket.set_nonblocking(true)?;
         Ok(Stream {
@@ -51,7 +50,7 @@ impl Stream {
         reader: impl Read + Send + 'static,
         writer: impl Write + Send + 'static,
     ) -> io::Result<Stream> {
-        let (near, inward) = UnixStream::pair()?;
+        let (near, inward) = socket_pair()?;
         let outward = inward.try_clone()?;
         Builder::new().name("netchan-in".into()).spawn(move || {
             let _ = copy(reader, &inward);
@@ -108,7 +107,7 @@ impl Listener {
     }
 }
 
-impl<L: Into<OwnedFd>> From<L> for Listener {
+impl<L: Into<OwnedSocket>> From<L> for Listener {
     fn from(listener: L) -> Listener {
         let socket = Socket::from(listener.into());
         // If it fails, connections are still accepted, but shutting down waits for the next one.

@@ -24,6 +24,8 @@ use crate::os::{
 
 /// How often a thread wakes by itself if the process had no descriptors left for its pipe.
 const POLL_WITHOUT_PIPE: Duration = Duration::from_millis(10);
+/// Windows and macOS refuse a timeout of more than 24 days, and the thread would then spin.
+const LONGEST_POLL: Duration = Duration::from_secs(24 * 60 * 60);
 
 const AWAKE: u8 = 0;
 /// Woken since its last poll of the future.
@@ -127,7 +129,8 @@ impl Sleeper {
         awaited.extend(sockets.iter().map(|(socket, flags)| PollFd::new(socket, *flags)));
         awaited.extend(pipe.map(|pipe| PollFd::new(&pipe.reader, PollFlags::IN)));
         let most = pipe.is_none().then_some(POLL_WITHOUT_PIPE);
-        let time = time.into_iter().chain(most).min().and_then(|time| Timespec::try_from(time).ok());
+        let time = time.into_iter().chain(most).min();
+        let time = time.and_then(|time| Timespec::try_from(time.min(LONGEST_POLL)).ok());
         // An interrupted call is an early return.
         self.unless_woken(POLLING, || {
             let _ = poll(&mut awaited, time.as_ref());

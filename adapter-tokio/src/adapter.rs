@@ -25,6 +25,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::clock::{Clock, Sleeper};
+use crate::os;
 use crate::sockets::{self, ByteStream, Listener, Stream};
 
 /// Buffer in bytes between a receiver and its node within one program.
@@ -54,9 +55,7 @@ impl Runtime for Tokio {
             |what: &str| Error::new(ErrorKind::Config, format!("a node needs a tokio runtime {what}"));
         Handle::try_current().map_err(|_| lacks("to run in"))?;
         catch_unwind(|| drop(sleep(Duration::ZERO))).map_err(|_| lacks("with timers: call enable_all()"))?;
-        #[cfg(unix)]
-        catch_unwind(|| drop(tokio::net::UnixStream::pair()))
-            .map_err(|_| lacks("with IO: call enable_all()"))?;
+        catch_unwind(os::probe_io).map_err(|_| lacks("with IO: call enable_all()"))?;
         Ok(())
     }
 
@@ -89,15 +88,8 @@ impl Runtime for Tokio {
         Box::pin(async move { Ok(Box::new(sockets::connect(address, keepalive).await?) as Stream) })
     }
 
-    #[cfg(unix)]
     fn connect_unix(path: &Path) -> BoxFuture<io::Result<Stream>> {
-        let path = path.to_owned();
-        Box::pin(async move { Ok(Box::new(sockets::connect_unix(&path).await?) as Stream) })
-    }
-
-    #[cfg(not(unix))]
-    fn connect_unix(_: &Path) -> BoxFuture<io::Result<Stream>> {
-        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
+        Box::pin(os::connect_unix(path.to_owned()))
     }
 
     fn pair() -> io::Result<(Stream, Stream)> {
@@ -106,13 +98,13 @@ impl Runtime for Tokio {
     }
 
     fn listen(addresses: &[SocketAddr]) -> io::Result<(Listener, SocketAddr)> {
-        let listener = Handle::current().block_on(TcpListener::bind(addresses))?;
+        let listener = os::bind_tcp(addresses)?;
         let address = listener.local_addr()?;
         Ok((Listener::Tcp(listener), address))
     }
 
     fn datagrams(address: SocketAddr) -> io::Result<Datagrams> {
-        let socket = std::net::UdpSocket::bind(address)?;
+        let socket: std::net::UdpSocket = os::bind_udp(address)?;
         socket.set_nonblocking(true)?;
         let (address, sending) = (socket.local_addr()?, socket.try_clone()?);
         let socket = UdpSocket::from_std(socket)?;
@@ -126,16 +118,8 @@ impl Runtime for Tokio {
         })
     }
 
-    #[cfg(unix)]
     fn listen_unix(path: &Path) -> io::Result<Option<Listener>> {
-        let listener =
-            netchan_node::core::location::listen_at(path, |path| tokio::net::UnixListener::bind(path))?;
-        Ok(Some(Listener::Socket(listener)))
-    }
-
-    #[cfg(not(unix))]
-    fn listen_unix(_: &Path) -> io::Result<Option<Listener>> {
-        Ok(None)
+        os::listen_unix(path)
     }
 
     fn accept(listener: &Arc<Listener>, keepalive: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {

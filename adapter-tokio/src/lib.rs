@@ -6,6 +6,7 @@
 
 mod adapter;
 mod clock;
+mod os;
 mod sockets;
 
 pub use adapter::Tokio;

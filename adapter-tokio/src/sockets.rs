@@ -2,16 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use netchan_node::Remote;
-#[cfg(unix)]
-use netchan_node::core::location::SocketPath;
 use netchan_node::driver::{Accepted, Keepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, lookup_host};
-#[cfg(unix)]
-use tokio::net::{UnixListener, UnixStream};
 
 /// A byte stream: any type that implements `AsyncRead` and `AsyncWrite`.
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
@@ -26,7 +21,7 @@ pub(crate) type Stream = Box<dyn ByteStream>;
 pub enum Listener {
     Tcp(TcpListener),
     #[cfg(unix)]
-    Socket(UnixListener),
+    Socket(tokio::net::UnixListener),
 }
 
 impl Listener {
@@ -59,11 +54,4 @@ pub(crate) async fn resolve(remote: &Remote) -> io::Result<Vec<SocketAddr>> {
 /// Connects to an address.
 pub(crate) async fn connect(address: SocketAddr, keepalive: Keepalive) -> io::Result<TcpStream> {
     Ok(keepalive.set_on(TcpStream::connect(address).await?))
-}
-
-/// Connects to the program that holds a data directory.
-#[cfg(unix)]
-pub(crate) async fn connect_unix(path: &Path) -> io::Result<UnixStream> {
-    let socket = SocketPath::new(path)?;
-    UnixStream::connect(socket.path()).await
 }

@@ -6,8 +6,8 @@ mod scripted;
 mod waiting;
 
 // Private modules of the crate, which `waiting` tests.
-#[allow(dead_code, unreachable_pub)]
-#[path = "../../src/os.rs"]
+#[allow(dead_code, unreachable_pub, unused_imports)]
+#[path = "../../src/os/mod.rs"]
 mod os;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../src/threads.rs"]

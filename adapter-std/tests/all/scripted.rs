@@ -1,7 +1,6 @@
 //! A receiver connected to a peer that sends scripted frames.
 
 use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
 use std::thread;
 
 use bytes::Buf;
@@ -24,7 +23,7 @@ fn batch(from: u64) -> bytes::Bytes {
 }
 
 /// Sends three records, a gap of four, and three more in one write; then reads until the receiver disconnects.
-fn send(mut stream: UnixStream) {
+fn send(mut stream: impl Read + Write) {
     let config = ConnectionConfig {
         side: Side::Listener,
         node: NodeId([9; 16]),
@@ -72,7 +71,7 @@ fn send(mut stream: UnixStream) {
 
 #[test]
 fn recv_batch_reports_a_gap_once_after_the_records_before_it() {
-    let (near, far) = UnixStream::pair().unwrap();
+    let (near, far) = crate::os::socket_pair().unwrap();
     let sending = thread::spawn(move || send(far));
     let node = Node::builder().start().unwrap();
     let receiver = node.receiver("gappy").from(Start::Earliest).over(near, Side::Dialler);

@@ -2,7 +2,6 @@
 
 use std::future::{Future, poll_fn};
 use std::io::{Read, Write};
-use std::os::unix::net::UnixStream;
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
 use std::task::{Poll, Waker};
@@ -13,11 +12,12 @@ use netchan_node::driver::TaskHandle;
 use rustix::event::PollFlags;
 use socket2::Socket;
 
+use crate::os::{OwnedSocket, socket_pair};
 use crate::threads::{Spawned, spawn_blocking};
 use crate::wait::{block_until, ready_for, until};
 
-fn socket(stream: UnixStream) -> Arc<Socket> {
-    Arc::new(Socket::from(std::os::fd::OwnedFd::from(stream)))
+fn socket(stream: impl Into<OwnedSocket>) -> Arc<Socket> {
+    Arc::new(Socket::from(stream.into()))
 }
 
 fn readable<T>(source: &Arc<Socket>) -> Poll<T> {
@@ -46,9 +46,9 @@ fn woken(times: usize, wakers: mpsc::Sender<Waker>, source: Option<Arc<Socket>>)
 
 #[test]
 fn no_wake_up_is_lost_parked_or_polling() {
-    for source in [None, Some(socket(UnixStream::pair().unwrap().0))] {
+    for source in [None, Some(socket(socket_pair().unwrap().0))] {
         // Keeps the other end open: the socket would be readable otherwise.
-        let kept = UnixStream::pair().unwrap();
+        let kept = socket_pair().unwrap();
         let source = source.map(|_| socket(kept.0));
         let (send, wakers) = mpsc::channel::<Waker>();
         let waking = thread::spawn(move || wakers.iter().for_each(Waker::wake));
@@ -60,7 +60,7 @@ fn no_wake_up_is_lost_parked_or_polling() {
 
 #[test]
 fn a_ready_socket_or_a_deadline_ends_the_wait() {
-    let (near, mut far) = UnixStream::pair().unwrap();
+    let (near, mut far) = socket_pair().unwrap();
     near.set_nonblocking(true).unwrap();
     let near = socket(near);
     let began = Instant::now();
@@ -80,7 +80,7 @@ fn a_ready_socket_or_a_deadline_ends_the_wait() {
 
 #[test]
 fn a_finished_wait_releases_its_sockets() {
-    let source = socket(UnixStream::pair().unwrap().0);
+    let source = socket(socket_pair().unwrap().0);
     let waits = poll_fn(|_| readable::<()>(&source));
     assert_eq!(block_until(Some(Instant::now()), waits), None);
     assert_eq!(Arc::strong_count(&source), 1);
@@ -90,7 +90,7 @@ fn a_finished_wait_releases_its_sockets() {
 fn block_until_can_be_called_within_a_poll() {
     let (send, wakers) = mpsc::channel::<Waker>();
     let waking = thread::spawn(move || wakers.iter().for_each(Waker::wake));
-    let outer = socket(UnixStream::pair().unwrap().0);
+    let outer = socket(socket_pair().unwrap().0);
     let mut polled = 0;
     block_on(poll_fn(|cx| {
         polled += 1;
