@@ -1,8 +1,7 @@
 //! A folder as a bucket: writes private files, and tells a missing folder, such as an unmounted one, from an empty one.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,10 +10,10 @@ use bytes::Bytes;
 use netchan_store::bucket::Reply;
 
 use crate::failure::Failure;
+use crate::os;
 
-/// The permissions within a data directory.
-const PRIVATE_FILE: u32 = 0o600;
-const PRIVATE_DIR: u32 = 0o700;
+/// After this many names, a denied access is not put down to other writers that are deleting their staged files.
+const MAX_RIVALS: u16 = 16;
 
 /// The folder of a `file://` URL. Like a prefix it need not exist at first; its parent, like a bucket, must.
 pub(crate) struct Folder {
@@ -61,22 +60,21 @@ impl Folder {
         let reply =
             written.map(|()| fs::hard_link(&staged, &path).map_or_else(link_failure, |()| Reply::Done));
         let _ = fs::remove_file(&staged);
-        File::open(dir)?.sync_all()?;
+        os::sync_dir(&dir)?;
         reply
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         let _creating = self.creating.lock().unwrap_or_else(PoisonError::into_inner);
         let Ok(found) = dir.metadata() else {
-            return match DirBuilder::new().mode(PRIVATE_DIR).create(dir) {
+            return match os::create_dir(dir) {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-                _ => File::open(dir.join(".."))?.sync_all(),
+                _ => os::sync_dir(&dir.join("..")),
             };
         };
         // The top folder may have other uses. Those within it are ours, and may hold readable objects of an earlier version.
-        if dir != self.path && found.is_dir() && found.permissions().mode() & 0o077 != 0 {
-            // Some file systems have no permissions.
-            let _ = fs::set_permissions(dir, Permissions::from_mode(PRIVATE_DIR));
+        if dir != self.path && found.is_dir() {
+            os::make_private(dir, &found);
         }
         Ok(())
     }
@@ -106,8 +104,9 @@ fn stage(path: &Path) -> io::Result<(File, PathBuf)> {
     for number in 1..=u16::MAX {
         let mut staged = path.as_os_str().to_owned();
         staged.push(format!("#{number}"));
-        match OpenOptions::new().write(true).create_new(true).mode(PRIVATE_FILE).open(&staged) {
+        match os::create_file(staged.as_ref()) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            Err(error) if number <= MAX_RIVALS && os::may_be_pending_delete(&error) => {}
             opened => return Ok((opened?, staged.into())),
         }
     }
@@ -117,8 +116,7 @@ fn stage(path: &Path) -> io::Result<(File, PathBuf)> {
 fn link_failure(error: io::Error) -> Reply {
     match error.kind() {
         ErrorKind::AlreadyExists => Reply::Exists,
-        // The directory is writable, since the staged file is in it.
-        ErrorKind::PermissionDenied | ErrorKind::Unsupported => Reply::Refused(format!(
+        _ if os::has_no_hard_links(&error) => Reply::Refused(format!(
             "the folder's file system has no hard links; use one that has, or s3:// ({error})"
         )),
         _ => Reply::Unavailable(format!("cannot create a hard link: {error}")),

@@ -8,6 +8,7 @@ mod folder;
 mod http;
 mod objects;
 mod open;
+mod os;
 mod quote;
 mod renewal;
 mod settings;

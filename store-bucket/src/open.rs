@@ -49,9 +49,9 @@ fn open_url(text: &str, settings: &Settings) -> Result<ObjectBucket, OpenError> 
         .map_err(|_| OpenError::url("its path has an empty part or an invalid character"))?;
     let objects = match url.scheme() {
         "file" => {
-            let path = url.to_file_path().ok().filter(|path| path.parent().is_some());
-            let path =
-                path.ok_or_else(|| OpenError::url("expected an absolute path, as in file:///mnt/backup"))?;
+            // On Windows a host names a network share, but `object_store` would read without it.
+            let path = url.to_file_path().ok().filter(|path| url.host().is_none() && path.parent().is_some());
+            let path = path.ok_or_else(|| OpenError::url(crate::os::EXPECTED_PATH))?;
             Objects::new(Box::new(LocalFileSystem::new().with_fsync(true)), prefix)
                 .in_folder(Folder::new(path))
         }
