@@ -14,6 +14,7 @@
 //! | `scenarios` | the tests, and the table of those that run between two runtimes |
 //! | `network` | a network namespace for a test that listens beyond loopback |
 //! | `minio`, `nats` | an S3 server and a NATS server on loopback |
+//! | `os` | socket pairs on each platform |
 //! | `skip` | reports tests that cannot run on this machine |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
 #![forbid(unsafe_code)]
@@ -27,6 +28,7 @@ use std::time::Duration;
 mod minio;
 mod nats;
 mod network;
+mod os;
 mod pair;
 mod proxy;
 mod runtime;
@@ -37,6 +39,7 @@ mod skip;
 pub use minio::{Minio, s3_env};
 pub use nats::NatsServer;
 pub use network::is_in_own_network;
+pub use os::{LocalStream, socket_pair};
 pub use pair::{Pair, payload};
 pub use runtime::{Output, TestRuntime};
 pub use skip::{skip, tool};

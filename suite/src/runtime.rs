@@ -1,7 +1,6 @@
 //! The trait through which scenarios use the handles of any runtime. All methods block.
 
 use std::net::TcpListener;
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use netchan_node::api::Handles;
@@ -10,6 +9,8 @@ use netchan_node::api::prelude::{
     Received, ReceivedValue, Record, Start, Typed, TypedPatternReceiver, Value,
 };
 use netchan_node::driver::{self, ConnectWith, FromStream};
+
+use crate::os::LocalStream;
 
 /// The output of a method on this runtime instead of `T`.
 pub type Output<R, T> = <R as driver::Runtime>::Output<T>;
@@ -37,10 +38,10 @@ pub trait TestRuntime:
     }
 
     /// Converts a stream to the type of this runtime.
-    fn brought(stream: UnixStream) -> Self::Brought;
+    fn brought(stream: LocalStream) -> Self::Brought;
 
     /// Converts a stream to the result of a program's connector.
-    fn attempt(stream: UnixStream) -> Self::Attempt;
+    fn attempt(stream: LocalStream) -> Self::Attempt;
 
     /// Converts a listener to the type of this runtime.
     fn listener(listener: TcpListener) -> Self::TcpListener;

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpListener};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use netchan_node::api::prelude::{
@@ -13,6 +12,7 @@ use netchan_smol::Smol;
 use netchan_std::Std;
 use netchan_tokio::Tokio;
 
+use crate::os::{LocalStream, SmolStream, TokioStream};
 use crate::runtime::{Output, TestRuntime};
 
 mod of_tokio {
@@ -33,8 +33,8 @@ mod of_tokio {
 }
 
 impl TestRuntime for Tokio {
-    type Brought = tokio::net::UnixStream;
-    type Attempt = std::future::Ready<io::Result<tokio::net::UnixStream>>;
+    type Brought = TokioStream;
+    type Attempt = std::future::Ready<io::Result<TokioStream>>;
 
     crate::async_handles!(of_tokio::wait);
 
@@ -42,13 +42,13 @@ impl TestRuntime for Tokio {
         Some(of_tokio::RUNTIME.metrics().num_alive_tasks())
     }
 
-    fn brought(stream: UnixStream) -> Self::Brought {
+    fn brought(stream: LocalStream) -> Self::Brought {
         stream.set_nonblocking(true).unwrap();
         let _inside = of_tokio::RUNTIME.enter();
-        tokio::net::UnixStream::from_std(stream).unwrap()
+        TokioStream::from_std(stream).unwrap()
     }
 
-    fn attempt(stream: UnixStream) -> Self::Attempt {
+    fn attempt(stream: LocalStream) -> Self::Attempt {
         std::future::ready(Ok(Self::brought(stream)))
     }
 
@@ -64,16 +64,16 @@ impl TestRuntime for Tokio {
 }
 
 impl TestRuntime for Smol {
-    type Brought = smol::net::unix::UnixStream;
-    type Attempt = std::future::Ready<io::Result<smol::net::unix::UnixStream>>;
+    type Brought = SmolStream;
+    type Attempt = std::future::Ready<io::Result<SmolStream>>;
 
     crate::async_handles!(smol::block_on);
 
-    fn brought(stream: UnixStream) -> Self::Brought {
+    fn brought(stream: LocalStream) -> Self::Brought {
         stream.try_into().unwrap()
     }
 
-    fn attempt(stream: UnixStream) -> Self::Attempt {
+    fn attempt(stream: LocalStream) -> Self::Attempt {
         std::future::ready(Ok(Self::brought(stream)))
     }
 
@@ -92,7 +92,7 @@ impl TestRuntime for Smol {
 
 /// Closes the writing direction when it is dropped, like a pipe to a child process.
 #[derive(Debug)]
-pub struct WritingHalf(UnixStream);
+pub struct WritingHalf(LocalStream);
 
 impl Write for WritingHalf {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -111,8 +111,8 @@ impl Drop for WritingHalf {
 }
 
 impl TestRuntime for Std {
-    type Brought = (UnixStream, WritingHalf);
-    type Attempt = io::Result<UnixStream>;
+    type Brought = (LocalStream, WritingHalf);
+    type Attempt = io::Result<LocalStream>;
     type Sent = netchan_std::Sent;
 
     fn tasks() -> Option<usize> {
@@ -126,11 +126,11 @@ impl TestRuntime for Std {
         given()
     }
 
-    fn brought(stream: UnixStream) -> Self::Brought {
+    fn brought(stream: LocalStream) -> Self::Brought {
         (stream.try_clone().unwrap(), WritingHalf(stream))
     }
 
-    fn attempt(stream: UnixStream) -> Self::Attempt {
+    fn attempt(stream: LocalStream) -> Self::Attempt {
         Ok(stream)
     }
 

@@ -27,13 +27,14 @@ pub use typed::*;
 pub use waiting_for_receivers::*;
 
 macro_rules! name_scenarios {
-    ($dollar:tt all { $($name:ident),+ $(,)? } two_runtimes { $($both:ident: $reason:literal),+ $(,)? }) => {
+    ($dollar:tt all { $($(#[$attribute:meta])* $name:ident),+ $(,)? } two_runtimes { $($both:ident: $reason:literal),+ $(,)? }) => {
         /// Creates a test for each scenario with one pair of runtimes.
         #[macro_export]
         macro_rules! each_scenario {
             ($dollar from:ty, $dollar to:ty) => {
                 $(
                     #[test]
+                    $(#[$attribute])*
                     fn $name() {
                         $crate::with_time_limit($crate::scenarios::$name::<$dollar from, $dollar to>);
                     }
@@ -97,8 +98,11 @@ name_scenarios! { $
         a_malformed_client_does_not_disturb_others,
         channels_are_listed_described_sealed_and_deleted,
         receivers_and_publishers_are_listed_with_their_positions,
+        #[cfg_attr(windows, ignore = "shares a data directory")]
         a_second_program_works_through_the_socket_of_the_data_directory,
+        #[cfg_attr(windows, ignore = "shares a data directory")]
         a_second_program_takes_over_the_data_directory,
+        #[cfg_attr(windows, ignore = "shares a data directory")]
         a_second_program_listens_and_passes_connections_on,
         a_receiver_works_over_a_stream_of_the_program,
         a_receiver_reconnects_with_the_programs_connector,
@@ -115,6 +119,7 @@ name_scenarios! { $
         a_replayed_connection_is_refused,
         nodes_from_before_tls_are_served_and_called,
         certificates_of_an_authority_take_the_place_of_a_token,
+        #[cfg_attr(windows, ignore = "shares a data directory")]
         tls_connections_are_passed_on_to_the_holder,
         a_node_connects_to_its_receiver_by_tls,
         typed_values_arrive_as_sent_at_early_and_late_receivers,

@@ -235,7 +235,7 @@ fn old_node<S: TestRuntime>(server: &Node<S>, listener: TcpListener) {
         for stream in listener.incoming() {
             let (server, stream) = (server.clone(), stream.unwrap());
             // The stream of a program: the node does not look for TLS there.
-            let (near, far) = std::os::unix::net::UnixStream::pair().unwrap();
+            let (near, far) = crate::socket_pair();
             let (mut from, mut to) = (stream.try_clone().unwrap(), near.try_clone().unwrap());
             let (mut back, mut peer) = (near, stream);
             thread::spawn(move || {

@@ -2,7 +2,6 @@
 //! and connections from the node to the receiver.
 
 use std::net::TcpListener;
-use std::os::unix::net::UnixStream;
 use std::sync::Mutex;
 use std::sync::mpsc;
 use std::thread;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use netchan_node::Node;
 use netchan_node::api::prelude::{ErrorKind, Offset, Permissions, Side, Start};
 
+use crate::os::{LocalStream, socket_pair};
 use crate::pair::{
     Pair, has_failed, is_at_end, open, open_sender, payload, receives, send, start, try_start,
 };
@@ -99,7 +99,7 @@ pub fn a_receiver_works_over_a_stream_of_the_program<S: TestRuntime, R: TestRunt
     (0..200).for_each(|number| drop(send::<S>(&log, payload(number))));
     S::seal(&log).unwrap();
     for side in [Side::Dialler, Side::Listener] {
-        let (near, far) = UnixStream::pair().unwrap();
+        let (near, far) = socket_pair();
         let serving = pair.server.clone();
         let served =
             thread::spawn(move || S::wait(move || serving.serve_stream(S::brought(far), side.other())));
@@ -111,7 +111,7 @@ pub fn a_receiver_works_over_a_stream_of_the_program<S: TestRuntime, R: TestRunt
         served.join().unwrap().unwrap();
     }
     // The end of a stream is not the end of the channel.
-    let (near, far) = UnixStream::pair().unwrap();
+    let (near, far) = socket_pair();
     let brought = R::brought(near);
     drop(far);
     let mut receiver = open(pair.client.receiver("brought").over(brought, Side::Dialler));
@@ -122,16 +122,16 @@ pub fn a_receiver_works_over_a_stream_of_the_program<S: TestRuntime, R: TestRunt
 pub fn a_receiver_reconnects_with_the_programs_connector<S: TestRuntime, R: TestRuntime>() {
     let pair = Pair::<S, R>::start();
     let (log, mut last) = (pair.sender("anew"), None);
-    let (made, streams) = mpsc::channel::<UnixStream>();
+    let (made, streams) = mpsc::channel::<LocalStream>();
     let made = Mutex::new(made);
     let connect = move || {
-        let (near, far) = UnixStream::pair().unwrap();
+        let (near, far) = socket_pair();
         made.lock().unwrap().send(far).unwrap();
         R::attempt(near)
     };
     let serving = pair.server.clone();
     // Each stream ends when the next one is created.
-    let (cut, cuts) = mpsc::channel::<UnixStream>();
+    let (cut, cuts) = mpsc::channel::<LocalStream>();
     thread::spawn(move || {
         for far in streams {
             cut.send(far.try_clone().unwrap()).unwrap();

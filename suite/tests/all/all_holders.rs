@@ -14,7 +14,7 @@ fn member<Rt: TestRuntime>(root: &Path, dir: &str, seed: Option<&Node<Rt>>) -> N
     let [a, b, ..] = BuildHasherDefault::<DefaultHasher>::new().hash_one(root).to_le_bytes();
     let address = if cfg!(target_os = "linux") { format!("127.{a}.{b}.2:0") } else { "127.0.0.1:0".into() };
     let builder =
-        NodeBuilder::<Rt>::default().data_dir(root.join(dir)).shared(true).listen(address).name(dir);
+        NodeBuilder::<Rt>::default().data_dir(root.join(dir)).shared(cfg!(unix)).listen(address).name(dir);
     let builder = builder
         .token(root.display().to_string())
         .join(seed.map(|seed| seed.local_addr().unwrap().to_string()));
@@ -116,11 +116,15 @@ fn a_log_that_two_members_serve_is_read_once_through_either<Rt: TestRuntime>() {
 }
 
 macro_rules! on_each_runtime {
-    ($($name:ident),*) => {
-        mod on_tokio { $(#[test] fn $name() { super::$name::<netchan_tokio::Tokio>(); })* }
-        mod on_smol { $(#[test] fn $name() { super::$name::<netchan_smol::Smol>(); })* }
-        mod on_threads { $(#[test] fn $name() { super::$name::<netchan_std::Std>(); })* }
+    ($($(#[$attribute:meta])* $name:ident),*) => {
+        mod on_tokio { $(#[test] $(#[$attribute])* fn $name() { super::$name::<netchan_tokio::Tokio>(); })* }
+        mod on_smol { $(#[test] $(#[$attribute])* fn $name() { super::$name::<netchan_smol::Smol>(); })* }
+        mod on_threads { $(#[test] $(#[$attribute])* fn $name() { super::$name::<netchan_std::Std>(); })* }
     };
 }
 
-on_each_runtime!(holders_come_go_and_return, a_log_that_two_members_serve_is_read_once_through_either);
+on_each_runtime!(
+    holders_come_go_and_return,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
+    a_log_that_two_members_serve_is_read_once_through_either
+);

@@ -17,8 +17,11 @@ mod members;
 mod moved_values;
 mod object_bucket;
 mod object_bucket_s3;
+#[cfg(unix)] // it copies with netchan-pipeline
 mod pairs;
 mod scenarios;
 mod sinks;
 mod skips;
+#[cfg(windows)]
+mod windows;
 mod workers;

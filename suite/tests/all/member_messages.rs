@@ -23,7 +23,7 @@ fn start<Rt: TestRuntime>(builder: NodeBuilder<Rt>) -> Node<Rt> {
 }
 
 fn listening<Rt: TestRuntime>(dir: &TempDir) -> Node<Rt> {
-    let node = start(builder::<Rt>().data_dir(dir.path()).shared(true).listen("127.0.0.1:0"));
+    let node = start(builder::<Rt>().data_dir(dir.path()).shared(cfg!(unix)).listen("127.0.0.1:0"));
     let held = node.clone();
     Rt::wait(move || held.hold()).unwrap();
     node
@@ -148,15 +148,16 @@ fn a_seed_is_an_address_and_one_of_at_most_64() {
 }
 
 macro_rules! on_each_runtime {
-    ($($name:ident),*) => {
-        mod on_tokio { $(#[test] fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Tokio>(); } })* }
-        mod on_smol { $(#[test] fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Smol>(); } })* }
-        mod on_threads { $(#[test] fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Std>(); } })* }
+    ($($(#[$attribute:meta])* $name:ident),*) => {
+        mod on_tokio { $(#[test] $(#[$attribute])* fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Tokio>(); } })* }
+        mod on_smol { $(#[test] $(#[$attribute])* fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Smol>(); } })* }
+        mod on_threads { $(#[test] $(#[$attribute])* fn $name() { if netchan_suite::is_in_own_network() { super::$name::<super::Std>(); } })* }
     };
 }
 
 on_each_runtime!(
     long_messages_fill_the_inbox_by_their_bytes,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_long_message_needs_a_member_that_listens_which_may_be_beside_the_holder,
     a_member_listens_without_a_data_directory
 );

@@ -41,7 +41,7 @@ impl<Rt: TestRuntime> Host<Rt> {
         seeds: impl IntoIterator<Item = SocketAddr>,
     ) -> Host<Rt> {
         let seeds = seeds.into_iter().map(|seed| seed.to_string());
-        let builder = NodeBuilder::<Rt>::default().data_dir(dir.path()).shared(true);
+        let builder = NodeBuilder::<Rt>::default().data_dir(dir.path()).shared(cfg!(unix));
         let builder = builder.listen(address.to_string()).name(name);
         let builder = builder.token("secret").join(seeds);
         let node = Rt::wait(move || builder.start()).unwrap();
@@ -523,24 +523,29 @@ fn a_member_that_other_machines_reach_keeps_a_main_token<Rt: TestRuntime>() {
 }
 
 macro_rules! on_each_runtime {
-    ($($name:ident),*) => {
-        mod on_tokio { $(#[test] fn $name() { super::$name::<super::Tokio>(); })* }
-        mod on_smol { $(#[test] fn $name() { super::$name::<super::Smol>(); })* }
-        mod on_threads { $(#[test] fn $name() { super::$name::<super::Std>(); })* }
+    ($($(#[$attribute:meta])* $name:ident),*) => {
+        mod on_tokio { $(#[test] $(#[$attribute])* fn $name() { super::$name::<super::Tokio>(); })* }
+        mod on_smol { $(#[test] $(#[$attribute])* fn $name() { super::$name::<super::Smol>(); })* }
+        mod on_threads { $(#[test] $(#[$attribute])* fn $name() { super::$name::<super::Std>(); })* }
     };
 }
 
 on_each_runtime!(
     members_know_each_other_and_tell_who_left_from_who_failed,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_program_that_takes_over_the_data_directory_goes_on_as_a_member,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_program_that_was_asked_to_leave_does_not_join_when_it_takes_over_the_data_directory,
     a_channel_is_received_by_its_name_wherever_it_is,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_program_beside_a_member_does_not_answer_for_its_channels,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_receiver_whose_member_is_gone_finds_its_channel_through_another_one,
     a_receiver_does_not_stay_at_a_node_without_the_channel,
     a_receiver_stays_at_a_node_that_gets_the_channel,
     a_seed_that_does_not_reply_hides_no_channel,
     a_seed_that_does_not_reply_delays_no_search,
+    #[cfg_attr(windows, ignore = "shares a data directory")]
     a_program_beside_a_member_asks_the_nodes_that_it_names_once,
     a_node_is_received_from_at_the_address_that_answered,
     a_node_that_joined_no_cluster_has_no_members,

@@ -3,11 +3,8 @@
 use std::time::Duration;
 
 use netchan_node::api::prelude::{
-    AsRecord, Beside, Encryption, EncryptionKey, ErrorKind, Json, NewRecord, Raw, RecordRef, Settings, Start,
-    Transform,
+    AsRecord, Beside, Encryption, EncryptionKey, ErrorKind, Json, NewRecord, Raw, RecordRef, Start, Transform,
 };
-use netchan_pipeline::Selection;
-use netchan_pipeline::copy::{Collector, Copier, Options};
 use netchan_tokio::Node;
 
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -174,8 +171,13 @@ async fn a_call_that_cannot_succeed_stores_no_job() {
 }
 
 /// NC-VAL-024
+#[cfg(unix)]
 #[tokio::test]
 async fn a_copy_gets_a_content_only_if_all_its_sources_have_it() {
+    use netchan_pipeline::Selection;
+    use netchan_pipeline::copy::{Collector, Copier, Options};
+    use netchan_tokio::Settings;
+
     let (_dir, node) = node().await;
     for name in ["same/1", "same/2", "other/1", "bytes/1"] {
         let sender = node.sender(name).typed_as::<u8>(Json).open().await.unwrap();

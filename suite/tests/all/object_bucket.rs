@@ -3,7 +3,6 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -149,8 +148,11 @@ fn a_folder_keeps_objects() {
     assert_eq!(fs::read(dir.path().join("ä b/journal/1")).unwrap().len(), 1);
 }
 
+#[cfg(unix)]
 #[test]
 fn a_folder_is_as_private_as_a_data_directory() {
+    use std::os::unix::fs::PermissionsExt;
+
     let dir = tempfile::tempdir().unwrap();
     for name in ["old", "old/data"] {
         fs::create_dir(dir.path().join(name)).unwrap();

@@ -2,7 +2,6 @@
 
 use std::future::poll_fn;
 use std::net::TcpListener;
-use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use netchan_node::api::Receiver;
@@ -458,7 +457,7 @@ impl<A: AsyncRuntime> Schedule<'_, A> {
             return;
         }
         self.sender.flush().await.unwrap();
-        let (near, far) = UnixStream::pair().unwrap();
+        let (near, far) = netchan_suite::socket_pair();
         let serving = self.fixture.pair.server.serve_stream(A::brought(far), Side::Listener);
         let when = self.random_bounded();
         let serving = self.fixture.counts.cut("Node::serve_stream", when, A::future(serving));

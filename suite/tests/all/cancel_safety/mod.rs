@@ -48,7 +48,9 @@ fn number(name: &str) -> Option<u64> {
 fn run<A: AsyncRuntime>() {
     let schedules = number("NETCHAN_CANCELS").unwrap_or(SLICE);
     let first = number("NETCHAN_CANCELS_FROM").unwrap_or(0);
-    let (counts, functions) = (DropCounts::default(), coverage::dropped());
+    let (counts, mut functions) = (DropCounts::default(), coverage::dropped());
+    // Its schedule shares a data directory.
+    functions.retain(|name| cfg!(unix) || name != "Node::wait_until_owner");
     // A rare call may need some more schedules.
     let is_enough = |seed| {
         let called = counts.by_name();

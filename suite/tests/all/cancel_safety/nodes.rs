@@ -3,7 +3,6 @@
 use std::any::Any;
 use std::future::{Future, poll_fn};
 use std::net::TcpListener;
-use std::os::unix::net::UnixStream;
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
@@ -72,20 +71,23 @@ pub(crate) async fn live<A: AsyncRuntime>(fixture: &Fixture<'_, A>, seed: u64) {
     let bucket =
         counts.cut("Node::bucket_status", DropAfter::random(&mut rng), A::future(node.bucket_status("")));
     assert!(bucket.await.ready().is_none_or(|status| status.unwrap().is_none()));
-    // It cannot become the owner while the other node has the directory.
-    let bucket = netchan_store_bucket::open(&format!("file://{}/bucket", dir.path().display())).unwrap();
-    let waiting = A::future(Node::<A>::builder().data_dir(dir.path()).shared(true).bucket(bucket).start())
-        .await
-        .unwrap();
-    let owner = A::future(waiting.wait_until_owner());
-    assert!(
-        counts
-            .cut("Node::wait_until_owner", DropAfter::random_bounded(&mut rng), owner)
-            .await
-            .ready()
-            .is_none()
-    );
-    drop(waiting);
+    // It cannot become the owner while the other node has the directory, which only Unix can share.
+    if cfg!(unix) {
+        let bucket = netchan_store_bucket::open(&format!("file://{}/bucket", dir.path().display())).unwrap();
+        let waiting =
+            A::future(Node::<A>::builder().data_dir(dir.path()).shared(true).bucket(bucket).start())
+                .await
+                .unwrap();
+        let owner = A::future(waiting.wait_until_owner());
+        assert!(
+            counts
+                .cut("Node::wait_until_owner", DropAfter::random_bounded(&mut rng), owner)
+                .await
+                .ready()
+                .is_none()
+        );
+        drop(waiting);
+    }
     let (server, client) = (node.sender("kept"), node.sender(fixture.pair.target(&name)));
     let (server, client) = (A::future(server.open()).await.unwrap(), A::future(client.open()).await.unwrap());
     let count = rng.u64(1..50);
@@ -146,7 +148,7 @@ pub(crate) fn dropped_elsewhere<A: AsyncRuntime>() {
         let never = client.receiver(format!("{address}/never")).open();
         let mut receiver = A::future(never).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (near, far) = UnixStream::pair().unwrap();
+        let (near, far) = netchan_suite::socket_pair();
         begun.push(once(A::future(Node::<A>::builder().data_dir(dir.path()).start())).await);
         begun.push(once(A::future(client.receiver(format!("{address}/other")).open())).await);
         begun.push(once(A::future(server.receiver("at-home").open())).await);
