@@ -6,6 +6,7 @@ use netchan_tokio::{ErrorKind, Limits, Node, Start};
 const LEAST: Limits = Limits { connections: 1, unproven: 1, per_address: 1, memory: 1 << 20, jobs: 1 };
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn the_smallest_and_the_largest_limits_work_and_apply() {
     let max = usize::MAX;
     for limits in

@@ -33,6 +33,7 @@ async fn receive(node: &Node, side: Side, token: &str) -> Result<(Receiver, Serv
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_stream_is_served_through_the_holder_and_after_it() {
     let (_dir, holder, second) = nodes().await;
     let (receiver, serving) = receive(&second, Side::Listener, TOKEN).await.unwrap();
@@ -44,6 +45,7 @@ async fn a_stream_is_served_through_the_holder_and_after_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_stream_through_the_holder_ends_at_the_shutdown() {
     let (_dir, _holder, second) = nodes().await;
     let (_receiver, serving) = receive(&second, Side::Listener, TOKEN).await.unwrap();
@@ -52,6 +54,7 @@ async fn a_stream_through_the_holder_ends_at_the_shutdown() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn only_the_holder_dials() {
     let (_dir, holder, second) = nodes().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -20,7 +20,7 @@ const MODES: [Durability; 3] = [Durability::Sync, Durability::Interval, Durabili
 const RECORDS: u64 = 100;
 
 fn shared(dir: &Path) -> NodeBuilder {
-    Node::builder().data_dir(dir).shared(true)
+    Node::builder().data_dir(dir).shared(cfg!(unix))
 }
 
 async fn send(sender: SenderBuilder) -> Vec<Sent> {
@@ -85,6 +85,7 @@ async fn a_sender_to_its_own_port_stores_all() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_second_program_stores_all() {
     for is_guest in [false, true] {
         check(async |_, dir| {
@@ -96,6 +97,7 @@ async fn a_second_program_stores_all() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_remote_sender_stores_all() {
     check(async |holder, _| {
         let node = Node::builder().start().await.unwrap();
@@ -105,6 +107,7 @@ async fn a_remote_sender_stores_all() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_sender_with_its_own_transport_stores_all() {
     check(async |holder, _| {
         let (node, holder) = (Node::builder().start().await.unwrap(), holder.clone());
@@ -119,6 +122,7 @@ async fn a_sender_with_its_own_transport_stores_all() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_sender_by_name_stores_all() {
     for (durability, is_beside) in MODES.into_iter().flat_map(|mode| [(mode, false), (mode, true)]) {
         let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -134,6 +138,7 @@ async fn a_sender_by_name_stores_all() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 fn a_second_program_takes_over_from_a_holder_that_has_just_ended() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     for durability in MODES {
@@ -171,6 +176,7 @@ async fn begin_shutdown(node: &Node, deadline: Duration) {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_dropped_shutdown_stores_all_and_closes_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     let node = shared(dir.path()).start().await.unwrap();
@@ -203,6 +209,7 @@ impl<S: tracing::Subscriber> Layer<S> for Warnings {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn refused_records_are_reported_and_logged() {
     let (warnings, logged) = mpsc::channel();
     tracing::subscriber::set_global_default(tracing_subscriber::registry().with(Warnings(warnings))).unwrap();
@@ -227,6 +234,7 @@ async fn before_a_sync(dir: &Path) -> (Node, Node, netchan_tokio::Sender, Vec<Se
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn records_become_durable_whose_holder_ended_after_writing_them() {
     let dir = tempfile::tempdir().unwrap();
     let (holder, node, _sender, sent) = before_a_sync(dir.path()).await;

@@ -81,6 +81,7 @@ async fn readers_and_publishers_are_told_with_their_place_and_address() {
 }
 
 #[tokio::test]
+#[cfg_attr(windows, ignore = "shares a data directory")]
 async fn a_guest_is_told_of_who_holds_the_directory() {
     let (dir, node, _) = served().await;
     let guest = Node::builder().data_dir(dir.path()).shared(true).start().await.unwrap();
