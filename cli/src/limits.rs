@@ -5,6 +5,9 @@ use std::sync::OnceLock;
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
+/// Some versions of macOS refuse a higher limit, although their hard limit is infinite.
+const OPEN_MAX: u64 = 10_240;
+
 /// The limit of open files with which the program was started, if it was raised since.
 static DESCRIPTORS: OnceLock<u64> = OnceLock::new();
 
@@ -16,7 +19,10 @@ pub(crate) fn raise_descriptors() {
     }
     limit.current = limit.maximum;
     // If this fails, the node works with fewer: the store closes files of idle logs.
-    let _ = setrlimit(Resource::Nofile, limit);
+    if setrlimit(Resource::Nofile, limit).is_err() && DESCRIPTORS.get().is_some_and(|own| *own < OPEN_MAX) {
+        limit.current = Some(OPEN_MAX);
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
 }
 
 /// `command` for a shell, with the limit of open files with which this program was started: some programs close or watch as many files

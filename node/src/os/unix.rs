@@ -35,7 +35,7 @@ pub fn listen_at<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io::R
     };
     let runtime_dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|dir| dir.is_absolute());
     let Some(runtime_dir) = runtime_dir else {
-        let what = "this file system has no sockets, and XDG_RUNTIME_DIR names no directory for one";
+        let what = "this file system has no sockets or the path is too long, and XDG_RUNTIME_DIR names no directory for one";
         return Err(io::Error::new(error.kind(), format!("{error}: {what}")));
     };
     let dir = std::fs::metadata(path.parent().unwrap_or(path))?;

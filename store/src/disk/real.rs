@@ -89,11 +89,11 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
-        self.handles.remove(self, path, || fs::remove_file(self.root.join(path)))
+        self.handles.remove(self, path, || os::retry_while_in_use(|| fs::remove_file(self.root.join(path))))
     }
 
     fn remove_dir(&self, path: &str) -> io::Result<()> {
-        fs::remove_dir(self.root.join(path))
+        os::retry_while_in_use(|| fs::remove_dir(self.root.join(path)))
     }
 
     fn sync_dir(&self, path: &str) -> io::Result<()> {

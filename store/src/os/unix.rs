@@ -79,9 +79,9 @@ pub(crate) fn close_locked(file: File) {
     drop(file);
 }
 
-/// Open files never keep a rename from succeeding here.
-pub(crate) fn retry_while_in_use(rename: impl Fn() -> io::Result<()>) -> io::Result<()> {
-    rename()
+/// Open files never keep a rename or removal from succeeding here.
+pub(crate) fn retry_while_in_use(change: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    change()
 }
 
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {

@@ -90,10 +90,10 @@ pub(crate) fn close_locked(file: File) {
     let _ = file.unlock();
 }
 
-/// Repeats a refused rename for about a second, because virus scanners and indexers open new files for a moment.
-pub(crate) fn retry_while_in_use(rename: impl Fn() -> io::Result<()>) -> io::Result<()> {
+/// Repeats a refused rename or removal for about a second, because virus scanners and indexers open new files for a moment.
+pub(crate) fn retry_while_in_use(change: impl Fn() -> io::Result<()>) -> io::Result<()> {
     for attempt in 0..10 {
-        match rename() {
+        match change() {
             Err(error)
                 if is_one_of(&error, &[codes::ERROR_ACCESS_DENIED, codes::ERROR_SHARING_VIOLATION]) =>
             {
@@ -102,7 +102,7 @@ pub(crate) fn retry_while_in_use(rename: impl Fn() -> io::Result<()>) -> io::Res
             done => return done,
         }
     }
-    rename()
+    change()
 }
 
 fn open_dir_for_writing(path: &Path) -> io::Result<File> {
