@@ -172,6 +172,10 @@ async fn check<A: AsyncRuntime>(
     if let Some(own) = fixture.counts.cut("Node::own_cursors", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|cursor| cursor.key == groups[0].key));
     }
+    let own = A::future(pair.server.own_notes(netchan_proto::ProducerId([1; 16])));
+    if let Some(own) = fixture.counts.cut("Node::own_notes", DropAfter::random(rng), own).await.ready() {
+        assert!(own.unwrap().is_empty());
+    }
     let own = A::future(pair.server.own_groups());
     if let Some(own) = fixture.counts.cut("Node::own_groups", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|group| group.key == groups[0].key));
