@@ -172,7 +172,7 @@ async fn check<A: AsyncRuntime>(
     if let Some(own) = fixture.counts.cut("Node::own_cursors", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().iter().any(|cursor| cursor.key == groups[0].key));
     }
-    let own = A::future(pair.server.own_notes(netchan_proto::ProducerId([1; 16])));
+    let own = A::future(pair.server.own_notes(netchan_proto::ProducerId(*b"one without note")));
     if let Some(own) = fixture.counts.cut("Node::own_notes", DropAfter::random(rng), own).await.ready() {
         assert!(own.unwrap().is_empty());
     }
