@@ -98,10 +98,12 @@ fn a_full_disk_ends_the_sender_and_keeps_all_durable_records() {
     let done = match Volume::mount(&dir) {
         Some(volume) => {
             let done = dir.run("send x input --acks --listen none").code(1);
-            assert_message(
-                &done,
-                &["x: less than 5 % of the volume is free", "free space", "Sent by this run: ", " line"],
-            );
+            // The reason depends on whether the records that were queued still fit.
+            let reason = match done.stderr.contains("nothing more can be written") {
+                true => "No space left on device",
+                false => "x: less than 5 % of the volume is free",
+            };
+            assert_message(&done, &[reason, "free space", "Sent by this run: ", " line"]);
             assert_stored(&dir, acknowledged(&done));
             // With more space, sending works again.
             volume.again("remount,size=64m");
@@ -120,6 +122,23 @@ fn a_full_disk_ends_the_sender_and_keeps_all_durable_records() {
         }
     };
     assert!(acknowledged(&done) > 0, "nothing was sent before the disk was full");
+}
+
+#[test]
+fn a_nearly_full_disk_ends_the_sender_and_takes_the_queued_records() {
+    let dir = TestDir::new();
+    let Some(volume) = Volume::mount(&dir) else { return };
+    // The last 5 % have room for a full queue of 8 MiB.
+    volume.again("remount,size=256m");
+    fs::write(volume.0.join("filler"), vec![0; 241 << 20]).unwrap();
+    fs::write(dir.path("input"), numbers(1_000_000)).unwrap();
+    let done = dir.run("send x input --acks --listen none").code(1);
+    assert_message(
+        &done,
+        &["x: less than 5 % of the volume is free", "free space", "Sent by this run: ", " line"],
+    );
+    assert!(acknowledged(&done) > 0 && !done.stderr.contains("not all"), "{}", done.stderr);
+    assert_stored(&dir, acknowledged(&done));
 }
 
 #[test]
