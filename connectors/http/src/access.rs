@@ -14,7 +14,7 @@ use netchan_proto::Token;
 
 use crate::response::{Refusal, Response, WithHeaders, empty};
 
-/// Who can reach the server. It puts this into the extensions of each request.
+/// The clients that can reach the server. The server puts this into the extensions of each request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Exposure {
     /// Only this machine. It is also assumed for a program's own server.

@@ -18,7 +18,7 @@ pub(crate) const ELSEWHERE: &str = "at";
 /// The longest socket path, in bytes, that all systems accept (macOS: 103, Linux: 107).
 pub const MAX_SOCKET_PATH: usize = 100;
 
-/// Whether `path` is short enough to bind and connect to.
+/// Returns true if `path` is short enough to bind and connect to.
 #[must_use]
 pub fn fits_a_socket(path: &Path) -> bool {
     path.as_os_str().len() <= MAX_SOCKET_PATH

@@ -46,7 +46,7 @@ pub fn listen_at<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io::R
     Ok(listener)
 }
 
-/// Whether creating a socket failed because the file system has none.
+/// Returns true if creating a socket failed because the file system has none.
 fn has_no_sockets(error: &io::Error) -> bool {
     // FAT says EPERM, and shared folders of virtual machines EOPNOTSUPP or EINVAL.
     use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};

@@ -17,7 +17,7 @@ fn is_one_of(error: &io::Error, codes: &[Errno]) -> bool {
     codes.iter().any(|code| error.raw_os_error() == Some(code.raw_os_error()))
 }
 
-/// Whether there are no more file descriptors. The file that was to be opened is unchanged.
+/// Returns true if there are no more file descriptors. The file that was to be opened is unchanged.
 pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
     is_one_of(error, &[Errno::MFILE, Errno::NFILE])
 }
@@ -88,7 +88,7 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     sync_all(&File::open(path)?)
 }
 
-/// Whether [`sync_dir`] failed because this directory can never be synced.
+/// Returns true if [`sync_dir`] failed because this directory can never be synced.
 pub(crate) fn cannot_sync_dir(error: &io::Error) -> bool {
     is_one_of(
         error,

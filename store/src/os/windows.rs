@@ -36,7 +36,7 @@ fn is_one_of(error: &io::Error, codes: &[u32]) -> bool {
     error.raw_os_error().is_some_and(|code| codes.contains(&code.cast_unsigned()))
 }
 
-/// Whether there are no more handles. The file that was to be opened is unchanged.
+/// Returns true if there are no more handles. The file that was to be opened is unchanged.
 pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
     is_one_of(error, &[codes::ERROR_TOO_MANY_OPEN_FILES])
 }
@@ -114,7 +114,7 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     open_dir_for_writing(path)?.sync_all()
 }
 
-/// Whether [`sync_dir`] failed because this directory can never be synced.
+/// Returns true if [`sync_dir`] failed because this directory can never be synced.
 pub(crate) fn cannot_sync_dir(error: &io::Error) -> bool {
     let unsupported = [
         codes::ERROR_ACCESS_DENIED,

@@ -34,7 +34,7 @@ impl Sim {
         self.locked && self.windows.as_ref().is_some_and(|windows| windows.lock == Some(inode))
     }
 
-    /// Whether the file is open, or any file below the directory.
+    /// Returns true if the file is open, or any file below the directory.
     fn is_in_use(&self, inode: u64) -> bool {
         match self.inodes.get(&inode) {
             Some(Inode::Dir(dir)) => dir.now.values().any(|inode| self.is_in_use(*inode)),
