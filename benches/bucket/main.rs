@@ -7,6 +7,9 @@ mod jetstream;
 #[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "it is the tests' module")]
 #[path = "../../suite/src/minio.rs"]
 mod minio;
+#[allow(unreachable_pub, clippy::unwrap_used, reason = "it is the tests' module")]
+#[path = "../../suite/src/ports.rs"]
+mod ports;
 #[allow(unreachable_pub, reason = "it is the tests' module")]
 #[path = "../../suite/src/skip.rs"]
 mod skip;

@@ -14,6 +14,7 @@
 //! | `scenarios` | the tests, and the table of those that run between two runtimes |
 //! | `network` | a network namespace for a test that listens beyond loopback |
 //! | `minio`, `nats` | an S3 server and a NATS server on loopback |
+//! | `ports` | free ports that no other test gets |
 //! | `os` | socket pairs on each platform |
 //! | `skip` | reports tests that cannot run on this machine |
 //! | `proxy` | a TCP proxy that cuts and slows connections |
@@ -30,6 +31,7 @@ mod nats;
 mod network;
 mod os;
 mod pair;
+mod ports;
 mod proxy;
 mod runtime;
 mod runtimes;
@@ -41,6 +43,7 @@ pub use nats::NatsServer;
 pub use network::is_in_own_network;
 pub use os::{LocalStream, socket_pair};
 pub use pair::{Pair, payload};
+pub use ports::{free_address, free_port};
 pub use runtime::{Output, TestRuntime};
 pub use skip::{skip, tool};
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -41,7 +41,7 @@ impl Minio {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("data").join(BUCKET)).unwrap();
         let log = File::create(dir.path().join("log")).unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = crate::ports::free_address();
         let shell = Command::new("sh")
             .args(["-c", SCRIPT, "sh", &address.to_string()])
             .current_dir(dir.path())

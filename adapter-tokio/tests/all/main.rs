@@ -14,3 +14,8 @@ mod shutdown;
 mod silence;
 mod status;
 mod streams;
+
+// The rest of the suite would bring in every runtime.
+#[allow(unreachable_pub, clippy::unwrap_used, reason = "the file is part of a library for tests")]
+#[path = "../../../suite/src/ports.rs"]
+mod ports;

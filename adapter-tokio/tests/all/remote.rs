@@ -139,7 +139,7 @@ async fn another_nodes_channels_are_asked_about_sealed_and_deleted() {
 #[tokio::test]
 async fn a_question_to_nobody_is_an_error_and_not_a_wait() {
     let other = Node::builder().start().await.unwrap();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = crate::ports::free_address();
     let error = other.info(format!("{free}/x")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unreachable, "{error}");
     assert!(error.is_retryable());
@@ -148,7 +148,7 @@ async fn a_question_to_nobody_is_an_error_and_not_a_wait() {
 #[tokio::test]
 async fn a_receiver_may_come_before_its_node() {
     let dir = tempfile::tempdir().unwrap();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = crate::ports::free_address();
     let other = Node::builder().start().await.unwrap();
     let mut receiver = other.receiver(format!("{free}/early")).from(Start::Earliest).open().await.unwrap();
     let reading = tokio::spawn(async move { receiver.recv().await.unwrap().unwrap() });

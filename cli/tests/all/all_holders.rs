@@ -205,7 +205,7 @@ fn a_machine_whose_own_member_is_down_reads_those_that_it_remembers() {
 #[test]
 fn a_collector_that_waits_for_its_seed_gets_what_was_sent_meanwhile_and_no_more() {
     let mut fleet = Fleet::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     fleet.join = format!("--join {address}");
     fleet.send("c", "app", "old");
     fleet.send("data", "other", "x");

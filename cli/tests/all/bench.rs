@@ -94,7 +94,7 @@ fn many_channels_and_idle_resources_are_measured() {
 #[test]
 fn measuring_through_a_running_node_leaves_no_channels_there() {
     let dir = TestDir::new();
-    let addr = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let addr = netchan_suite::free_address();
     let mut node = dir.spawn(&format!("serve --listen {addr}"));
     node.wait_for_line("serving");
     let words = format!("stream latency --size 64 --seconds 0.1 --rate 1000 --runs 1 --connect {addr}");

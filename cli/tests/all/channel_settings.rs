@@ -316,7 +316,7 @@ fn a_channel_that_is_created_on_another_node_gets_its_settings() {
 
 /// A node's address before it listens there.
 fn free_address() -> String {
-    format!("127.0.0.1:{}", crate::sigkill::free_port())
+    netchan_suite::free_address().to_string()
 }
 
 #[test]

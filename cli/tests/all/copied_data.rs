@@ -217,7 +217,7 @@ fn a_running_pattern_receiver_gets_a_channel_that_was_restored_to_before_its_sea
     for words in ["", "--cursor c"] {
         let dir = TestDir::new();
         dir.run_with_stdin("send s/x -q", b"1\n").success();
-        let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+        let address = netchan_suite::free_address().to_string();
         let serve = || {
             let mut node = dir.spawn(&format!("serve --listen {address}"));
             node.wait_for_line("serving");

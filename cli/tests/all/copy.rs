@@ -5,9 +5,11 @@
 use std::fs;
 use std::time::Duration;
 
+use netchan_suite::free_port;
+
 use crate::damage::{flip_bit, segment};
 use crate::program::{Process, Random, TestDir, assert_same, wait_until};
-use crate::sigkill::{assert_interrupted, free_port, kills, numbered};
+use crate::sigkill::{assert_interrupted, kills, numbered};
 
 /// All records with their offsets, keys and headers, but without their times.
 fn records(dir: &TestDir, channel: &str) -> Vec<u8> {

@@ -460,7 +460,7 @@ fn other_channels_are_committed_while_a_record_is_retried() {
 #[test]
 fn a_record_is_retried_while_the_node_of_its_cursor_is_down() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     let mut node = dir.spawn(&format!("serve --listen {address}"));
     node.wait_for_line("serving");
     dir.run_with_stdin("send x", b"a\n").success();

@@ -37,7 +37,7 @@ fn says(done: &Output, check: &str, verdict: &str, words: &[&str]) {
 
 /// An address with a free port.
 fn free() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    netchan_suite::free_address().to_string()
 }
 
 /// The test ignores how full the disk is.

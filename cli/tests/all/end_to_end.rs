@@ -16,7 +16,7 @@ fn serve(dir: &TestDir, words: &str) -> (Process, String) {
 #[test]
 fn a_receiver_may_start_before_the_channel_the_node_and_the_directory_exist() {
     let dir = TestDir::new();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = netchan_suite::free_port();
     let by_name = dir.spawn("recv x --from earliest");
     let by_port = dir.spawn(&format!("recv 127.0.0.1:{port}/x --from earliest -v"));
     let mut sender = dir.netchan(&format!("send x --seal --serve --listen 127.0.0.1:{port} -v"));

@@ -16,9 +16,10 @@ use std::time::{Duration, Instant};
 use netchan_proto::batch::{Batch, BatchBuilder, Stamp};
 use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{AsRecord, ChannelName, Epoch, LogOptions, Offset, ProducerId, Timestamp};
+use netchan_suite::free_port;
 
 use crate::program::{Process, Random, TestDir, assert_same, wait_until};
-use crate::sigkill::{free_port, kill_randomly, kills};
+use crate::sigkill::{kill_randomly, kills};
 
 /// Rotated files that are kept.
 const ROTATED: usize = 60;

@@ -4,10 +4,11 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::time::{Duration, Instant, SystemTime};
 
+use netchan_suite::free_port;
+
 use crate::disks::shell;
 use crate::follow::{after_losses, wait_until_saved, wait_until_seen};
 use crate::program::{Process, TestDir, has_line_with, wait_until};
-use crate::sigkill::free_port;
 
 fn with_directory() -> TestDir {
     let dir = TestDir::new();

@@ -159,7 +159,7 @@ fn a_sender_with_a_time_to_wait_waits_for_space_in_its_own_data_directory() {
 #[test]
 fn a_signal_asks_how_far_the_channel_is_behind_the_files() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     append(&dir, "app.log", b"one\n");
     let mut sender = dir.spawn(&format!("send {address}/x --follow app.log --acks"));
     sender.wait_for_line("retrying");
@@ -456,7 +456,7 @@ fn the_lag_includes_lines_that_only_the_sender_still_has() {
 #[test]
 fn a_full_channel_is_reported_whichever_file_or_partition_meets_it() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     let mut node = dir.spawn(&format!("serve --listen {address} --data-dir node --ceiling 1M"));
     node.wait_for_line("serving");
     append(&dir, "small.log", b"1\n");

@@ -5,10 +5,11 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use netchan_suite::free_port;
+
 use crate::disks::shell;
 use crate::follow::after_losses;
 use crate::program::{Output, Process, TestDir, has_line_with, wait_until};
-use crate::sigkill::free_port;
 
 fn append(dir: &TestDir, name: &str, text: &str) {
     let mut file = OpenOptions::new().append(true).create(true).open(dir.path(name)).unwrap();

@@ -458,7 +458,7 @@ fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
 
 /// An address that no program listens on.
 fn free_address() -> String {
-    format!("127.0.0.1:{}", crate::sigkill::free_port())
+    netchan_suite::free_address().to_string()
 }
 
 #[test]

@@ -117,7 +117,7 @@ fn records_of_a_key_stay_in_order_when_the_node_is_killed() {
     const LINES: usize = 4_000;
     const KEYS: usize = 13;
     let dir = TestDir::new();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = netchan_suite::free_port();
     let serve = || dir.spawn(&format!("serve --listen 127.0.0.1:{port}"));
     let mut node = serve();
     let mut senders: Vec<_> = (0..SENDERS)

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use netchan_suite::free_port;
+
 use crate::program::{Process, TestDir};
-use crate::sigkill::free_port;
 
 fn send(dir: &TestDir, channel: &str, line: &str) {
     dir.run_with_stdin(&format!("send {channel} --listen none"), format!("{line}\n").as_bytes()).success();

@@ -1,12 +1,10 @@
 //! Receivers that are started before the node that they receive from.
 
-use std::net::TcpListener;
-
 use crate::program::{TestDir, assert_same};
 
 #[test]
 fn a_receiver_that_waits_for_a_node_gets_a_channel_that_is_sealed_at_once() {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = netchan_suite::free_address();
     let (here, there) = (TestDir::new(), TestDir::new());
     let mut receivers = ["x", "x*"].map(|what| here.spawn(&format!("recv -v {address}/{what}")));
     for receiver in &mut receivers {
@@ -26,7 +24,7 @@ fn a_receiver_that_waits_for_a_node_gets_a_channel_that_is_sealed_at_once() {
 fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
     let (dir, far) = (TestDir::new(), TestDir::new());
     dir.run_with_stdin("send x --listen none", "line\n".repeat(100_000).as_bytes()).success();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     let mut receiver = far.spawn_with(&format!("recv {address}/x --from earliest --exec"), "sleep 0.1");
     receiver.wait_for_line("retrying");
     let _node = dir.spawn(&format!("serve --listen {address}"));
@@ -37,7 +35,7 @@ fn the_end_of_an_outage_is_reported_while_a_backlog_keeps_the_receiver_busy() {
 fn a_first_run_that_never_reaches_the_node_saves_when_it_began() {
     for words in ["x --position at", "* --position at", "x --position at --since 1ms"] {
         let (dir, far) = (TestDir::new(), TestDir::new());
-        let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+        let address = netchan_suite::free_address().to_string();
         dir.run_with_stdin("send x --listen none", b"before\n").success();
         let mut receiver = far.spawn(&format!("recv {address}/{words}"));
         receiver.wait_for_line("retrying");
@@ -82,7 +80,7 @@ fn a_receiver_that_waits_says_what_may_have_been_meant() {
 #[test]
 fn a_receiver_of_the_last_records_gets_all_that_is_sent_while_it_waits_for_the_node() {
     let (dir, far) = (TestDir::new(), TestDir::new());
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     dir.run_with_stdin("send x --listen none", b"70\n71\n").success();
     let cases = [
         ("x --current --filter payload>30 --position at", "61 62 63"),
@@ -128,7 +126,7 @@ fn a_command_that_cannot_be_run_is_named_before_the_first_record() {
 fn an_alert_that_is_stopped_before_it_reaches_the_node_misses_nothing() {
     for words in ["x --current", "* --current", "x --last 1"] {
         let (dir, far) = (TestDir::new(), TestDir::new());
-        let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+        let address = netchan_suite::free_address().to_string();
         let alert = format!("recv {address}/{words} --position at --count 2");
         dir.run_with_stdin("send x --listen none", b"before\n").success();
         let mut receiver = far.spawn(&alert);

@@ -215,7 +215,7 @@ fn an_output_that_is_deleted_meanwhile_is_created_again() {
 #[test]
 fn a_host_that_does_not_answer_is_reported_at_once_and_its_return_too() {
     let dir = TestDir::new();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = netchan_suite::free_port();
     let mut receiver = dir.spawn(&format!("recv 127.0.0.1:{port}/x"));
     let line = receiver.wait_for_line("retrying");
     assert!(line.contains(&port.to_string()) && line.contains("refused"), "{line}");

@@ -266,7 +266,7 @@ fn a_closed_pipe_ends_recv_and_its_commands() {
 
 /// An address on which no program listens.
 fn nobody() -> String {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    netchan_suite::free_address().to_string()
 }
 
 #[test]

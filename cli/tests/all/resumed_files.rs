@@ -453,7 +453,7 @@ fn the_cut_off_last_line_of_an_old_rotation_is_added_once() {
 
 #[test]
 fn a_log_that_began_after_the_backup_of_its_channel_is_sent_again_with_its_rotations() {
-    let (dir, address) = (TestDir::new(), format!("127.0.0.1:{}", crate::sigkill::free_port()));
+    let (dir, address) = (TestDir::new(), netchan_suite::free_address().to_string());
     let run = |script: &str| {
         let node = dir.spawn(&format!("serve --listen {address} --data-dir node"));
         let done =

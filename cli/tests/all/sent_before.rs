@@ -537,7 +537,7 @@ fn an_export_that_is_replaced_by_longer_ones_in_quick_succession_is_sent_once() 
 #[test]
 fn an_export_that_is_moved_away_while_the_node_is_down_is_sent() {
     let (dir, far) = (TestDir::new(), TestDir::new());
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     run(&far, "mkdir in archive; seq 2 >in/a.csv");
     let mut sender = far.spawn(&format!("send {address}/x --follow in"));
     sender.wait_for_line("retrying");

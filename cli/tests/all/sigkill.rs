@@ -4,25 +4,14 @@
 
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+
+use netchan_suite::free_port;
 
 use crate::program::{Output, Process, Random, TestDir, assert_same, wait_until};
 
 pub(crate) fn kills() -> u64 {
     std::env::var("NETCHAN_KILLS").ok().and_then(|count| count.parse().ok()).unwrap_or(20)
-}
-
-/// A port on which no program listens. It is below those that the system hands out, so that no other test gets it while its node is down.
-pub(crate) fn free_port() -> u16 {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let next = || {
-        10_000
-            + (std::process::id().wrapping_mul(97).wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed)))
-                % 22_000
-    };
-    let mut ports = std::iter::repeat_with(next).flat_map(u16::try_from);
-    ports.find(|port| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
 }
 
 /// Writes a file of numbered lines, and returns its content.

@@ -2,7 +2,6 @@
 
 mod renewal;
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 
 use crate::program::{Output, TestDir, is_missing, wait_until};
@@ -50,7 +49,7 @@ impl Drop for Killed {
 
 /// A node behind `openssl s_server`, which speaks this version of TLS.
 fn serve_behind_openssl(dir: &TestDir, version: &str) -> (String, [Killed; 2]) {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let port = netchan_suite::free_address();
     let mut node = dir.netchan("serve --stdio");
     let mut node = Killed(node.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     let (input, output) = (node.0.stdin.take().unwrap(), node.0.stdout.take().unwrap());

@@ -191,7 +191,7 @@ fn copy_says_why_it_needs_the_right_to_read_its_target() {
 #[test]
 fn a_missing_right_to_cursors_is_reported_once_for_a_pattern() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     std::fs::write(dir.path("reader"), "reader-token").unwrap();
     let mut node = dir.spawn(&format!("serve --listen {address} --token owner-token --grant read=reader"));
     node.wait_for_line("serving");

@@ -450,7 +450,7 @@ fn call_without_a_node_says_how_workers_elsewhere_can_reach_it() {
     fs::write(dir.path("input"), "a\n").unwrap();
     let mut caller = dir.spawn("call jobs input");
     caller.wait_for_line("workers on other machines cannot reach the channel");
-    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let address = netchan_suite::free_address();
     let _node = dir.spawn(&format!("serve --listen {address}"));
     let _worker = work(&away, &format!("{address}/jobs"), "cat");
     assert_eq!(caller.wait().success().stdout, b"a\n");

@@ -67,7 +67,7 @@ pub fn records_become_written_and_durable_in_each_durability_mode<S: TestRuntime
 /// The receiver waits for the node and the channel.
 pub fn a_receiver_can_open_before_its_node_and_channel_exist<S: TestRuntime, R: TestRuntime>() {
     let dir = tempfile::tempdir().unwrap();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = crate::free_address();
     let client = start::<R>(Node::builder());
     let mut receiver = open(client.receiver(format!("{free}/early")).from(Start::Earliest));
     let reading = thread::spawn(move || receives::<R>(&mut receiver, 0, words(&["bird", "worm"])));
@@ -84,7 +84,7 @@ pub fn a_sender_creates_a_channel_with_its_settings_on_a_node_that_starts_later<
     R: TestRuntime,
 >() {
     let dir = tempfile::tempdir().unwrap();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = crate::free_address();
     let client = start::<R>(Node::builder());
     let retention = Retention { max_records: Some(5), ..Retention::default() };
     let log = open_sender(client.sender(format!("{free}/early")).retention(retention).unsealable(true));

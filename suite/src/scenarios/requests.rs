@@ -46,7 +46,7 @@ pub fn a_note_is_returned_to_its_producer<S: TestRuntime, R: TestRuntime>() {
 
 /// Without a connection, records are queued up to a limit.
 pub fn a_full_send_queue_refuses_records_and_loses_none<S: TestRuntime, R: TestRuntime>() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = crate::free_address();
     let client = start::<R>(Node::builder());
     let log = open_sender(client.sender(format!("{free}/later")));
     let mut taken = 0;
@@ -146,7 +146,7 @@ pub fn channels_are_listed_described_sealed_and_deleted<S: TestRuntime, R: TestR
     assert_eq!(S::wait(|| pair.server.info("a/1")).unwrap_err().kind(), ErrorKind::NoChannel);
     let status = R::wait(|| pair.client.status(&place)).unwrap();
     assert_eq!(status.node, pair.server.id());
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let nobody = crate::free_address();
     let error = R::wait(|| pair.client.info(format!("{nobody}/x"))).unwrap_err();
     assert!(error.kind() == ErrorKind::Unreachable && error.is_retryable(), "{error}");
     assert_eq!(R::wait(|| pair.client.info("not a name/")).unwrap_err().kind(), ErrorKind::Target);

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -83,11 +82,6 @@ impl Drop for Program {
     }
 }
 
-/// A port for a node that starts often, from a range of the test's own: the system gives none of these to others meanwhile.
-fn free_port(from: u16) -> u16 {
-    (from..from + 5000).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap()
-}
-
 fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
@@ -97,8 +91,7 @@ fn setting(name: &str, default: u64) -> u64 {
 fn every_job_is_done_and_none_is_handed_out_after_its_answer_counts() {
     let (kills, jobs) = (setting("NETCHAN_KILLS", 12), setting("NETCHAN_JOBS", 3000));
     let dir = tempfile::tempdir().unwrap();
-    // Not one that a connection may get as its own while the node is gone.
-    let port = free_port(20_000);
+    let port = netchan_suite::free_port();
     let mut programs = vec![Program::start("node", port, dir.path())];
     programs.extend((0..WORKERS).map(|number| Program::start(&number.to_string(), port, dir.path())));
     let sending = thread::spawn(move || {
@@ -170,7 +163,7 @@ fn check(entries: &[Entry]) {
 fn calls_get_their_results_although_the_node_is_killed_and_none_is_sent_twice() {
     let (kills, calls) = (setting("NETCHAN_KILLS", 12) / 2, setting("NETCHAN_JOBS", 3000) / 5);
     let dir = tempfile::tempdir().unwrap();
-    let port = free_port(25_000);
+    let port = netchan_suite::free_port();
     let mut program = Program::start("node", port, dir.path());
     let node = Node::builder().start().unwrap();
     let target = format!("127.0.0.1:{port}/sums");

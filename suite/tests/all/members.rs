@@ -461,7 +461,7 @@ fn a_waiting_receiver_finds_its_channel_on_a_node_that_joins_a_cluster_later<Rt:
         let builder = if is_member { builder.join([""; 0]) } else { builder };
         Rt::wait(move || builder.start()).unwrap()
     };
-    let node = start("127.0.0.1:0", false);
+    let node = start(&netchan_suite::free_address().to_string(), false);
     let address = node.local_addr().unwrap().to_string();
     let builder = NodeBuilder::<Rt>::default().data_dir(dirs[1].path()).token("secret");
     let builder = builder.find_through([&address]);

@@ -3,7 +3,6 @@
 use std::io::{BufRead, BufReader, Lines, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use netchan_tokio::{Node, Side};
 
@@ -71,13 +70,7 @@ pub(crate) struct Holder {
 
 impl Holder {
     pub(crate) fn start(dir: &Path) -> Holder {
-        // With a loopback address of its own, no other test can take its port while it restarts.
-        static STARTED: AtomicU32 = AtomicU32::new(0);
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        match cfg!(target_os = "linux") {
-            true => Holder::listening(dir, &format!("127.62.{}.{}:0", number / 250, number % 250 + 1)),
-            false => Holder::listening(dir, "127.0.0.1:0"),
-        }
+        Holder::listening(dir, &netchan_suite::free_address().to_string())
     }
 
     fn listening(dir: &Path, address: &str) -> Holder {

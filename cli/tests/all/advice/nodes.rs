@@ -83,7 +83,7 @@ fn options_of_kcat_get_their_counterpart_as_the_only_tip() {
 #[test]
 fn a_command_in_a_hint_names_the_place_that_was_given() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     let mut node = dir.spawn(&format!("serve --listen {address}"));
     node.wait_for_line("serving");
     std::fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\n")).unwrap();
@@ -96,7 +96,7 @@ fn a_command_in_a_hint_names_the_place_that_was_given() {
 #[test]
 fn a_missing_token_and_a_misplaced_regular_expression_are_answered_with_what_to_type() {
     let dir = TestDir::new();
-    let address = format!("127.0.0.1:{}", crate::sigkill::free_port());
+    let address = netchan_suite::free_address().to_string();
     let mut node = dir.spawn(&format!("serve --listen {address} --token secret"));
     node.wait_for_line("serving");
     fs::write(dir.path("c.toml"), format!("[places.a]\naddress = '{address}'\ntoken = 'secret'\n")).unwrap();

@@ -9,9 +9,10 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
+use netchan_suite::free_port;
+
 use crate::bridge::{EXAMPLE_URL, Shop};
 use crate::program::{TestDir, needs_missing_tool, wait_until};
-use crate::sigkill::free_port;
 
 /// Stands before the output of each step.
 const MARK: &str = "@@ step";

@@ -5,10 +5,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use jiff::{Timestamp, Zoned};
+use netchan_suite::free_port;
 
 use super::read_page;
 use crate::program::{Process, TestDir, is_missing, wait_until};
-use crate::sigkill::free_port;
 
 struct Recipe {
     services: Vec<Process>,

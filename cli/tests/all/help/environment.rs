@@ -8,9 +8,10 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::OnceLock;
 
+use netchan_suite::free_port;
+
 use crate::bridge::{EXAMPLE_URL, Shop};
 use crate::program::{Output, Process, TestDir, wait_until};
-use crate::sigkill::free_port;
 
 /// Examples that run until they are interrupted: a text in them, and the output that shows that they work.
 pub(crate) const ENDLESS: &[(&str, &str)] = &[

@@ -9,10 +9,11 @@ use std::fs;
 use std::io::Write;
 use std::time::Duration;
 
+use netchan_suite::free_port;
 use rusqlite::Connection;
 
 use crate::program::{Output, Random, TestDir, wait_until};
-use crate::sigkill::{assert_interrupted, free_port, kills};
+use crate::sigkill::{assert_interrupted, kills};
 
 pub(crate) const LOAD: &str = "load orders shop.db --key-field id";
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use netchan_suite::free_port;
 use serde_json::Value;
 
 use crate::program::{Process, TestDir, wait_until};
-use crate::sigkill::free_port;
 
 fn free_address() -> String {
     format!("127.0.0.1:{}", free_port())

@@ -142,7 +142,7 @@ pub(crate) fn dropped_elsewhere<A: AsyncRuntime>() {
     let mut begun: Vec<Box<dyn Any + Send>> = Vec::new();
     A::block_on(async {
         let (server, client, address) = (&fixture.pair.server, &fixture.pair.client, fixture.pair.address);
-        let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let nobody = netchan_suite::free_address();
         let publisher = A::future(client.sender(format!("{nobody}/never")).open()).await.unwrap();
         let sent = publisher.send(NewRecord::new("undelivered")).await.unwrap();
         let never = client.receiver(format!("{address}/never")).open();
