@@ -23,7 +23,7 @@ fn pages(dir: &Path) -> Vec<PathBuf> {
         if name.ends_with(".md") {
             found.push(entry.path());
         } else if entry.file_type().unwrap().is_dir()
-            && !["target", "venv"].contains(&&*name)
+            && !["node_modules", "target", "venv"].contains(&&*name)
             && !name.starts_with('.')
         {
             found.extend(pages(&entry.path()));
