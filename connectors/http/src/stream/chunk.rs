@@ -1,5 +1,6 @@
 //! Writes records into the body of a response, or into the data of an event.
 
+use std::collections::VecDeque;
 use std::mem::{replace, take};
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ pub(super) struct Chunk {
     form: Form,
     pub(super) media_type: MediaType,
     bytes: Vec<u8>,
+    /// Earlier parts, whose memory is used again once they are sent.
+    parts: VecDeque<Bytes>,
     /// The opening bracket was written, perhaps in an earlier part.
     is_in_array: bool,
 }
@@ -46,7 +49,13 @@ impl Chunk {
                 (Form::Records(Box::new(encoder)), "application/x-ndjson")
             }
         };
-        Chunk { form, media_type: MediaType(media_type.to_owned()), bytes: Vec::new(), is_in_array: false }
+        Chunk {
+            form,
+            media_type: MediaType(media_type.to_owned()),
+            bytes: Vec::new(),
+            parts: VecDeque::new(),
+            is_in_array: false,
+        }
     }
 
     /// Returns true if events need base64.
@@ -98,7 +107,16 @@ impl Chunk {
 
     /// Takes the bytes of a body that goes on.
     pub(super) fn take_part(&mut self) -> Bytes {
-        replace(&mut self.bytes, Vec::with_capacity(CHUNK + EVENT)).into()
+        // New memory for each part would cost a fault for each of its pages.
+        let sent = self.parts.front().is_some_and(Bytes::is_unique).then(|| self.parts.pop_front()).flatten();
+        let part = Bytes::from(replace(
+            &mut self.bytes,
+            sent.map_or_else(|| Vec::with_capacity(CHUNK + EVENT), Vec::from),
+        ));
+        self.bytes.clear();
+        self.parts.truncate(1);
+        self.parts.push_back(part.clone());
+        part
     }
 
     /// Takes a whole body, or its last part.
