@@ -314,16 +314,11 @@ fn a_channel_that_is_created_on_another_node_gets_its_settings() {
     assert_eq!(info_of(&dir, "new")["retention"]["max_age_ns"], 604_800_000_000_000_u64);
 }
 
-/// A node's address before it listens there.
-fn free_address() -> String {
-    netchan_suite::free_address().to_string()
-}
-
 #[test]
 fn a_sender_that_starts_before_its_node_creates_the_channel_with_its_settings() {
     let (dir, elsewhere) = (TestDir::new(), TestDir::new());
     std::fs::write(elsewhere.path("lines"), "x\n").unwrap();
-    let address = free_address();
+    let address = netchan_suite::free_address().to_string();
     let settings = "--keep-age 7d --when-full trim-oldest --unsealable";
     let once = elsewhere.spawn(&format!("send {address}/once lines {settings}"));
     let parts = elsewhere.spawn(&format!("send {address}/parts lines --partitions 2 {settings}"));
@@ -350,7 +345,7 @@ fn a_sender_that_starts_before_its_node_creates_the_channel_with_its_settings() 
 fn a_sender_that_follows_a_file_names_settings_that_an_existing_channel_does_not_have() {
     let (dir, elsewhere) = (channel_app(""), TestDir::new());
     std::fs::write(elsewhere.path("lines"), "x\n").unwrap();
-    let address = free_address();
+    let address = netchan_suite::free_address().to_string();
     let mut follow = elsewhere.spawn(&format!("-v send {address}/app --follow lines --keep-age 7d"));
     follow.wait_for_line(&address);
     let _node = dir.spawn(&format!("serve --listen {address}"));

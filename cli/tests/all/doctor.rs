@@ -35,16 +35,11 @@ fn says(done: &Output, check: &str, verdict: &str, words: &[&str]) {
     assert!(found, "{check}: {verdict} {words:?} is not in {all:?}");
 }
 
-/// An address with a free port.
-fn free() -> String {
-    netchan_suite::free_address().to_string()
-}
-
 /// The test ignores how full the disk is.
 #[test]
 fn a_machine_without_problems_gets_a_line_for_each_check() {
     let dir = TestDir::new();
-    let done = dir.run(&format!("doctor --json --listen {}", free()));
+    let done = dir.run(&format!("doctor --json --listen {}", netchan_suite::free_address()));
     for check in ["config", "data", "clock", "port"] {
         assert!(
             of(&done, check).iter().all(|(verdict, _)| verdict == "ok"),
@@ -60,7 +55,7 @@ fn a_machine_without_problems_gets_a_line_for_each_check() {
     assert_eq!(done.status.code(), Some(i32::from(problems > 0)), "{}", done.stderr);
     assert!(!dir.path("data").exists(), "doctor created the directory");
     // Without --json there is a line for each finding.
-    let text = dir.run(&format!("doctor --listen {}", free()));
+    let text = dir.run(&format!("doctor --listen {}", netchan_suite::free_address()));
     assert_eq!(text.lines().len(), findings(&done).len());
     assert!(text.lines()[0].starts_with("ok       config  "), "{:?}", text.lines());
 }
@@ -107,7 +102,7 @@ fn other_nodes_must_answer_and_accept_the_token() {
     let dir = TestDir::new();
     let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token s3cret");
     let address = node.wait_for_line("serving").rsplit(' ').next().unwrap().to_owned();
-    let gone = free();
+    let gone = netchan_suite::free_address().to_string();
     let program = env!("CARGO_BIN_EXE_netchan");
     let config = format!(
         "[places.good]\naddress = '{address}'\ntoken = 's3cret'\n\
@@ -132,7 +127,7 @@ fn other_nodes_must_answer_and_accept_the_token() {
         says(&done, "data", "ok", &["netchan", &format!("process {}", node.child.id()), "uses it"]);
         says(&done, "port", "ok", &["belongs to this machine's node"]);
     }
-    dir.run(&format!("doctor @good --config config.toml --listen {}", free()));
+    dir.run(&format!("doctor @good --config config.toml --listen {}", netchan_suite::free_address()));
     let done = dir.run(&format!("doctor {address} --json --token s3cret --listen none"));
     assert_eq!(of(&done, "place")[0].0, "ok");
 }
@@ -163,7 +158,7 @@ fn an_address_on_which_the_running_node_does_not_listen_is_a_warning() {
     let receiver = dir.spawn("recv x --from earliest");
     receiver.wait_for_stdout(4);
     says(
-        &dir.run(&format!("doctor --json --listen {}", free())),
+        &dir.run(&format!("doctor --json --listen {}", netchan_suite::free_address())),
         "port",
         "warning",
         &["nothing listens", "netchan serve"],

@@ -440,7 +440,7 @@ fn callers_and_workers_find_a_channel_by_its_name() {
 fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
     let [first, second] = [TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
-    let options = format!("--listen {} --join {seed} --token secret", free_address());
+    let options = format!("--listen {} --join {seed} --token secret", netchan_suite::free_address());
     let (mut sender, stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
     (&stdin).write_all(b"one\n").unwrap();
     sender.wait_for_line("sending to my_log");
@@ -454,11 +454,6 @@ fn a_node_that_takes_a_senders_place_in_the_cluster_is_found_at_its_port() {
     wait_until("the node to be found", || find().then_some(()));
     let listed = first.run("ls --all --token secret").success();
     assert_eq!(listed.stderr, "", "no other node is gone");
-}
-
-/// An address that no program listens on.
-fn free_address() -> String {
-    netchan_suite::free_address().to_string()
 }
 
 #[test]
@@ -497,7 +492,7 @@ fn commands_say_which_channels_of_the_cluster_they_leave_out() {
 fn a_node_whose_address_a_sender_has_says_that_it_does_not_join_yet() {
     let [first, second] = [TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
-    let options = format!("--listen {} --token secret", free_address());
+    let options = format!("--listen {} --token secret", netchan_suite::free_address());
     let (mut sender, _stdin) = second.spawn_piped(&format!("-v send my_log {options}"));
     sender.wait_for_line("sending to my_log");
     second.spawn(&format!("serve {options} --join {seed}")).wait_for_line("joins no cluster");

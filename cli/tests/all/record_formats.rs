@@ -264,15 +264,10 @@ fn a_closed_pipe_ends_recv_and_its_commands() {
     assert_eq!(String::from_utf8(done.stdout).unwrap(), "line\n0\n", "{}", done.stderr);
 }
 
-/// An address on which no program listens.
-fn nobody() -> String {
-    netchan_suite::free_address().to_string()
-}
-
 #[test]
 fn a_missing_node_or_channel_is_an_error_after_the_given_wait() {
     let dir = TestDir::new();
-    let address = nobody();
+    let address = netchan_suite::free_address().to_string();
     for words in ["--no-follow", "--wait 0s", "--no-follow --wait 100ms", "--wait 100ms"] {
         let done = dir.run(&format!("recv {address}/x {words}")).code(1);
         assert!(
@@ -300,7 +295,7 @@ fn with_wait_a_node_or_channel_may_start_later() {
     let receiver = dir.spawn("recv x --from earliest --wait 1m");
     dir.run_with_stdin("send x --seal", b"one\n").success();
     assert_same(&receiver.wait().success().stdout, b"one\n", "a channel that was created later");
-    let address = nobody();
+    let address = netchan_suite::free_address().to_string();
     let receiver = dir.spawn(&format!("recv {address}/x --from earliest --no-follow --wait 1m"));
     let _node = dir.spawn(&format!("serve --listen {address}"));
     assert_same(&receiver.wait().success().stdout, b"one\n", "a node that started later");

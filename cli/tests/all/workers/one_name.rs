@@ -3,14 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use netchan_suite::free_port;
 use serde_json::Value;
 
 use crate::program::{Process, TestDir, wait_until};
-
-fn free_address() -> String {
-    format!("127.0.0.1:{}", free_port())
-}
 
 fn serve(dir: &TestDir, address: &str, seed: &str) -> Process {
     let mut node = dir.spawn(&format!("serve --listen {address} --join {seed}"));
@@ -48,7 +43,7 @@ fn wait_for_holders(dir: &TestDir, seed: &str, count: usize) {
 #[test]
 fn receivers_and_workers_keep_to_their_log_when_addresses_are_swapped() {
     let [first, a, b, here] = [(); 4].map(|()| TestDir::new());
-    let [seed, x, y] = [(); 3].map(|()| free_address());
+    let [seed, x, y] = [(); 3].map(|()| netchan_suite::free_address().to_string());
     let _seed = serve(&first, &seed, &seed);
     send(&a, "app", "a1\n");
     let node_a = serve(&a, &x, &seed);
@@ -77,7 +72,7 @@ fn receivers_and_workers_keep_to_their_log_when_addresses_are_swapped() {
 #[test]
 fn a_position_a_cursor_and_a_group_lead_to_their_own_log() {
     let [a, b, here] = [(); 3].map(|()| TestDir::new());
-    let [seed, other] = [(); 2].map(|()| free_address());
+    let [seed, other] = [(); 2].map(|()| netchan_suite::free_address().to_string());
     let (_a, node_b) = (serve(&a, &seed, &seed), serve(&b, &other, &seed));
     let recv =
         |args: &str| here.run(&format!("recv {args} --from earliest -n 1 --join {seed}")).success().lines();
@@ -105,7 +100,7 @@ fn a_position_a_cursor_and_a_group_lead_to_their_own_log() {
     wait_for_holders(&here, &seed, 1);
     let mut waiting = here.spawn(&format!("recv app --position b -n 1 --join {seed}"));
     waiting.wait_for_line(&other);
-    let _b = serve(&b, &free_address(), &seed);
+    let _b = serve(&b, &netchan_suite::free_address().to_string(), &seed);
     assert_eq!(waiting.wait().success().lines(), ["b3"]);
     send(&here, "app", "of this machine\n");
     assert_eq!(recv("app --position b"), ["b4"]);
@@ -121,7 +116,7 @@ fn a_position_a_cursor_and_a_group_lead_to_their_own_log() {
 fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
     const JOBS: usize = 24;
     let (hosts, out) = ([(); 3].map(|()| TestDir::new()), TestDir::new());
-    let addresses = [(); 3].map(|()| free_address());
+    let addresses = [(); 3].map(|()| netchan_suite::free_address().to_string());
     let mut nodes: Vec<_> =
         hosts.iter().zip(&addresses).map(|(dir, at)| serve(dir, at, &addresses[0])).collect();
     let start_worker = |name: usize, seed: &str| {
@@ -160,7 +155,7 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
     hosts[1..].iter().for_each(|dir| wait_for_group(dir, "app", "done", 3 * JOBS));
     // One worker reaches it late.
     workers[2].signal("STOP");
-    nodes.push(serve(&hosts[0], &free_address(), &addresses[1]));
+    nodes.push(serve(&hosts[0], &netchan_suite::free_address().to_string(), &addresses[1]));
     wait_for_group(&hosts[0], "app", "workers", 2);
     std::thread::sleep(netchan_proto::limits::GATHER_TIME * 3 / 2);
     workers[2].signal("CONT");
@@ -193,7 +188,7 @@ fn three_senders_and_three_workers_by_key_survive_a_kill_of_each() {
 // NC-WRK-075
 #[test]
 fn a_job_that_waits_in_a_killed_worker_has_lost_no_attempt() {
-    let (dir, address) = (TestDir::new(), free_address());
+    let (dir, address) = (TestDir::new(), netchan_suite::free_address().to_string());
     let _node = serve(&dir, &address, &address);
     ["jobs/a", "jobs/b", "jobs/c"].iter().for_each(|channel| send(&dir, channel, "job\n"));
     let args = "jobs/* --in-turn --retries 0 --no-follow";
@@ -205,7 +200,7 @@ fn a_job_that_waits_in_a_killed_worker_has_lost_no_attempt() {
 #[test]
 fn no_follow_does_the_jobs_of_all_that_are_reached_and_names_the_others() {
     let [a, b, here] = [(); 3].map(|()| TestDir::new());
-    let [seed, other] = [(); 2].map(|()| free_address());
+    let [seed, other] = [(); 2].map(|()| netchan_suite::free_address().to_string());
     let (_a, node_b) = (serve(&a, &seed, &seed), serve(&b, &other, &seed));
     let run = || {
         work(&here, &format!("app --all --no-follow --join {seed}"), "echo $NETCHAN_CHANNEL >> done").wait()
