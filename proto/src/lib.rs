@@ -172,6 +172,8 @@ pub mod rights;
 mod serde;
 pub mod settings;
 pub mod subscription;
+#[doc(hidden)]
+pub mod token_file;
 pub mod types;
 pub mod wire;
 

@@ -1,7 +1,4 @@
 //! Tokens in files, and the tokens that a node accepts.
-//!
-//! A file has one token. While that is being replaced it can have several, one a line, of which `netchan token` has made at least one.
-//! In every other file a line break is a part of the token, unless it is the last byte.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -12,12 +9,11 @@ use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use netchan::Tokens;
+use netchan_proto::token_file::{PREFIX, is_generated, parse, replacing};
 
 use crate::args::{Grant, Home};
 
-/// The beginning of the tokens that `netchan token` makes.
-const MADE: &str = "netchan_";
-/// Their random bytes, which follow in base64url.
+/// The random bytes of a generated token.
 const RANDOM: usize = 32;
 /// Bytes of a file with tokens: more than as many tokens as a node accepts can have.
 const MAX_FILE: u64 = 32 << 10;
@@ -29,34 +25,7 @@ const MAX_FILE: u64 = 32 << 10;
 pub(crate) fn make() -> Result<String> {
     let mut random = [0; RANDOM];
     getrandom::fill(&mut random).map_err(|error| anyhow!("no random numbers from the system: {error}"))?;
-    Ok(format!("{MADE}{}", BASE64_URL_SAFE_NO_PAD.encode(random)))
-}
-
-fn is_made(line: &[u8]) -> bool {
-    let random = line.strip_prefix(MADE.as_bytes()).and_then(|text| BASE64_URL_SAFE_NO_PAD.decode(text).ok());
-    random.is_some_and(|random| random.len() == RANDOM)
-}
-
-/// `line` without the line breaks at its end.
-fn trimmed(mut line: &[u8]) -> &[u8] {
-    while let [rest @ .., b'\n' | b'\r'] = line {
-        line = rest;
-    }
-    line
-}
-
-/// The tokens in the contents of a file. Empty and repeated lines are skipped.
-fn split(contents: &[u8]) -> Vec<&[u8]> {
-    let mut lines: Vec<&[u8]> = Vec::new();
-    for line in contents.split(|byte| *byte == b'\n').map(trimmed) {
-        if !line.is_empty() && !lines.contains(&line) {
-            lines.push(line);
-        }
-    }
-    if lines.iter().any(|line| is_made(line)) {
-        return lines;
-    }
-    Some(trimmed(contents)).filter(|token| !token.is_empty()).into_iter().collect()
+    Ok(format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(random)))
 }
 
 /// The contents of a file with tokens, which may be a pipe.
@@ -76,30 +45,35 @@ pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
 pub(crate) fn read(path: &Path) -> Result<Vec<Vec<u8>>> {
     let contents = contents(path)
         .context("cannot read the token file (of --token-file, NETCHAN_TOKEN_FILE or the configuration)")?;
-    let tokens: Vec<_> = split(&contents).into_iter().map(<[u8]>::to_vec).collect();
-    if tokens.is_empty() {
-        bail!("the token file {} is empty", path.display());
-    }
-    Ok(tokens)
+    Tokens::parse_file(&contents).with_context(|| format!("cannot use the token file {}", path.display()))
 }
 
 /// Adds a token to a file. If it is missing, it is created, and only its owner can read it. Returns whether it has other tokens.
 ///
 /// # Errors
-/// The file cannot be written, or has a token of several lines.
+/// The file cannot be written, or would not have the same other tokens afterwards.
 pub(crate) fn add(token: &str, path: &Path) -> Result<bool> {
     let what = || format!("cannot write the token file {}", path.display());
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path).with_context(what)?;
     let before = contents(path).with_context(what)?;
-    let others = split(&before);
-    if others.iter().any(|token| token.contains(&b'\n')) {
+    let others = parse(&before).with_context(what)?;
+    let passphrase = others.iter().find(|other| !is_generated(other));
+    if passphrase.is_some_and(|text| matches!(text.trim_ascii(), [b'#' | b';', ..] | [b'/', b'/', ..])) {
         bail!(
-            "the file {} has a token with a line break in it; write the new one into another file",
+            "the text in {} looks like a comment, but would count as a passphrase: begin a comment with `# `",
             path.display()
         );
     }
+    let token = passphrase.map_or_else(|| token.into(), |old| replacing(token.as_bytes(), old));
     let break_before = if before.last().is_some_and(|last| *last != b'\n') { "\n" } else { "" };
-    file.write_all(format!("{break_before}{token}\n").as_bytes()).with_context(what)?;
+    let line = [break_before.as_bytes(), &token, b"\n"].concat();
+    if parse(&[&before[..], &line].concat()) != Ok([&others[..], &[token]].concat()) {
+        bail!(
+            "the file {} has a token with a line break in it, or is not plain UTF-8; write the new one into another file",
+            path.display()
+        );
+    }
+    file.write_all(&line).with_context(what)?;
     file.sync_all().with_context(what)?;
     Ok(!others.is_empty())
 }
@@ -140,7 +114,9 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
 /// node would let everybody in.
 pub(crate) fn without_ended(home: &Home, grants: Vec<Grant>, warn: impl Fn(String)) -> Vec<Grant> {
     let is_ended = |grant: &Grant| match grant.file.metadata() {
-        Ok(file) => file.is_file() && contents(&grant.file).is_ok_and(|contents| split(&contents).is_empty()),
+        Ok(file) => {
+            file.is_file() && contents(&grant.file).is_ok_and(|contents| parse(&contents) == Ok(Vec::new()))
+        }
         Err(error) => error.kind() == io::ErrorKind::NotFound,
     };
     let (ended, left): (Vec<_>, Vec<_>) = grants.into_iter().partition(is_ended);
@@ -168,25 +144,16 @@ mod tests {
 
     use super::*;
 
-    fn texts(contents: &str) -> Vec<&str> {
-        split(contents.as_bytes()).into_iter().map(|token| std::str::from_utf8(token).unwrap()).collect()
+    fn texts(contents: &str) -> Vec<String> {
+        let tokens = parse(contents.as_bytes()).unwrap();
+        tokens.into_iter().map(|token| String::from_utf8(token).unwrap()).collect()
     }
 
     #[test]
     fn a_file_with_a_made_token_has_one_a_line() {
         let (one, two) = (make().unwrap(), make().unwrap());
         assert_ne!(one, two);
-        assert_eq!(one.len(), 51);
-        assert_eq!(texts(&format!("{one}\n")), [&one]);
-        assert_eq!(texts(&format!("s3cret\r\n\n{one}\n{two}\n{one}")), ["s3cret", &one, &two]);
-    }
-
-    #[test]
-    fn any_other_file_is_one_token_as_in_earlier_versions() {
-        assert_eq!(texts("s3cret\r\n\n"), ["s3cret"]);
-        assert_eq!(texts("first line\nsecond\n"), ["first line\nsecond"]);
-        assert_eq!(texts("netchan_short\nother"), ["netchan_short\nother"]);
-        assert_eq!(texts("\n"), [""; 0]);
+        assert_eq!(texts(&format!("{one}\r\n\n{two}\n{one}")), [one, two]);
     }
 
     #[test]
@@ -213,7 +180,9 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&path, "s3cret").unwrap();
         assert!(add(&two, &path).unwrap());
-        assert_eq!(read(&path).unwrap(), [b"s3cret".to_vec(), two.into_bytes()]);
+        assert_eq!(read(&path).unwrap(), [b"s3cret".to_vec(), replacing(two.as_bytes(), b"s3cret")]);
+        fs::write(&path, "#Ansible managed").unwrap();
+        assert!(add(&one, &path).unwrap_err().to_string().contains("looks like a comment"));
         fs::write(&path, "first line\nsecond").unwrap();
         assert!(add(&one, &path).unwrap_err().to_string().contains("line break"));
         assert_eq!(fs::read_to_string(&path).unwrap(), "first line\nsecond");

@@ -229,3 +229,30 @@ fn a_sender_without_the_token_is_told_the_option() {
     let said = far.run_with_stdin(&format!("send {at}/x"), b"1\n").code(1).stderr;
     assert!(said.contains("--token-file") && !said.contains("record 0"), "{said}");
 }
+
+#[test]
+fn a_comment_in_a_file_of_tokens_or_grants_is_no_token() {
+    let dir = with_channels();
+    for file in ["owner", "reader"] {
+        fs::write(dir.path(file), format!("# {file}\n")).unwrap();
+        dir.run(&format!("token --file {file}")).success();
+    }
+    let (mut node, at) = serve(&dir, "--token-file owner --grant read=reader");
+    let with_text = |text: &str| dir.spawn_with(&format!("ls {at} --token"), text).wait();
+    for file in ["owner", "reader"] {
+        dir.run(&format!("ls {at} --token-file {file}")).success();
+        with_text(&format!("# {file}")).code(1);
+    }
+
+    let reader = fs::read_to_string(dir.path("reader")).unwrap();
+    fs::write(dir.path("reader"), "# reader\n").unwrap();
+    node.signal("HUP");
+    node.wait_for_line("read again");
+    reader.lines().for_each(|line| drop(with_text(line).code(1)));
+
+    fs::write(dir.path("labelled"), reader.replace("# reader", "production")).unwrap();
+    for option in ["--token-file labelled", "--grant all=labelled"] {
+        let said = dir.run(&format!("serve --listen 127.0.0.1:0 --data-dir other {option}")).code(1).stderr;
+        assert!(said.contains("line 1 is neither") && !said.contains("production"), "{said}");
+    }
+}

@@ -51,6 +51,26 @@ impl Tokens {
         Tokens::default()
     }
 
+    /// Returns the tokens in the contents of a token file, as the program `netchan` reads it. There is at least one, and the first is
+    /// the one to use with other nodes.
+    ///
+    /// ```
+    /// let tokens = netchan_node::Tokens::parse_file(b"# Ansible managed\na long passphrase\n")?;
+    /// assert_eq!(tokens, [b"a long passphrase"]);
+    /// # Ok::<(), netchan_node::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`] if there is no token, or a line that is neither a token nor a comment.
+    pub fn parse_file(contents: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+        let why = match netchan_proto::token_file::parse(contents) {
+            Ok(tokens) if tokens.is_empty() => "the file is empty, or has only comments".to_owned(),
+            Ok(tokens) => return Ok(tokens),
+            Err(error) => error.to_string(),
+        };
+        Err(Error::new(ErrorKind::Config, why))
+    }
+
     /// The token whose holder may do everything, 1 to 1024 bytes. The node itself uses it with other nodes.
     pub fn main(mut self, token: impl AsRef<[u8]>) -> Tokens {
         self.main = self.valid(token);

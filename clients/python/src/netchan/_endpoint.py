@@ -9,6 +9,7 @@ from typing import TypedDict
 
 from ._dial import Address
 from ._node import Node
+from ._token import tokens_in
 from .core.batch import to_bytes
 
 MAX_TOKEN = 1024
@@ -24,7 +25,7 @@ class Options(TypedDict, total=False):
     data_dir: str | os.PathLike[str] | None
     """Like `node`, for a data directory that another program of this user serves."""
     token: str | bytes | None
-    """The secret that the node has too: by default, NETCHAN_TOKEN. White space around text is ignored."""
+    """The secret that the node has too: by default, NETCHAN_TOKEN. Text can be all of a token file."""
     tls: bool | None
     """By default, TLS is used beyond loopback, and with any of the three files below."""
     tls_ca: str | os.PathLike[str] | None
@@ -83,7 +84,9 @@ def _hosts(target: str) -> list[tuple[str, int]]:
 
 def _token(options: Options) -> bytes | None:
     token = options.get("token", os.environ.get("NETCHAN_TOKEN") or None)
-    token = token.strip() if isinstance(token, str) else token
+    if isinstance(token, str):
+        # The program takes the variable as it is, and both sides must agree.
+        token = tokens_in(token)[0] if "token" in options else token.strip()
     encoded = None if token is None else to_bytes(token, "the token", MAX_TOKEN)
     if encoded == b"":
         raise ValueError("the token is empty")

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Literal, Self
 
 from . import _process, _program
+from ._token import tokens_in
 from .errors import Closed, Error, Timeout
 
 # Seconds after which a child that does not stop is killed. It gives up by itself after 10.
@@ -46,10 +47,11 @@ class Node:
         # A user's configuration file is for the commands of that user, and could name another bucket.
         environment = {"NETCHAN_CONFIG": "none", **os.environ}
         if token is not None:
-            if not token.strip():
-                raise ValueError("the token is empty")
+            token, *others = tokens_in(token)
+            if others:
+                raise ValueError("there are several tokens; name their file: flags=['--token-file', FILE]")
             environment.pop("NETCHAN_TOKEN_FILE", None)
-            environment["NETCHAN_TOKEN"] = token.strip()  # as a flag, all users could read it
+            environment["NETCHAN_TOKEN"] = token  # as a flag, all users could read it
         if listen is None and not join:
             environment.setdefault("NETCHAN_LISTEN", "none")
         named = [("listen", listen), ("bucket", bucket), ("bucket-mode", bucket_mode)]

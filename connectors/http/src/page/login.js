@@ -19,7 +19,7 @@ export function loginForm({ error, message }, retry) {
   const isFirstVisit = error === "token" && !token.get();
   return emptyState(
     error === "token" ? "This node needs a token" : "Access denied",
-    h("p", {}, "Paste the content of its token file. The token stays in this tab, and is never part of a link."),
+    h("p", {}, "Paste a token from its token file. The token stays in this tab, and is never part of a link."),
     form,
     !isFirstVisit && h("p", { role: "alert", class: "bad" }, message),
   );
