@@ -18,7 +18,7 @@ fn measure(data: &Path, readings: std::ops::Range<u32>) -> Result<(), Box<dyn Er
     for reading in readings {
         log.send(format!("{reading} lx"))?;
     }
-    node.shutdown(DEADLINE)?; // everything is on disk, and the directory is closed
+    node.shutdown(DEADLINE)?.into_result()?; // everything is on disk, and the directory is closed
     Ok(())
 }
 
@@ -28,7 +28,7 @@ fn forward(data: &Path, house: &str) -> Result<u64, Box<dyn Error>> {
     // The other node stores how far the copy is. Without `follow(false)`, this would go on with new readings.
     let push = node.push("readings", format!("{house}/room7/")).follow(false);
     let count = push.on_error(|error| eprintln!("{error}")).run()?;
-    node.shutdown(DEADLINE)?;
+    node.shutdown(DEADLINE)?.into_result()?;
     Ok(count)
 }
 

@@ -37,7 +37,7 @@ async fn serve(
         channels.end_live_reads(); // axum waits for all responses
     };
     axum::serve(listener, app).with_graceful_shutdown(stopped).await?;
-    node.shutdown(Duration::from_secs(2)).await?;
+    node.shutdown(Duration::from_secs(2)).await?.into_result()?;
     Ok(())
 }
 

@@ -535,8 +535,10 @@ impl<Rt: Runtime> Node<Rt> {
 
     /// Makes everything sent durable, tells peers that the node stops, and closes the data directory, for all
     /// clones of this node. After `deadline` it no longer waits for peers and for the nodes that it publishes
-    /// to. **Check the report**: it counts the records that were left or refused, which are also logged as a warning.
+    /// to. **Check the report** with [`into_result`](ShutdownReport::into_result): it counts the records and jobs that were left.
     /// Several tasks may call it; the earliest deadline counts, and each returns when the directory is closed.
+    ///
+    /// First its workers finish the jobs that they have begun. Senders and calls work meanwhile, for up to four fifths of `deadline`.
     ///
     /// Allow some seconds: without [`Durability::Sync`](netchan_proto::Durability::Sync), a node syncs for a publisher
     /// only once a second. A sender that was closed or dropped earlier may have ended without waiting for that.

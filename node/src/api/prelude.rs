@@ -30,7 +30,7 @@ pub use crate::api::ValueSink;
 #[cfg(feature = "sink")]
 pub use crate::api::sender::RecordSink;
 pub use crate::api::sender::{AckFuture, Appended, SendFuture};
-pub use crate::api::worker::Outcome;
+pub use crate::api::worker::{Outcome, Stopper};
 pub use crate::api::{
     MemberEvent, PartitionedBuilder, PartitionedSender, PatternBuilder, PatternReceiver, Typed, TypedBuilder,
     TypedJob, TypedPatternReceiver,

@@ -1,4 +1,4 @@
-//! Runs the clients of a node: requests, within the calling task, and workers and callers, in the background.
+//! Runs the clients of a node: requests, within the calling task, and callers, in the background.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -108,14 +108,14 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if has_channels { Ok(()) } else { Err(missing_port(text)) }
     }
 
-    /// Runs a worker or a caller in the background until it ends. A shutdown has it finish what it has.
+    /// Runs a caller in the background until it ends. A shutdown has it finish what it has.
     pub(crate) fn run_client<R: Role + 'static>(
         self: &Arc<Self>,
         client: JobClient<R>,
         connector: Connector<Rt::Stream>,
         queue: &Arc<impl Closing + 'static>,
     ) {
-        self.close_client_at_shutdown(queue);
+        self.close_caller_at_shutdown(queue);
         self.spawn(drive(Arc::clone(self), client, connector, |client| client.is_over().then_some(())));
     }
 }

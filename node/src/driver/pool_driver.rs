@@ -57,19 +57,19 @@ impl<Rt: Runtime> Search<Rt> {
     /// Starts the worker. Returns the queue of a single channel, whose place the pool of `logs` takes if it has partitions.
     pub(crate) fn start(self, logs: Logs) -> Option<Arc<WorkQueue>> {
         let runtime = Arc::clone(&self.runtime);
-        runtime.close_client_at_shutdown(&logs.pool);
+        runtime.drain_at_shutdown(&logs.pool);
         let Reach::One(_, chosen @ Some(_)) = &self.reach else {
-            runtime.spawn(self.run_pool(logs));
+            runtime.spawn_worker(self.run_pool(logs));
             return None;
         };
         let (options, name) = (&logs.options, logs.options.work.name.clone());
         let queue = WorkQueue::new(name.clone(), options.number);
-        runtime.close_client_at_shutdown(&queue);
+        runtime.drain_at_shutdown(&queue);
         let role = WorkerRole { work: options.work.clone(), queue: Arc::clone(&queue) };
         let client = JobClient::new(&runtime.node(), role, name, options.content.clone(), self.give_up);
         let client = client.keeping_to(chosen.clone()).of_program(logs.events.clone(), options.follows);
         let (connector, single) = (self.reach.connector(NodeId::NONE), Arc::clone(&queue));
-        runtime.spawn(async move {
+        runtime.spawn_worker(async move {
             drive(Arc::clone(&self.runtime), client, connector, |client| client.is_over().then_some(()))
                 .await;
             if single.has_partitions() {

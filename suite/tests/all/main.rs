@@ -5,6 +5,7 @@ mod all_holders;
 mod bucket_nodes;
 mod builders;
 mod cancel_safety;
+mod clean_stops;
 mod conformance;
 mod in_memory;
 mod killed_receiver;

@@ -9,7 +9,7 @@ pub(super) mod run;
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use netchan_proto::ChannelName;
 
@@ -94,6 +94,13 @@ impl<Rt: Runtime> Worker<Rt> {
         Rt::run_or(|_| None, async move { poll_fn(|cx| events.poll_next(cx)).await })
     }
 
+    /// Returns a handle that stops this worker gently, also while it [runs](Self::run).
+    /// [`Node::shutdown`](crate::Node::shutdown) does the same for all workers of a node.
+    #[must_use]
+    pub fn stopper(&self) -> Stopper {
+        Stopper(Arc::downgrade(&self.intake))
+    }
+
     /// Takes no more jobs. Ready when all that the program has are answered, and the answers have taken effect.
     ///
     /// # Errors
@@ -119,5 +126,18 @@ impl<Rt: Runtime> Drop for Worker<Rt> {
         if !self.refuses_bytes {
             self.intake.begin_close();
         }
+    }
+}
+
+/// Stops a worker from another task or thread. Made by [`Worker::stopper`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Stopper(Weak<Intake>);
+
+impl Stopper {
+    /// Makes the worker begin no more jobs. This does not wait: [`Worker::run`] returns when those that it has begun are finished, and
+    /// [`Worker::next`] returns `None`.
+    pub fn stop(&self) {
+        self.0.upgrade().inspect(|intake| intake.begin_close());
     }
 }

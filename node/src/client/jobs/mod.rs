@@ -39,6 +39,12 @@ pub trait Closing: fmt::Debug + Send + Sync {
     fn begin_close(&self);
 }
 
+/// The queue of a worker, as a shutdown sees it.
+pub(crate) trait HoldsJobs: Closing {
+    /// The jobs that the program has begun, and whose answers are not known to have taken effect.
+    fn unfinished(&self) -> usize;
+}
+
 /// What a worker or a caller says and hears.
 pub trait Role: fmt::Debug + Send {
     /// The roles to announce.

@@ -20,7 +20,7 @@ use netchan_proto::{ChannelName, Holder, Instant, LogId, Record};
 use self::leases::{Contact, Lease};
 pub use self::role::WorkerRole;
 use self::share::Share;
-use super::Closing;
+use super::{Closing, HoldsJobs};
 use crate::error::{Error, ErrorKind};
 use crate::reply::Reply;
 use crate::sync::Mutex;
@@ -118,6 +118,8 @@ struct State {
     is_overrated: bool,
     /// The connection was lost before the last answers had taken effect.
     has_lost_answers: bool,
+    /// The jobs that it has lost, answered or not, since it began to close.
+    abandoned: usize,
     /// It has ended: because of an error, or since all is done.
     ended: Option<Option<Error>>,
     driver: Option<Waker>,
@@ -198,7 +200,7 @@ impl State {
     }
 
     fn take_job(&mut self, index: usize) -> Option<TakenJob> {
-        if !self.contact.may_begin() {
+        if self.is_closing || !self.contact.may_begin() {
             return None;
         }
         let WaitingJob { record, attempt, is_told, .. } = self.remove_job(index)?;
@@ -255,13 +257,18 @@ impl State {
 
     /// Forgets the jobs that are not `kept`, and returns the program's answers to them, but for those known to be late.
     fn forget(&mut self, kept: impl Fn(Attempt) -> bool) -> Vec<Answer> {
+        let taken = self.taken.len();
         self.taken.retain(|_, lease| kept(lease.job));
         let is_kept = |answer: &Answer| answer.of.map_or(self.is_connected, &kept);
         self.again = self.answers.iter().take(self.again).filter(|answer| is_kept(answer)).count();
         let (kept, gone): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.answers).into_iter().partition(is_kept);
         self.answers = kept;
-        gone.into_iter().filter(|answer| answer.of.is_some() && !answer.is_late).collect()
+        let gone: Vec<_> = gone.into_iter().filter(|answer| answer.of.is_some() && !answer.is_late).collect();
+        if self.is_closing {
+            self.abandoned += taken - self.taken.len() + gone.len();
+        }
+        gone
     }
 
     /// When to end without a connection for the last answers. Their jobs were given to others by then.
@@ -443,6 +450,14 @@ impl Closing for WorkQueue {
         let driver = state.driver.take();
         drop(state);
         takers.chain(driver).for_each(Waker::wake);
+    }
+}
+
+impl HoldsJobs for WorkQueue {
+    fn unfinished(&self) -> usize {
+        let state = lock(&self.state);
+        let answers = state.unsettled.iter().chain(&state.answers).filter(|answer| answer.of.is_some());
+        state.taken.len() + answers.count() + state.abandoned
     }
 }
 

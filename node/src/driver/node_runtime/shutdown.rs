@@ -1,7 +1,8 @@
 //! The order in which a node stops.
 //!
-//! Its publishers finish first, while it still serves: they may publish to this very node, need the cluster to find their channel, or
-//! have to take over the data directory. Then it tells its peers, ends its tasks, and closes the directory.
+//! Its workers finish first, while all else works: a job may still send, call and receive. Its publishers follow, while it still serves:
+//! they may publish to this very node, need the cluster to find their channel, or have to take over the data directory. Then it tells its
+//! peers, ends its tasks, and closes the directory.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use netchan_proto::Instant;
 
-use crate::client::jobs::Closing;
+use crate::client::jobs::{Closing, HoldsJobs};
 use crate::client::publisher::{PublisherCore, SendQueue};
 use crate::driver::client_driver::drive;
 use crate::driver::tasks::Tasks;
@@ -22,6 +23,8 @@ use crate::wake::lock;
 
 /// Peers are told at the latest when one part in so many of the time is left, so that an unreachable node does not take all of it.
 const PEERS_PART: u32 = 10;
+/// The same for publishers, and jobs that take too long. They deliver during the jobs too, so they need little time afterwards.
+const PUBLISHERS_PART: u32 = 5;
 
 /// The progress of a shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +41,7 @@ pub(super) enum Stage {
 #[derive(Debug)]
 pub(super) struct Shutdown<Task> {
     state: Mutex<State>,
+    workers: Tasks<Task>,
     publishers: Tasks<Task>,
     /// Each call has a task, which goes on if its future is dropped.
     calls: Tasks<Task>,
@@ -45,7 +49,12 @@ pub(super) struct Shutdown<Task> {
 
 impl<Task> Default for Shutdown<Task> {
     fn default() -> Shutdown<Task> {
-        Shutdown { state: Mutex::default(), publishers: Tasks::default(), calls: Tasks::default() }
+        Shutdown {
+            state: Mutex::default(),
+            workers: Tasks::default(),
+            publishers: Tasks::default(),
+            calls: Tasks::default(),
+        }
     }
 }
 
@@ -57,8 +66,10 @@ struct State {
     deliveries: Vec<Delivery>,
     /// The failed records of publishers that are gone, and whose error the program never got.
     untold: Arc<AtomicU64>,
-    /// Workers and callers.
-    clients: Vec<Weak<dyn Closing>>,
+    callers: Vec<Weak<dyn Closing>>,
+    /// The queues of workers, until the shutdown moves them to `draining`.
+    workers: Vec<Weak<dyn HoldsJobs>>,
+    draining: Option<Vec<Arc<dyn HoldsJobs>>>,
 }
 
 /// A publisher that was told to finish. It is kept so that each call reports its records.
@@ -104,24 +115,43 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         state.queues.push(Arc::downgrade(&queue));
     }
 
-    /// Has a worker or a caller finish at the shutdown.
-    pub(in crate::driver) fn close_client_at_shutdown(&self, client: &Arc<impl Closing + 'static>) {
+    /// Has a caller finish at the shutdown.
+    pub(in crate::driver) fn close_caller_at_shutdown(&self, caller: &Arc<impl Closing + 'static>) {
         let mut state = lock(&self.shutdown.state);
         if state.stage != Stage::Running {
-            return client.begin_close();
+            return caller.begin_close();
         }
-        state.clients.retain(|client| client.strong_count() > 0);
-        let client = Arc::downgrade(client);
-        state.clients.push(client);
+        state.callers.retain(|caller| caller.strong_count() > 0);
+        let caller = Arc::downgrade(caller);
+        state.callers.push(caller);
+    }
+
+    /// Has a worker's queue give out no more jobs once the shutdown begins.
+    pub(in crate::driver) fn drain_at_shutdown(&self, queue: &Arc<impl HoldsJobs + 'static>) {
+        let mut state = lock(&self.shutdown.state);
+        if state.draining.is_some() {
+            return queue.begin_close();
+        }
+        state.workers.retain(|queue| queue.strong_count() > 0);
+        let queue = Arc::downgrade(queue);
+        state.workers.push(queue);
+    }
+
+    /// Runs the driver of a worker, which a shutdown waits for before all else.
+    pub(in crate::driver) fn spawn_worker(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.shutdown.workers.add(Rt::spawn(Box::pin(task)));
     }
 
     /// See [`Node::shutdown`](crate::Node::shutdown).
     pub(crate) async fn shut_down(self: Arc<Self>, deadline: Duration) -> Result<ShutdownReport, Error> {
         tracing::info!(?deadline, "the node stops");
-        let deliveries = self.close_clients();
+        let draining = self.drain_workers();
+        if draining.is_empty() {
+            self.close_clients();
+        }
         let (runtime, began, (reply, result)) = (Arc::clone(&self), self.now(), oneshot());
         self.shutdown.calls.add(Rt::spawn(Box::pin(async move {
-            let result = runtime.finish_shutdown(began, deadline, deliveries).await;
+            let result = runtime.finish_shutdown(began, deadline, draining).await;
             match result {
                 Err(error) if !reply.is_awaited() => tracing::error!(%error, "the shutdown has failed"),
                 result => reply.send(result),
@@ -130,7 +160,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         result.await?
     }
 
-    /// Tells publishers, workers and callers to finish.
+    /// Tells workers to begin no more jobs, and returns their queues.
+    fn drain_workers(&self) -> Vec<Arc<dyn HoldsJobs>> {
+        let mut state = lock(&self.shutdown.state);
+        let workers = state.workers.drain(..).filter_map(|queue| queue.upgrade()).collect();
+        let draining = state.draining.get_or_insert(workers).clone();
+        drop(state);
+        draining.iter().for_each(|queue| queue.begin_close());
+        draining
+    }
+
+    /// Tells publishers and callers to finish.
     fn close_clients(&self) -> Vec<Delivery> {
         let mut state = lock(&self.shutdown.state);
         if state.stage == Stage::Running {
@@ -139,9 +179,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             state.deliveries =
                 queues.map(|queue| Delivery { was_closed: queue.is_refusing(), queue }).collect();
         }
-        let (clients, deliveries) = (std::mem::take(&mut state.clients), state.deliveries.clone());
+        let (callers, deliveries) = (std::mem::take(&mut state.callers), state.deliveries.clone());
         drop(state);
-        clients.iter().filter_map(Weak::upgrade).for_each(|client| client.begin_close());
+        callers.iter().filter_map(Weak::upgrade).for_each(|caller| caller.begin_close());
         deliveries.iter().for_each(|delivery| delivery.queue.close_durably());
         deliveries
     }
@@ -150,11 +190,18 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self: Arc<Self>,
         began: Instant,
         deadline: Duration,
-        deliveries: Vec<Delivery>,
+        draining: Vec<Arc<dyn HoldsJobs>>,
     ) -> Result<ShutdownReport, Error> {
-        let (until, publishers) = (began.plus(deadline), &self.shutdown.publishers);
+        let (until, Shutdown { workers, publishers, .. }) = (began.plus(deadline), &self.shutdown);
         self.bucket.stop(deadline);
-        publishers.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
+        workers.wait(began.plus(deadline - deadline / PUBLISHERS_PART), self.runtime.timer()).await;
+        // These may still be answered, but perhaps with a failure, since they can no longer send.
+        let unfinished = || draining.iter().map(|queue| queue.unfinished() as u64).sum::<u64>();
+        let late = unfinished();
+        let deliveries = self.close_clients();
+        for tasks in [workers, publishers] {
+            tasks.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
+        }
         self.correct_retirement().await;
 
         lock(&self.shutdown.state).stage = Stage::Closing;
@@ -165,8 +212,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         self.stop_serving(until, deadline);
         self.forget_seeds();
         let connections = self.tasks.end(until, self.runtime.timer()).await
+            + workers.end(until, self.runtime.timer()).await
             + publishers.end(until, self.runtime.timer()).await;
 
+        let jobs = late.max(unfinished());
+        if jobs > 0 {
+            tracing::warn!(jobs, "the node has shut down with jobs that may run again");
+        }
         let untold = lock(&self.shutdown.state).untold.load(Ordering::Relaxed);
         let records = untold + deliveries.iter().map(Delivery::report).sum::<u64>();
         let node = self.node();
@@ -174,7 +226,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Rt::spawn_blocking(move || node.close()).await??;
         }
         lock(&self.committer).take();
-        Ok(ShutdownReport { connections, records })
+        Ok(ShutdownReport { connections, records, jobs })
     }
 
     fn stop_serving(&self, until: Instant, deadline: Duration) {

@@ -17,9 +17,9 @@ use bytes::Bytes;
 use netchan_proto::Instant;
 use netchan_proto::wire::Assign;
 
-use super::Closing;
 use super::worker::share::{Demand, Offer};
 use super::worker::{IDLE_TIME, TakenJob, WorkQueue};
+use super::{Closing, HoldsJobs};
 use crate::error::Error;
 use crate::sync::Mutex;
 use crate::wake::lock;
@@ -37,6 +37,8 @@ struct State {
     queues: VecDeque<Arc<WorkQueue>>,
     /// Gaps of logs that were removed.
     gaps: VecDeque<Error>,
+    /// Their unfinished jobs, since it began to close.
+    abandoned: usize,
     /// The jobs that the program has, and their keys if jobs are distributed by key.
     open: usize,
     keys: HashSet<Bytes>,
@@ -176,6 +178,9 @@ impl Pool {
     fn remove(&self, queue: &Arc<WorkQueue>) {
         let mut state = lock(&self.state);
         state.queues.retain(|other| !Arc::ptr_eq(other, queue));
+        if state.is_closing {
+            state.abandoned += queue.unfinished();
+        }
         state.gaps.extend(std::iter::from_fn(|| queue.try_take()?.err()));
     }
 
@@ -193,6 +198,13 @@ impl Closing for Pool {
     fn begin_close(&self) {
         lock(&self.state).is_drained = true;
         self.close_by_itself();
+    }
+}
+
+impl HoldsJobs for Pool {
+    fn unfinished(&self) -> usize {
+        let state = lock(&self.state);
+        state.abandoned + state.queues.iter().map(|queue| queue.unfinished()).sum::<usize>()
     }
 }
 
