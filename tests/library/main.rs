@@ -8,6 +8,7 @@ mod failures;
 mod fleets;
 mod glob_imports;
 mod restarts;
+mod services;
 mod settings;
 mod stored_positions;
 mod without_waiting;

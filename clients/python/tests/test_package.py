@@ -5,10 +5,12 @@ import sys
 from importlib.resources import files
 
 import pytest
-from conftest import ROOT
+from conftest import ROOT, fill, numbers, payloads, read
+
+import netchan
 
 
-@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 7)])
+@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 8)])
 def test_the_examples_run_with_the_program_of_the_wheel(node, tmp_path, page, count):
     examples = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
     assert len(examples) == count
@@ -17,6 +19,23 @@ def test_the_examples_run_with_the_program_of_the_wheel(node, tmp_path, page, co
     command, environment = [sys.executable, "-W", "error", "-c", program], {**os.environ, "PATH": ""}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_service_of_the_guide_repeats_no_job_after_sigterm(tmp_path):
+    guide, data = (ROOT / "clients/python/README.md").read_text(), tmp_path / "data"
+    service = re.search(r"```python\n(import signal.*?)```", guide, re.DOTALL)[1]
+    service = service.replace("receipts.append", "print(flush=True); time.sleep(0.2); receipts.append")
+    with netchan.Node(data) as node:
+        fill("payments", numbers(1000), node=node)
+    command = [sys.executable, "-c", f"import netchan, time\n{service}\nserve()"]
+    for _ in range(3):
+        with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE) as process:
+            process.stdout.readline()
+            process.terminate()
+            assert process.wait() == 0
+    with netchan.Node(data) as node:
+        done = payloads(read("receipts", node=node))
+    assert len(set(done)) == len(done) >= 3
 
 
 def test_the_package_is_marked_as_typed():

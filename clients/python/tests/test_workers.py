@@ -94,7 +94,8 @@ def test_deleted_jobs_are_logged(api, node, target, caplog):
     fill(target, numbers(5))
     node.command("truncate", target, "--before", "3", "--yes")
     fill(target, [], seal=True)
-    api.Worker(target).run(lambda job: None)
+    with pytest.raises(netchan.Gap):
+        api.Worker(target).run(lambda job: None)
     assert "jobs 0 to 2 were deleted" in caplog.text
 
 
@@ -144,3 +145,11 @@ def test_a_stored_call_outlives_the_node_and_one_in_memory_fails(api, node, targ
         worker.stop()
         running.result()
     assert payloads(read(target)) == [b"kept"]
+
+
+def test_run_does_the_other_jobs_and_then_reports_deleted_ones(api, node, target):
+    fill(target, numbers(100), seal=True)
+    node.command("truncate", target, "--before", "89", "--yes")
+    with pytest.raises(netchan.Gap, match="jobs 0 to 88"):
+        api.Worker(target).run(lambda job: job.payload)
+    assert payloads(read(f"{target}.results")) == numbers(89, 100)

@@ -301,6 +301,10 @@ impl NodeCore {
         self.0.config.clock.now()
     }
 
+    pub(crate) fn shared_clock(&self) -> Arc<dyn netchan_store::Clock> {
+        Arc::clone(&self.0.config.clock)
+    }
+
     pub(crate) fn stats(&self) -> &Arc<Stats> {
         &self.0.stats
     }

@@ -288,6 +288,11 @@ impl<T: 'static> Form<T> {
         self.0.transforms.iter().any(|transform| transform.name() == ENCRYPTION)
     }
 
+    /// Returns true if the form encrypts, and cannot decrypt this record.
+    pub(crate) fn lacks_key(&self, record: &Record, channel: &ChannelName) -> bool {
+        self.encrypts() && self.restore(record, channel).is_err()
+    }
+
     /// The text of a record's decoding error that may be stored. That of a codec can quote the decrypted value.
     pub(crate) fn public_reason(&self, error: &Error, record: &Record, channel: &ChannelName) -> String {
         if self.encrypts() && self.restore(record, channel).is_ok() {

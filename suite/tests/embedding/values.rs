@@ -46,7 +46,7 @@ fn dead(node: &Node) -> Vec<Record> {
 
 #[test]
 fn a_worker_with_the_wrong_key_stops_and_leaves_all_jobs() {
-    for count in [3, 100] {
+    for count in [1, 2, 3, 100] {
         let (node, _dir) = node();
         send_jobs(&node, count, |_| false);
         for _restart in 0..3 {
@@ -70,8 +70,8 @@ fn a_few_bad_jobs_are_moved_to_dead() {
         send_jobs(&node, count, is_bad);
         assert_eq!((work(&node, &key()), dead(&node).len()), ((count as usize - bad, false), bad));
     };
-    check(1, 1, |_| true);
-    check(2, 2, |_| true);
+    check(2, 1, |job| job < 1);
+    check(3, 2, |job| job < 2);
     check(14, 9, |job| job >= 5);
     check(100, 25, |job| job % 4 == 0);
 }

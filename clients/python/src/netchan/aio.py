@@ -126,7 +126,8 @@ class Worker(WorkerBase, OnLoop[WorkerSession]):
         """Await `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
 
         The handler returns the job's result or None, or raises an exception to fail the attempt. Cancelling
-        `run` cancels the handlers, and other workers get their jobs.
+        `run` cancels the handlers, and other workers get their jobs. If jobs were deleted, `Gap` is raised
+        at the end.
         """
 
         async def work() -> None:
@@ -145,6 +146,8 @@ class Worker(WorkerBase, OnLoop[WorkerSession]):
         except Closed:
             if self._session.error:  # else it was stopped before the node answered
                 raise
+        if self._session.gap:
+            raise self._session.gap
 
     def _ends_worker(self, error: BaseException) -> bool:
         # A handler also gets this exception from another task that it awaits.

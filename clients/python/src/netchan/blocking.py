@@ -117,7 +117,7 @@ class Worker(WorkerBase, Threaded[WorkerSession]):
         """Call `handler` for each job until `stop`, or until the channel is sealed and done. Then close.
 
         The handler returns the job's result or None, or raises an exception to fail the attempt. It runs on
-        this thread, and on `concurrency` - 1 further ones.
+        this thread, and on `concurrency` - 1 further ones. If jobs were deleted, `Gap` is raised at the end.
         """
 
         def work() -> None:
@@ -151,6 +151,8 @@ class Worker(WorkerBase, Threaded[WorkerSession]):
                     thread.join()
             if errors:
                 raise errors[0]
+        if self._session.gap:
+            raise self._session.gap
 
 
 class Caller(CallerBase, Threaded[CallerSession]):

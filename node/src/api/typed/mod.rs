@@ -8,8 +8,6 @@ mod receive;
 #[cfg(feature = "serde")]
 mod run;
 mod send;
-#[cfg(feature = "serde")]
-mod undecodable;
 mod work;
 
 use std::fmt;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::undecodable::Undecodable;
 use super::{Typed, TypedJob};
 use crate::api::blocking::BlockingRuntime;
 use crate::api::worker::Worker;
 use crate::api::worker::run::{Plain, attempt};
+use crate::api::worker::undecodable::Judge;
 use crate::driver::Runtime;
 use crate::error::Error;
 
@@ -40,11 +40,13 @@ impl<Rt: Runtime, T: Send + Sync + 'static> Typed<Worker<Rt>, T> {
     /// Calls `work` for each job, like [`Worker::run`]. It returns a future of a `Result`, or with threads the `Result` itself. Its value
     /// is the job's result, encoded like the jobs; `()` is none.
     ///
-    /// A job whose value cannot be decoded is put off for a second, and fails after that.
+    /// A job whose value cannot be decoded is put off for a second, and fails after that, unless it
+    /// [waits for an upgrade](super::TypedBuilder::wait_for_upgrade). A worker that encrypts fails none before it has decrypted one.
     ///
     /// # Errors
     /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) if the worker seems to have the wrong key or type: it cannot decode 10 jobs in a row,
-    /// or it has decoded none of at least 3. The remaining jobs stay in the queue. Otherwise the error that has ended the worker.
+    /// or it has decoded none of at least 3, or it has decrypted none and expects no more. The remaining jobs stay in the queue.
+    /// Otherwise like [`Worker::run`].
     ///
     /// # Cancel safety
     /// Like [`Worker::run`].
@@ -56,9 +58,11 @@ impl<Rt: Runtime, T: Send + Sync + 'static> Typed<Worker<Rt>, T> {
         E: fmt::Display + 'static,
     {
         let (work, has_result) = (Arc::new(work), TypeId::of::<U>() != TypeId::of::<()>());
-        let undecodable = Undecodable::default();
+        let intake = self.handle.intake();
         self.handle.for_each(at_once, move |job| {
-            let (job, work) = (undecodable.decode(job, &self.form), Arc::clone(&work));
+            let value = intake.undecodable.decode(&job, &self.form, Judge::Run);
+            let job = value.map(|value| Some(TypedJob::new(value?, job, self.form.clone())));
+            let work = Arc::clone(&work);
             async move {
                 let Some(job) = job?.map(Arc::new) else { return Ok(()) };
                 let value = attempt(|| work(Arc::clone(&job)).outcome()).await;

@@ -8,14 +8,25 @@ use super::{Typed, TypedBuilder};
 #[cfg(feature = "serde")]
 use crate::api::sender::{Call, Sender};
 use crate::api::time_limit::RunInTime;
+use crate::api::worker::undecodable::Judge;
 use crate::api::worker::{Job, Worker, WorkerBuilder};
 #[cfg(feature = "serde")]
 use crate::api::{PartitionedSender, blocking, blocking::BlockingRuntime, handles::Handles};
+use crate::client::jobs::Closing;
 use crate::driver::Runtime;
 use crate::error::Error;
 use crate::typed::Form;
 
 impl<Rt: Runtime, T: Send + 'static> TypedBuilder<WorkerBuilder<Rt>, T> {
+    /// Lets a job that cannot be decoded wait this long for a newer worker, before it counts as bad. Use it if senders may get a new
+    /// variant or field before the workers do. By default a job does not wait.
+    ///
+    /// The job is offered again after 1, 2, 3 and up to 30 seconds, and each time counts as an [attempt](Self::attempts). Other jobs go
+    /// on meanwhile, except those with the same key in a group [by key](Self::by_key).
+    pub fn wait_for_upgrade(self, time: Duration) -> Self {
+        self.map(|builder| builder.upgrade_time(time))
+    }
+
     /// Begins to work. See [`WorkerBuilder::open`].
     ///
     /// # Errors
@@ -48,6 +59,8 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
     ///
     /// # Errors
     /// [`ErrorKind::Decode`](crate::ErrorKind::Decode) for a job whose value cannot be decoded, once: the job has failed.
+    /// If the worker encrypts and has not decrypted any job yet, the job is only put off for a second. If it expects no
+    /// further jobs either, it ends with such an error that is not retryable.
     /// Otherwise like [`Worker::next`].
     ///
     /// # Cancel safety
@@ -55,10 +68,16 @@ impl<Rt: Runtime, T: Send + 'static> Typed<Worker<Rt>, T> {
     pub fn next(&self) -> Rt::Output<Result<Option<TypedJob<Rt, T>>, Error>> {
         let (intake, form) = (self.handle.intake(), self.form.clone());
         Rt::try_run(async move {
-            let Some(job) = intake.next::<Rt>().await? else { return Ok(None) };
-            let fail = |error: &Error| job.fail(form.public_reason(error, &job, job.channel()));
-            let value = form.decode(&job, job.channel()).inspect_err(fail)?;
-            Ok(Some(TypedJob::new(value, job, form)))
+            while let Some(job) = intake.next::<Rt>().await? {
+                let decoded = intake.undecodable.decode(&job, &form, Judge::Caller);
+                if decoded.as_ref().is_err_and(|error| !error.is_retryable()) {
+                    intake.begin_close();
+                }
+                if let Some(value) = decoded? {
+                    return Ok(Some(TypedJob::new(value, job, form)));
+                }
+            }
+            Ok(None)
         })
     }
 

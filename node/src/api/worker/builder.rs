@@ -1,6 +1,7 @@
 //! Settings of a worker.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use netchan_proto::limits::CREDIT_WINDOW;
 use netchan_proto::wire::{Assign, Work};
 use netchan_proto::{ChannelName, CursorName, Pattern, Side};
 
-use super::retries::Retries;
+use super::retries::{CallClock, Retries};
+use super::undecodable::Undecodable;
 use super::{Intake, Worker};
 use crate::api::source::Source;
 use crate::api::time_limit::RunInTime;
@@ -27,8 +29,6 @@ use crate::target::{Remote, Target, parse_pattern};
 
 /// The time within which a job is answered, if the program sets no other.
 const DEFAULT_LEASE: Duration = Duration::from_secs(30);
-/// The attempts after which a job is dead, if the program sets no other number.
-const DEFAULT_ATTEMPTS: u32 = 5;
 
 /// What a program has chosen for a worker.
 #[derive(Debug)]
@@ -44,6 +44,8 @@ pub(super) struct WorkerChoices {
     wait: bool,
     lease: Duration,
     retries: Retries,
+    has_default_delays: bool,
+    upgrade_time: Duration,
     give_up: Option<GiveUp>,
     content: Option<Wanted>,
 }
@@ -84,7 +86,9 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
                 assign: Assign::Any,
                 wait: true,
                 lease: DEFAULT_LEASE,
-                retries: Retries { attempts: DEFAULT_ATTEMPTS, ..Retries::default() },
+                retries: Retries::default(),
+                has_default_delays: true,
+                upgrade_time: Duration::ZERO,
                 give_up: None,
                 content: None,
             };
@@ -156,9 +160,15 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
     }
 
     /// The delay before a job that has failed is handed out again. It begins at `first`, doubles with each attempt up to `max`, and
-    /// varies by up to a quarter. It is never below `first`, nor above 49 days. By default there is none.
+    /// varies by up to a quarter. It is never below `first`, nor above 49 days.
+    ///
+    /// The default is half a second, up to 30 seconds, so the five attempts outlast an outage of about 8 seconds. It is shorter for a call
+    /// whose [deadline](super::Job::deadline) would pass before the last attempt. Delays that are set here are never shortened.
     pub fn retry_delay(self, first: Duration, max: Duration) -> WorkerBuilder<Rt> {
-        self.set(|choices| (choices.retries.first_delay, choices.retries.max_delay) = (first, max))
+        self.set(|choices| {
+            (choices.retries.first_delay, choices.retries.max_delay) = (first, max);
+            choices.has_default_delays = false;
+        })
     }
 
     /// Whether to wait for a channel that does not exist yet (the default).
@@ -206,7 +216,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let runtime = Arc::clone(&destination.runtime);
         let WorkerChoices { name, group, worker, assign, wait, lease, retries, give_up, content, .. } =
             choices;
-        let WorkerChoices { selection, follow, events, .. } = choices;
+        let WorkerChoices { selection, follow, events, has_default_delays, upgrade_time, .. } = choices;
         let group = group.map_or_else(|| CursorName::new(DEFAULT_GROUP), Ok)?;
         let reach = match (self.1, &selection) {
             (Nodes::All, _) => Reach::All(destination.roster(false).await?),
@@ -246,8 +256,11 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let options = LogOptions { work, content, number: node.seed(), follows: follow, is_one_channel };
         let search = Search { runtime: Arc::clone(&runtime), reach, selection, waits: wait, give_up };
         let single = search.start(Logs::new(options, Arc::clone(&pool), events.clone()));
+        let call_clock =
+            has_default_delays.then(|| Arc::new(CallClock(AssertUnwindSafe(node.shared_clock()))));
+        let undecodable = Undecodable::new(upgrade_time, follow);
         Ok(Worker {
-            intake: Arc::new(Intake { single, pool, retries }),
+            intake: Arc::new(Intake { single, pool, retries, call_clock, undecodable }),
             name,
             events,
             refuses_bytes: false,
@@ -257,6 +270,10 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
 
     pub(crate) fn wanting(self, wanted: Wanted) -> WorkerBuilder<Rt> {
         self.set(|choices| choices.content = Some(wanted))
+    }
+
+    pub(crate) fn upgrade_time(self, time: Duration) -> WorkerBuilder<Rt> {
+        self.set(|choices| choices.upgrade_time = time)
     }
 
     fn set(self, set: impl FnOnce(&mut WorkerChoices)) -> WorkerBuilder<Rt> {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use super::Job;
-use super::retries::Retries;
+use super::retries::{CallClock, CallTimes, Retries};
+use super::undecodable::Undecodable;
 use crate::client::jobs::Closing;
 use crate::client::jobs::pool::Pool;
-use crate::client::jobs::worker::WorkQueue;
+use crate::client::jobs::worker::{TakenJob, WorkQueue};
 use crate::error::Error;
 
 /// The queues of a worker.
@@ -18,6 +19,9 @@ pub(crate) struct Intake {
     pub(super) single: Option<Arc<WorkQueue>>,
     pub(super) pool: Arc<Pool>,
     pub(super) retries: Retries,
+    /// Set if the delays give way to the deadlines of calls.
+    pub(super) call_clock: Option<Arc<CallClock>>,
+    pub(crate) undecodable: Undecodable,
 }
 
 impl Intake {
@@ -32,12 +36,23 @@ impl Intake {
                 }
             };
             if job.is_ok() || !queue.has_partitions() {
-                return Ok(job?.map(|job| Job::new(job, Arc::clone(queue), None, self.retries)));
+                return Ok(job?.map(|job| self.begin(job, Arc::clone(queue), None)));
             }
         }
         let mut asking = self.pool.asking();
         let job = poll_fn(|cx| asking.poll_take(cx.waker())).await?;
-        Ok(job.map(|(job, queue)| Job::new(job, queue, Some(Arc::clone(&self.pool)), self.retries)))
+        Ok(job.map(|(job, queue)| self.begin(job, queue, Some(Arc::clone(&self.pool)))))
+    }
+
+    fn begin<Rt>(&self, job: TakenJob, queue: Arc<WorkQueue>, pool: Option<Arc<Pool>>) -> Job<Rt> {
+        let call = self.call_clock.as_ref().zip(job.record.headers().deadline());
+        Job::new(
+            job,
+            queue,
+            pool,
+            self.retries,
+            call.map(|(clock, deadline)| CallTimes::begin(clock, deadline)),
+        )
     }
 
     /// Ready when the worker has ended. Only the last task that polled is woken.

@@ -12,7 +12,7 @@ use netchan_proto::groups::message::JobMessage;
 use netchan_proto::partition::key_hash;
 use netchan_proto::{AsRecord, ChannelName, Record, Timestamp};
 
-use super::retries::Retries;
+use super::retries::{CallTimes, Retries};
 use crate::api::time_limit::RunInTime;
 use crate::client::jobs::pool::Pool;
 use crate::client::jobs::worker::{TakenJob, WorkQueue};
@@ -33,6 +33,7 @@ pub struct Job<Rt> {
     /// Set if the worker has many logs.
     pool: Option<Arc<Pool>>,
     retries: Retries,
+    call: Option<CallTimes>,
     is_answered: AtomicBool,
     /// Its worker encrypts, so a result must be a value.
     pub(crate) refuses_bytes: bool,
@@ -45,12 +46,14 @@ impl<Rt> Job<Rt> {
         queue: Arc<WorkQueue>,
         pool: Option<Arc<Pool>>,
         retries: Retries,
+        call: Option<CallTimes>,
     ) -> Job<Rt> {
         Job {
             job,
             queue,
             pool,
             retries,
+            call,
             is_answered: AtomicBool::new(false),
             refuses_bytes: false,
             runtime: PhantomData,
@@ -75,6 +78,10 @@ impl<Rt> Job<Rt> {
         self.queue.still_working(self.job.id);
     }
 
+    pub(super) fn is_of_sealed_channel(&self) -> bool {
+        self.queue.is_sealed()
+    }
+
     pub(super) fn renew_until_answered(&self) {
         self.queue.renew_leases();
     }
@@ -89,7 +96,12 @@ impl<Rt> Job<Rt> {
     #[must_use]
     pub fn retry_delay(&self) -> Option<Duration> {
         let seed = [self.queue.number(), self.offset.0, self.attempt().into()].map(u64::to_le_bytes);
-        self.retries.delay(self.attempt(), key_hash(seed.as_flattened()))
+        let delay = self.retries.delay(self.attempt(), key_hash(seed.as_flattened()))?;
+        Some(
+            self.call
+                .as_ref()
+                .map_or(delay, |call| delay.min(call.longest_delay(&self.retries, self.attempt()))),
+        )
     }
 
     /// The job has failed, and no retry would help: it is moved to the channel `NAME.dead`. This does not wait, and later answers have no
@@ -143,7 +155,6 @@ impl<Rt> Job<Rt> {
     }
 
     /// Has the job handed out again after this time. Does not wait.
-    #[cfg(feature = "serde")]
     pub(crate) fn put_off(&self, delay: Duration) {
         self.answer(JobMessage::Later(self.offset.0, self.attempt(), delay));
     }

@@ -6,6 +6,7 @@ mod intake;
 mod job;
 mod retries;
 pub(super) mod run;
+pub(super) mod undecodable;
 
 use std::fmt;
 use std::future::poll_fn;

@@ -1,5 +1,6 @@
 //! Runs a function for each job.
 
+use std::any::Any;
 use std::fmt;
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
@@ -84,8 +85,11 @@ impl<Rt: Runtime> Worker<Rt> {
     ///
     /// The lease of a job is renewed however long `work` takes. Work that must not outlast it checks [`Job::lost`].
     ///
+    /// A [stopper](Self::stopper) or [`Node::shutdown`](crate::Node::shutdown) ends it earlier, after the jobs that have begun.
+    ///
     /// # Errors
-    /// The error that has ended the worker.
+    /// The error that has ended the worker. Otherwise [`ErrorKind::Gap`] if jobs were deleted before anybody had worked on them: it logs
+    /// each gap at once, does the other jobs, and returns the first gap at its end.
     ///
     /// # Cancel safety
     /// Dropped, it takes no more jobs, and those that are worked on have failed.
@@ -116,37 +120,57 @@ impl<Rt: Runtime> Worker<Rt> {
         answer: impl Fn(Job<Rt>) -> A + Clone + Send + 'static,
     ) -> Rt::Output<Result<(), Error>> {
         Rt::try_run(async move {
-            let failure = Arc::new(OnceLock::new());
+            let errors = Arc::new(Errors::default());
             let tasks: Vec<Rt::TaskHandle> = std::iter::repeat_n(answer, at_once.max(1))
-                .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&failure)))))
+                .map(|answer| Rt::spawn(Box::pin(work_on(self.intake(), answer, Arc::clone(&errors)))))
                 .collect();
             for task in tasks {
                 task.await;
             }
             self.intake.begin_close();
             let ended = poll_fn(|cx| self.intake.poll_ended(cx.waker())).await;
-            failure.get().cloned().map_or(ended, Err)
+            // The node reports a gap only once, and may have done so after the tasks have ended.
+            while self.intake.next::<Rt>().await.is_err_and(|error| errors.note_gap(error)) {}
+            errors.failure.get().cloned().map_or(ended, Err)?;
+            errors.gap.get().cloned().map_or(Ok(()), Err)
         })
+    }
+}
+
+/// The first error of each sort that the tasks of a run have met.
+#[derive(Default)]
+struct Errors {
+    failure: OnceLock<Error>,
+    gap: OnceLock<Error>,
+}
+
+impl Errors {
+    /// Returns false if the error is no gap.
+    fn note_gap(&self, error: Error) -> bool {
+        let is_gap = matches!(error.kind(), ErrorKind::Gap { .. });
+        if is_gap {
+            tracing::error!(%error, "records are gone before anybody has worked on them");
+            let _ = self.gap.set(error.for_good());
+        }
+        is_gap
     }
 }
 
 async fn work_on<Rt, A: Future<Output = Result<(), Error>>>(
     intake: Arc<Intake>,
     answer: impl Fn(Job<Rt>) -> A,
-    failure: Arc<OnceLock<Error>>,
+    errors: Arc<Errors>,
 ) {
     loop {
         match intake.next::<Rt>().await {
             Ok(Some(job)) => {
                 job.renew_until_answered();
                 if let Err(error) = answer(job).await {
-                    let _ = failure.set(error);
+                    let _ = errors.failure.set(error);
                     return intake.begin_close();
                 }
             }
-            Err(error) if matches!(error.kind(), ErrorKind::Gap { .. }) => {
-                tracing::error!(%error, "records are gone before anybody has worked on them");
-            }
+            Err(error) if errors.note_gap(error.clone()) => {}
             Ok(None) | Err(_) => return,
         }
     }
@@ -158,14 +182,20 @@ where
     W: Future<Output = Result<R, E>>,
     E: fmt::Display,
 {
-    let panicked = || "the worker has panicked".to_owned();
     // Nothing that the work has left inconsistent is used here after a panic.
-    let mut work = pin!(catch_unwind(AssertUnwindSafe(work)).map_err(|_| panicked())?);
+    let mut work = pin!(catch_unwind(AssertUnwindSafe(work)).map_err(panicked)?);
     poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx))) {
         Ok(polled) => polled.map_err(|error| error.to_string()),
-        Err(_) => Poll::Ready(Err(panicked())),
+        Err(panic) => Poll::Ready(Err(panicked(panic))),
     })
     .await
+}
+
+fn panicked(panic: Box<dyn Any + Send>) -> String {
+    match panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied()) {
+        Some(message) => format!("the worker has panicked: {message}"),
+        None => "the worker has panicked".to_owned(),
+    }
 }
 
 /// So that a function can return the record that it got.

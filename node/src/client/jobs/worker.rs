@@ -105,6 +105,7 @@ struct State {
     has_drained: bool,
     /// The log in which the numbers of the jobs are offsets.
     log: LogId,
+    is_sealed: bool,
     is_connected: bool,
     /// The connections that were lost.
     lost: u32,
@@ -324,6 +325,11 @@ impl WorkQueue {
     /// The worker's random number.
     pub(crate) fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Returns true if the channel was sealed when the worker last connected.
+    pub(crate) fn is_sealed(&self) -> bool {
+        lock(&self.state).is_sealed
     }
 
     pub(super) fn set_holder(&self, holder: Option<Holder>) {

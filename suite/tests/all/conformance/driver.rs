@@ -98,7 +98,8 @@ fn publish<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error
 }
 
 fn work<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result<(), Error> {
-    let worker = Rt::wait(|| node.worker(target).group(group).open())?;
+    let worker =
+        Rt::wait(|| node.worker(target).group(group).retry_delay(Duration::ZERO, Duration::ZERO).open())?;
     loop {
         let job = match Rt::wait(|| worker.next()) {
             Ok(Some(job)) => job,

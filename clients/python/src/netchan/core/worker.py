@@ -7,7 +7,7 @@ from collections import OrderedDict, deque
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeAlias
 
-from ..errors import Code, ProtocolError
+from ..errors import Code, Gap, ProtocolError
 from .batch import Bytes, Record, Source, encode_tagged
 from .connection import Connection
 from .fields import encode_channel, encode_cursor, encode_text
@@ -43,6 +43,11 @@ class Later(Exception):
             raise ValueError("the delay must be between 0 and 49 days")
         super().__init__(seconds)
         self.seconds = seconds
+
+
+class _JobsGone(Gap):
+    def __str__(self) -> str:
+        return f"{self.channel}: jobs {self.start} to {self.end - 1} were deleted before all were done"
 
 
 @dataclass(slots=True)
@@ -111,6 +116,7 @@ class WorkerSession(MessageSession):
         self._channel, self._assign, self._by_key = channel, assign, assign == "by_key"
         self._contact_time = min(max(lease, 1), KEY_CONTACT_TIME if self._by_key else math.inf)
         self._interval = min(lease / 4, 1)
+        self.gap: Gap | None = None  # the first jobs that were deleted before they were done
         self._room = 0
         self._draining = self._drain_sent = False
         # A job moves from _waiting to _running, and its answer from _unsent to _unsettled.
@@ -298,6 +304,8 @@ class WorkerSession(MessageSession):
             case Message(Kind.LATE, number, time=answer):
                 self._on_late(number, answer)
             case Message(Kind.GONE, first, time=end):
+                self.gap = self.gap or _JobsGone(first, end, "retention")
+                self.gap.channel = self._channel
                 logger.warning(
                     "%s: jobs %d to %d were deleted before all were done", self._channel, first, end - 1
                 )

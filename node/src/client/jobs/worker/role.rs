@@ -43,6 +43,7 @@ impl Role for WorkerRole {
         let is_other = std::mem::replace(&mut state.log, opened.log) != opened.log;
         let gone = if is_other { state.forget(|_| false) } else { Vec::new() };
         (state.is_connected, state.is_new, state.away_since) = (true, true, None);
+        state.is_sealed = opened.sealed;
         drop(state);
         self.queue.say_lost(replies(gone), "the channel was deleted");
     }
@@ -121,6 +122,10 @@ impl Role for WorkerRole {
                     return Err("more answers are settled than were sent");
                 }
                 state.settled = count;
+                if state.is_closing {
+                    state.abandoned +=
+                        state.unsettled.range(..more).filter(|it| it.is_late && it.of.is_some()).count();
+                }
                 let done = replies(state.unsettled.drain(..more));
                 drop(state);
                 done.iter().for_each(|settled| settled.send(Ok(())));
