@@ -4,6 +4,7 @@
 //! removed, followed by the value. The last record of a key counts. The log is compacted by beginning a new segment with all current
 //! values and removing the older segments.
 
+mod marks;
 mod notes;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,9 @@ const MIN_COMPACTED: usize = 1 << 20;
 /// and more than this many times the size of the current values.
 const COMPACT_FACTOR: usize = 4;
 
+/// Begins the key of all that is kept for producers. The id of their log follows.
+pub(crate) const NOTE: &[u8] = b"note/";
+
 /// A key and its new value; `None` removes the key.
 pub(crate) type Change = (Vec<u8>, Option<Vec<u8>>);
 
@@ -44,8 +48,12 @@ impl Values<'_> {
 
     /// The number of keys that begin with `prefix`.
     pub(crate) fn count(&self, prefix: &[u8]) -> usize {
+        self.scan(prefix).count()
+    }
+
+    fn scan<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = (&'a Bytes, &'a Bytes)> {
         let range = self.0.values.range(Bytes::copy_from_slice(prefix)..);
-        range.take_while(|(key, _)| key.starts_with(prefix)).count()
+        range.take_while(move |(key, _)| key.starts_with(prefix))
     }
 }
 
@@ -73,6 +81,12 @@ impl fmt::Debug for StateLog {
 }
 
 impl Table {
+    /// Lost records may have changed them. An outdated mark would make its producer send records twice; without one it gets an error.
+    fn drop_marks(&mut self) {
+        let marks: Vec<Bytes> = self.values.keys().filter(|key| marks::is_mark_key(key)).cloned().collect();
+        marks.iter().for_each(|key| self.set(key, None));
+    }
+
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
         let old = match value {
             Some(value) => {
@@ -97,6 +111,7 @@ impl StateLog {
             let read = match log.read(from, CHUNK) {
                 Ok(read) => read,
                 Err(LogError::Damaged { to, .. }) => {
+                    table.drop_marks();
                     from = to;
                     continue;
                 }
@@ -106,6 +121,7 @@ impl StateLog {
             while let Some(batch) = split_batch(&log, &mut rest) {
                 let Ok(batch) = batch else {
                     tracing::error!(from = from.0, "skipping a damaged batch of the state log");
+                    table.drop_marks();
                     continue;
                 };
                 for record in batch.records().map_while(Result::ok) {

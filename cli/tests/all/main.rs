@@ -52,6 +52,7 @@ mod patterns;
 mod peer_limits;
 mod program;
 mod push;
+mod quiet_senders;
 mod ranges;
 mod receiver_first;
 mod receiving;

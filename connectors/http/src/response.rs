@@ -185,7 +185,7 @@ impl From<Error> for Refusal {
             | ErrorKind::Denied
             | ErrorKind::Conflict { .. } => Refusal::conflict(error),
             ErrorKind::Forgotten => {
-                let message = "so many other producers have written that the channel has forgotten this Producer-Id or its \
+                let message = "the channel has forgotten this Producer-Id or its \
                                Stream-Seq; compare with its last records, and continue with a new Producer-Id and no Stream-Seq";
                 Refusal::new(StatusCode::CONFLICT, "forgotten", message)
             }

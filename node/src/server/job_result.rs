@@ -1,9 +1,10 @@
 //! Results of the jobs of a served connection.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
-use netchan_proto::Offset;
 use netchan_proto::wire::{ErrorFrame, Gap, Opened, PublishOpened, Reply, Truncated};
+use netchan_proto::{Offset, ProducerId};
 use netchan_store::{Claim, Log};
 
 use super::call_finder::FoundCalls;
@@ -22,7 +23,7 @@ pub(super) enum JobResult {
     Loaded { from: BytePosition, permit: Option<ReadPermit>, loaded: Result<Loaded, LoadError> },
     /// A publisher's log is open.
     Claimed(Result<Claimed, ErrorFrame>),
-    /// A producer's note is stored.
+    /// A producer's note is stored, or a checkpoint of its log's producers.
     Noted(Result<(), ErrorFrame>),
     /// A group of workers is open; `None` if the channel does not exist.
     Group(Result<Option<Arc<JobGroup>>, ErrorFrame>),
@@ -51,8 +52,35 @@ pub(super) struct Resolved {
 pub(super) struct Claimed {
     pub(super) log: Log,
     /// Older streams of the same producer cannot append any more.
-    pub(super) claim: Claim,
+    pub(super) claim: OwnedClaim,
     /// The producer has stored a note, and the log may have forgotten its records.
     pub(super) is_forgotten: bool,
     pub(super) opened: PublishOpened,
+}
+
+/// A claim that is released when it is dropped, also in the result of a job whose stream has ended.
+#[derive(Debug)]
+pub(super) struct OwnedClaim {
+    log: Log,
+    pub(super) claim: Claim,
+}
+
+impl OwnedClaim {
+    pub(super) fn new(log: &Log, producer: ProducerId) -> OwnedClaim {
+        OwnedClaim { log: log.clone(), claim: log.claim(producer) }
+    }
+}
+
+impl Deref for OwnedClaim {
+    type Target = Claim;
+
+    fn deref(&self) -> &Claim {
+        &self.claim
+    }
+}
+
+impl Drop for OwnedClaim {
+    fn drop(&mut self) {
+        self.log.release(&self.claim);
+    }
 }

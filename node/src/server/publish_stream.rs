@@ -19,12 +19,12 @@ use netchan_proto::conn::Window;
 use netchan_proto::limits::{CREDIT_WINDOW, MAX_NOTES, MAX_WINDOW, SMALL_WINDOW};
 use netchan_proto::wire::{Append, End, ErrorFrame, Note, PublishNote, PublishOpen, ReaderKind, StreamId};
 use netchan_proto::{ErrorCode, Instant, Offset};
-use netchan_store::{AppendError, Claim, Log, LogError, Watermark};
+use netchan_store::{AppendError, Log, LogError, Watermark};
 
 use self::acks::{Acks, PendingAck};
-use self::disk::{claim, forgotten, store_note};
+use self::disk::{claim, forgotten, save_producers, store_note};
 use super::error_frame::error_frame;
-use super::job_result::{Claimed, JobResult};
+use super::job_result::{Claimed, JobResult, OwnedClaim};
 use super::shared::{Shared, Step};
 use crate::core::stats::{ListedStream, StreamProgress};
 use crate::wake::Ready;
@@ -53,7 +53,7 @@ enum Item {
 #[derive(Debug)]
 struct Appender {
     log: Log,
-    claim: Claim,
+    claim: OwnedClaim,
     /// The log may have records of this producer that it no longer knows.
     is_forgotten: bool,
     queue: VecDeque<Item>,
@@ -66,6 +66,8 @@ struct Appender {
     refuse_at: Option<Instant>,
     /// A job stores a note; what came after it waits.
     is_noting: bool,
+    /// A job saves the log's producers; the postponed batch waits.
+    is_saving: bool,
     /// The sequence of the next batch; `None` before the first.
     next_sequence: Option<u64>,
     window: Window,
@@ -169,14 +171,14 @@ impl PublishStream {
         Step::Moved
     }
 
-    /// The job is done that stores a note.
+    /// The job is done that stores a note, or saves the producers.
     pub(super) fn on_noted(&mut self, noted: Result<(), ErrorFrame>, shared: &mut Shared) -> Step {
         if let Err(error) = noted {
             return self.fail(error, shared);
         }
         if let Some(appender) = &mut self.appender {
-            appender.is_noting = false;
-            appender.notes -= 1;
+            appender.notes -= usize::from(appender.is_noting);
+            (appender.is_noting, appender.is_saving) = (false, false);
             self.ready.set();
         }
         Step::Moved
@@ -264,18 +266,19 @@ impl Drop for PublishStream {
 }
 
 impl Appender {
-    fn new(log: Log, claim: Claim, window: u64, now: Instant) -> Appender {
+    fn new(log: Log, claim: OwnedClaim, window: u64, now: Instant) -> Appender {
         Appender {
             acks: Acks::new(log.durability(), now),
+            batches: BatchStream::new(claim.producer.0),
             log,
             claim,
             is_forgotten: false,
             queue: VecDeque::new(),
             notes: 0,
-            batches: BatchStream::new(claim.producer.0),
             postponed: None,
             refuse_at: None,
             is_noting: false,
+            is_saving: false,
             next_sequence: None,
             window: Window::new(window),
             granted: window,
@@ -326,6 +329,11 @@ impl Appender {
                 })?,
             };
             if let Some(batch) = batch {
+                if self.log.has_unsaved_producers() {
+                    self.postponed = Some(batch);
+                    self.save_producers(id, shared);
+                    return Ok(());
+                }
                 if !self.append(batch, id, progress, context, shared)? {
                     return Ok(());
                 }
@@ -447,10 +455,16 @@ impl Appender {
     /// Has a job store or withdraw a note.
     fn store_note(&mut self, sequences: Range<u64>, note: Option<Note>, id: StreamId, shared: &mut Shared) {
         self.is_noting = true;
-        let (node, log, claim) = (shared.node.clone(), self.log.clone(), self.claim);
+        let (node, log, claim) = (shared.node.clone(), self.log.clone(), *self.claim);
         shared.jobs.push(id, move || {
             JobResult::Noted(store_note(&node, &log, &claim, sequences, note).map_err(error_frame))
         });
+    }
+
+    fn save_producers(&mut self, id: StreamId, shared: &mut Shared) {
+        self.is_saving = true;
+        let (node, log) = (shared.node.clone(), self.log.clone());
+        shared.jobs.push(id, move || JobResult::Noted(save_producers(&node, &log).map_err(error_frame)));
     }
 
     /// Checks the first sequence of a batch or an append.
@@ -527,9 +541,9 @@ impl Appender {
         self.queue.is_empty() && self.postponed.is_none() && !self.is_paused()
     }
 
-    /// Returns true if the queue waits for the disk, because of a note or a reply.
+    /// Returns true if the queue waits for the disk.
     fn is_paused(&self) -> bool {
-        self.is_noting || self.reply.is_some()
+        self.is_noting || self.is_saving || self.reply.is_some()
     }
 
     /// On a slow link the publisher's PING waits behind its batch. Without a frame from here it would give the connection up, and
@@ -583,7 +597,7 @@ mod tests {
         let options = StoreOptions { commit: Commit::Manual, ..StoreOptions::default() };
         let store = Store::open(Arc::new(SimDisk::new(1)), options).unwrap();
         let log = store.create_or_open(&ChannelName::new("log").unwrap(), &LogOptions::default()).unwrap();
-        let claim = log.claim(ProducerId([1; 16]));
+        let claim = OwnedClaim::new(&log, ProducerId([1; 16]));
         let mut appender = Appender::new(log, claim, CREDIT_WINDOW, Instant(0));
         appender.is_noting = true;
         let frames = Bytes::from_iter((0..=255).cycle().take(10_000));

@@ -370,11 +370,15 @@ impl<M: Machine> Link<M> {
     }
 
     pub(crate) fn publish_open(&mut self, channel: &str, producer: u8) -> StreamId {
+        self.publish_open_as(channel, ProducerId([producer; 16]))
+    }
+
+    pub(crate) fn publish_open_as(&mut self, channel: &str, producer: ProducerId) -> StreamId {
         let open = PublishOpen {
             name: name(channel),
             create: true,
             durability: None,
-            producer: ProducerId([producer; 16]),
+            producer,
             content: None,
             partitions: None,
             settings: Settings::default(),

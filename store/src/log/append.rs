@@ -4,6 +4,7 @@ use netchan_proto::batch::record::RecordTooLarge;
 use netchan_proto::batch::{AtomicBatch, Batch, BatchKind};
 use netchan_proto::{Compression, Offset, ProducerId, Record, RecordRef};
 
+use super::claims::{Snapshot, Standing};
 use super::committer::Effort;
 use super::handle::{Log, LogCore};
 use super::results::{Appended, Claim};
@@ -104,9 +105,33 @@ impl Log {
     }
 
     /// Takes over the right to append as `producer`. Earlier claims of it can append nothing more, so the returned claim's next
-    /// sequence stays right until its owner appends.
+    /// sequence stays right until its owner appends. The claim lasts until it is [released](Self::release).
     pub fn claim(&self, producer: ProducerId) -> Claim {
         locked(&self.0.state).claim(producer)
+    }
+
+    /// Ends a claim, and frees its memory. A later claim of the same producer stays.
+    pub fn release(&self, claim: &Claim) {
+        locked(&self.0.state).claims.release(claim);
+    }
+
+    /// Returns true if [`StateLog::save_producers`](crate::StateLog::save_producers) has to be called before the next batch is appended.
+    pub fn has_unsaved_producers(&self) -> bool {
+        locked(&self.0.state).claims.needs_checkpoint()
+    }
+
+    /// See [`Claims::set_saved`](super::claims::Claims::set_saved).
+    pub(crate) fn set_producers_saved(&self, end: Offset) -> bool {
+        locked(&self.0.state).claims.set_saved(end)
+    }
+
+    pub(crate) fn producers(&self) -> Snapshot {
+        let state = locked(&self.0.state);
+        state.claims.snapshot(state.queued)
+    }
+
+    pub(crate) fn recall(&self, claim: &mut Claim, standing: Standing) {
+        locked(&self.0.state).claims.recall(claim, standing);
     }
 
     /// Remembers the claim's producer as if it had appended a record just now, although it may have none.
@@ -114,14 +139,14 @@ impl Log {
         locked(&self.0.state).keep_producer(claim);
     }
 
-    /// Whether the producer was not claimed again since.
+    /// Returns true if the claim was not released, and its producer not claimed again.
     pub fn is_current(&self, claim: &Claim) -> bool {
         locked(&self.0.state).is_current(claim)
     }
 
     /// The first sequence of `producer` that is not in the log; 0 for an unknown producer.
     pub fn next_sequence(&self, producer: ProducerId) -> u64 {
-        locked(&self.0.state).producers.get(producer).map_or(0, |entry| entry.next)
+        locked(&self.0.state).claims.get(producer).map_or(0, |entry| entry.next)
     }
 }
 

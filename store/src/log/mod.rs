@@ -8,6 +8,7 @@
 //! | `log_clock` | the times of records, also when the clock is set back |
 //! | `file`, `scan`, `epochs`, `producers`, `index`, `segment`, `torn_tail`, `uncertain`, `closed` | a segment's file: its head, its batches, and where they begin |
 //! | `cache`, `open_files`, `committer`, `pins` | shared by the logs of a store: which to evict, which to commit, what cursors pin |
+//! | `claims` | which publisher may append as a producer |
 //! | `waiters`, `queue`, `tail` | wakers; batches before and after their commit |
 //! | `segment_size`, `size_limits` | how large segments may grow; which limits of a log's size it can have together |
 //! | `state`, `writer` | the two halves of a log, each under its own lock |
@@ -23,6 +24,7 @@ mod active;
 mod append;
 mod buffers;
 pub(crate) mod cache;
+pub(crate) mod claims;
 mod closed;
 mod commit;
 pub(crate) mod committer;

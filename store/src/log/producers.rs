@@ -1,12 +1,10 @@
-//! Deduplicates published records: the next sequence of each producer, and which publisher may append as it.
+//! Deduplicates published records: the next sequence of each producer that has published lately.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use netchan_proto::batch::{BatchHeader, HEADER_LEN, PRODUCER_PREFIX};
 use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{Offset, ProducerId};
-
-use super::results::Claim;
 
 /// Producers forgotten at once.
 const FORGET: usize = 256;
@@ -40,6 +38,10 @@ impl Producers {
 
     pub(super) fn get(&self, id: ProducerId) -> Option<Entry> {
         self.entries.get(&id).copied()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (ProducerId, Entry)> {
+        self.entries.iter().map(|(id, entry)| (*id, *entry))
     }
 
     /// Every producer with a record at or after this offset is known.
@@ -121,39 +123,6 @@ pub(super) fn producer_of(header: &BatchHeader, stored: &[u8]) -> Option<(Produc
     let prefix = stored.get(HEADER_LEN..HEADER_LEN + PRODUCER_PREFIX)?;
     let (id, sequence) = prefix.split_first_chunk::<16>()?;
     Some((ProducerId(*id), u64::from_le_bytes(sequence.try_into().ok()?)))
-}
-
-/// The newest claim of each producer.
-#[derive(Debug, Default)]
-pub(super) struct Claims {
-    newest: BTreeMap<ProducerId, u64>,
-    last: u64,
-}
-
-impl Claims {
-    /// Claims `producer` in a log that ends at `end`. Earlier claims of it are not valid any more.
-    pub(super) fn add(&mut self, producer: ProducerId, known: &Producers, end: Offset) -> Claim {
-        self.last += 1;
-        if self.newest.len() >= MAX_PRODUCERS
-            && let Some(oldest) = self.newest.iter().min_by_key(|(_, number)| **number).map(|(id, _)| *id)
-        {
-            self.newest.remove(&oldest);
-        }
-        self.newest.insert(producer, self.last);
-        let entry = known.get(producer);
-        Claim {
-            producer,
-            next_sequence: entry.map_or(0, |entry| entry.next),
-            is_known: entry.is_some(),
-            known_from: known.known_from(),
-            end,
-            number: self.last,
-        }
-    }
-
-    pub(super) fn is_current(&self, claim: &Claim) -> bool {
-        self.newest.get(&claim.producer) == Some(&claim.number)
-    }
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub struct Claim {
     pub next_sequence: u64,
     /// Whether the log knew the producer.
     pub is_known: bool,
-    /// The log knew every producer with a record at or after this offset.
+    /// If the log did not know the producer, that has no record at or after this offset.
     pub known_from: Offset,
     /// The end of the log when it was claimed: its next record comes at or after it.
     pub end: Offset,

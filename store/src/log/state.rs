@@ -10,10 +10,11 @@ use netchan_proto::{
 };
 
 use super::cache::CountedBytes;
+use super::claims::Claims;
 use super::committer::Effort;
 use super::epochs::{Epochs, number_at};
 use super::log_clock::LogClock;
-use super::producers::{Claims, Producers};
+use super::producers::Producers;
 use super::queue::BatchQueue;
 use super::results::{Appended, ChangeCount, Claim, Watermark};
 use super::segment::Segment;
@@ -89,8 +90,7 @@ pub(super) struct State {
     has_own_epoch: bool,
     /// When the log was created. `None` if that was when it was opened: no copy of it has an epoch yet.
     created_before: Option<Timestamp>,
-    pub(super) producers: Producers,
-    claims: Claims,
+    pub(super) claims: Claims,
 
     pub(super) durability: Durability,
     pub(super) retention: Retention,
@@ -150,8 +150,7 @@ impl State {
             epochs: opened.epochs,
             has_own_epoch: false,
             created_before: opened.created_before,
-            producers: opened.producers,
-            claims: Claims::default(),
+            claims: Claims::new(opened.producers),
             durability: opened.durability,
             retention: opened.retention,
             compression: opened.compression,
@@ -197,7 +196,7 @@ impl State {
             return Err(AppendError::Superseded);
         }
         let producer = claim.producer;
-        let known = self.producers.get(producer);
+        let known = self.claims.get(producer);
         let next = known.map_or(0, |entry| entry.next);
         let known_count = records.partition_point(|record| record.offset.0 < next);
         let Some(first) = records.get(known_count) else {
@@ -212,7 +211,7 @@ impl State {
         }
         let count = (records.len() - known_count) as u64;
         let next = records.last().map_or(0, |record| record.offset.0.saturating_add(1));
-        self.producers.note(producer, next, Offset(self.queued.0.saturating_sub(1)));
+        self.claims.note(producer, next, Offset(self.queued.0.saturating_sub(1)));
         Ok(Appended {
             first_offset: Some(first_offset),
             first_sequence: first.offset.0,
@@ -257,7 +256,7 @@ impl State {
         }
         let count = batch.len() as u64;
         let next = first_sequence.saturating_add(count);
-        match self.producers.get(claim.producer) {
+        match self.claims.get(claim.producer) {
             Some(known) if known.next >= next => {
                 Ok(Appended { first_offset: None, first_sequence, count: 0, end: known.last.plus(1) })
             }
@@ -265,7 +264,7 @@ impl State {
             Some(known) if known.next > first_sequence => Err(AppendError::Superseded),
             _ => {
                 let first = self.append_atomic(batch, if_next, clock)?;
-                self.producers.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
+                self.claims.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
                 Ok(Appended { first_offset: Some(first), first_sequence, count, end: self.queued })
             }
         }
@@ -319,14 +318,14 @@ impl State {
     }
 
     pub(super) fn claim(&mut self, producer: ProducerId) -> Claim {
-        self.claims.add(producer, &self.producers, self.queued)
+        self.claims.add(producer, self.queued)
     }
 
     /// Knows the claim's producer from here on, also if it has no records.
     pub(super) fn keep_producer(&mut self, claim: &Claim) {
         if self.is_current(claim) {
-            let next = self.producers.get(claim.producer).map_or(0, |entry| entry.next);
-            self.producers.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
+            let next = self.claims.get(claim.producer).map_or(0, |entry| entry.next);
+            self.claims.note(claim.producer, next, Offset(self.queued.0.saturating_sub(1)));
         }
     }
 

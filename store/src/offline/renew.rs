@@ -17,15 +17,13 @@ use super::verify::verify;
 use crate::disk::Disk;
 use crate::link::Link;
 use crate::meta::{self, Meta, failed, join};
-use crate::state_log::Change;
+use crate::state_log::{Change, NOTE};
 use crate::store::close_note_key;
 use crate::store::directory::{self, COPY};
 use crate::{ClusterFile, StateLog, Store, StoreError, StoreOptions, cursor_entry};
 
 /// Files that belong to the old identity: the node's key for TLS, and the list of its clones.
 const OUTDATED: [&str; 2] = ["tls.pem", ClusterFile::Clones.name()];
-/// The prefix of the keys of producers' notes. The log's id follows.
-const NOTE: &[u8] = b"note/";
 
 /// Gives the node and all logs of a data directory new ids, so that others can tell it from the directory that it is a copy of. Returns
 /// the node's id. It needs free space for a copy of all logs, and blocks on the disk.

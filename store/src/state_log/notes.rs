@@ -13,12 +13,11 @@ use bytes::Bytes;
 use netchan_proto::wire::Note;
 use netchan_proto::{LogId, Offset, ProducerId};
 
-use super::{Change, StateLog, Values};
+use super::marks::mark_for_note;
+use super::{Change, NOTE, StateLog, Values};
 use crate::StoreError;
 use crate::log::{Claim, Log};
 
-/// Begins the key of each note. The ids of its log and its producer follow.
-const PREFIX: &[u8] = b"note/";
 /// Follows the key of a producer's note in that of its pending note.
 const PENDING: &[u8] = b"+";
 
@@ -44,7 +43,7 @@ impl Notes {
 }
 
 fn prefix(log: LogId) -> Vec<u8> {
-    [PREFIX, &log.0[..]].concat()
+    [NOTE, &log.0[..]].concat()
 }
 
 fn key(log: &Log, claim: &Claim) -> Vec<u8> {
@@ -73,7 +72,7 @@ impl StateLog {
         if self.get(&key(log, claim)).is_none() {
             return Ok(None);
         }
-        let (notes, _) = self.change_notes(log, claim, |notes| {
+        let (notes, _) = self.change_notes(log, claim, None, |notes| {
             // If the log may have forgotten the producer, nothing tells whether its last append was stored.
             if claim.is_known || claim.known_from == Offset::ZERO {
                 notes.settle(claim.next_sequence);
@@ -102,7 +101,7 @@ impl StateLog {
         sequences: Range<u64>,
         note: Option<Note>,
     ) -> Result<bool, StoreError> {
-        let (_, is_current) = self.change_notes(log, claim, |notes| {
+        let (_, is_current) = self.change_notes(log, claim, Some(sequences.start), |notes| {
             notes.settle(sequences.start);
             let earlier = notes.current.take().map(|(_, note)| note).unwrap_or_default();
             match note {
@@ -118,8 +117,8 @@ impl StateLog {
 
     /// The notes of a producer in all logs, without pending ones.
     pub fn notes_of(&self, producer: ProducerId) -> BTreeMap<LogId, Note> {
-        let notes = self.scan(PREFIX).into_iter().filter_map(|(key, value)| {
-            let log = key.strip_prefix(PREFIX)?.strip_suffix(&producer.0)?.try_into().ok()?;
+        let notes = self.scan(NOTE).into_iter().filter_map(|(key, value)| {
+            let log = key.strip_prefix(NOTE)?.strip_suffix(&producer.0)?.try_into().ok()?;
             Some((LogId(log), decode(&value)?.1))
         });
         notes.collect()
@@ -130,14 +129,16 @@ impl StateLog {
     /// # Errors
     /// As [`StateLog::put`].
     pub fn remove_notes(&self, log: LogId) -> Result<(), StoreError> {
-        self.scan(&prefix(log)).iter().try_for_each(|(key, _)| self.remove(key))
+        let notes = self.scan(&prefix(log));
+        if notes.is_empty() { Ok(()) } else { self.put_all(notes.iter().map(|(key, _)| (&key[..], None))) }
     }
 
-    /// Returns the notes after `edit`, and whether the claim is current. Only then are they stored.
+    /// Returns the notes after `edit`, and whether the claim is current. Only then are they stored. `sequence` is that of a new note.
     fn change_notes(
         &self,
         log: &Log,
         claim: &Claim,
+        sequence: Option<u64>,
         edit: impl FnOnce(&mut Notes),
     ) -> Result<(Notes, bool), StoreError> {
         let key = key(log, claim);
@@ -148,9 +149,13 @@ impl StateLog {
             edit(&mut new);
             // A log that has failed is opened again, with claims of its own.
             let is_current = log.is_current(claim) && log.poisoned().is_none();
-            // In this order, a power cut between the two loses no note that counts.
-            let changes =
-                [change(key, &old.current, &new.current), change(pending_key, &old.pending, &new.pending)];
+            let mark = sequence.and_then(|sequence| mark_for_note(values, log, claim, sequence));
+            // In this order, a power cut between them loses no note that counts.
+            let changes = [
+                mark,
+                change(key, &old.current, &new.current),
+                change(pending_key, &old.pending, &new.pending),
+            ];
             Ok(((new, is_current), changes.into_iter().flatten().filter(|_| is_current).collect()))
         })
     }

@@ -63,8 +63,10 @@ fn claims_of_as_many_producers_as_are_remembered_hold_beside_each_other() {
     let claims: Vec<_> = (0..4096).map(|n| log.claim(id(n))).collect();
     assert!(claims.iter().all(|claim| log.is_current(claim)));
     let one_more = log.claim(id(4096));
-    assert!(log.is_current(&one_more) && !log.is_current(&claims[0]), "the oldest is forgotten");
-    assert!(claims[1..].iter().all(|claim| log.is_current(claim)));
+    assert!(log.is_current(&one_more) && claims.iter().all(|claim| log.is_current(claim)));
+    let newer = log.claim(id(0));
+    claims.iter().for_each(|claim| log.release(claim));
+    assert!(log.is_current(&newer) && !claims.iter().any(|claim| log.is_current(claim)));
 }
 
 #[test]

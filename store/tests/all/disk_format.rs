@@ -272,7 +272,9 @@ fn many_producers_stand_in_the_head_and_the_oldest_are_forgotten() {
         ProducerId(id)
     };
     for n in 0..9000 {
-        log.append_batch(&log.claim(id(n)), &published(id(n), u64::from(n))).unwrap();
+        let claim = log.claim(id(n));
+        log.append_batch(&claim, &published(id(n), u64::from(n))).unwrap();
+        log.release(&claim);
         if n % 1000 == 0 {
             commit(&store);
         }

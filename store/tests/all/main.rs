@@ -40,6 +40,7 @@ mod opening;
 mod partitions;
 mod pitfalls;
 mod power_cuts;
+mod quiet_producers;
 mod random_damage;
 mod reading;
 mod reading_without_writing;

@@ -170,7 +170,7 @@ async fn a_long_response_needs_http_1_1() {
 
 // NC-HTP-010
 #[tokio::test(start_paused = true)]
-async fn a_request_that_is_refused_as_forgotten_stores_nothing() {
+async fn a_producer_and_stream_seq_outlast_thousands_of_other_named_producers() {
     let mut site = Site::in_memory().await;
     site.call("PUT a", &[], "0").await.is(201);
     site.produce((0, 0), &["stream-seq: a"], "0").await.is(200);
@@ -179,9 +179,11 @@ async fn a_request_that_is_refused_as_forgotten_stores_nothing() {
         let sender = site.node.sender("a").producer(ProducerId(id.to_be_bytes())).open().await.unwrap();
         sender.append(["0"]).await.unwrap();
     }
-    site.produce((0, 1), &[], "1").await.is(409).error("forgotten").await;
+    site.produce((0, 0), &["stream-seq: a"], "0").await.is(204);
+    site.produce((0, 1), &["stream-seq: a"], "1").await.is(409);
+    site.produce((0, 1), &[], "1").await.is(200);
     site.produce((0, 0), &["producer-id: new"], "2").await.is(200);
-    assert_eq!(site.read("a?last=2").await, "[0,2]");
+    assert_eq!(site.read("a?last=3").await, "[0,1,2]");
     site.produce((0, 1), &["producer-id: new", "stream-seq: b"], "3").await.is(200);
     site.call("POST a", &[CLOSE], "4").await.is(204);
     assert_eq!(site.read("a?last=3").await, "[2,3,4]");

@@ -3,7 +3,6 @@
 use std::num::NonZeroU16;
 use std::ops::Range;
 
-use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::wire::{ErrorFrame, KnownProducers, Note, PublishOpen, PublishOpened};
 use netchan_proto::{ErrorCode, Offset, Permissions, ProducerId, Rights};
 use netchan_store::{AppendError, Claim, Log, LogError};
@@ -12,7 +11,7 @@ use crate::core::channels::{check_compression, merge};
 use crate::core::node::{NodeCore, agree};
 use crate::error::Error;
 use crate::server::error_frame::error_frame;
-use crate::server::job_result::Claimed;
+use crate::server::job_result::{Claimed, OwnedClaim};
 
 /// Opens a publisher's log, or creates it, and claims it for the producer. Blocks.
 pub(super) fn claim(
@@ -58,11 +57,12 @@ pub(super) fn claim(
         agree(&log, content).map_err(error_frame)?;
     }
     // The publisher drops its records before this sequence, so they must be durable before it is told.
-    let claim = log.claim(open.producer);
+    let mut claim = OwnedClaim::new(&log, open.producer);
     match log.sync() {
         Ok(_) | Err(LogError::Sealed { .. }) => {}
         Err(error) => return Err(error_frame(error)),
     }
+    store.state().recall_producer(&log, &mut claim.claim).map_err(error_frame)?;
     let note = store.state().claim_note(&log, &claim).map_err(error_frame)?;
     // Without records before `known_from`, the producer has none.
     let is_forgotten = note.is_some() && !claim.is_known && claim.known_from > Offset::ZERO;
@@ -99,14 +99,22 @@ pub(super) fn store_note(
             .map_or(AppendError::Superseded, |why| AppendError::Poisoned { why })
             .into());
     }
-    log.keep_producer(claim);
     Ok(())
+}
+
+/// Saves the sequences that further producers would push out of the log's table. Blocks.
+pub(super) fn save_producers(node: &NodeCore, log: &Log) -> Result<(), Error> {
+    // The log's own error tells the publisher more than that of the store would.
+    match log.sync() {
+        Ok(_) | Err(LogError::Sealed { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    Ok(node.store().map_or(Ok(()), |store| store.state().save_producers(log))?)
 }
 
 pub(super) fn forgotten(outcome: &str) -> ErrorFrame {
     let text = format!(
-        "the node no longer knows which records of this producer the channel has, because up to {MAX_PRODUCERS} others \
-         have published since; {outcome}"
+        "the node no longer knows which records of this producer the channel has, after an earlier release, damage or a restore; {outcome}"
     );
     ErrorFrame::new(ErrorCode::FORGOTTEN, text)
 }

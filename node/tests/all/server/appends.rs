@@ -10,7 +10,7 @@ use netchan_proto::wire::{AckLevel, Append, Note, PublishNote, StreamId};
 use netchan_proto::{Durability, ErrorCode, Offset, ProducerId, Start};
 use netchan_store::Log;
 
-use crate::test_node::{Link, TestNode, append, batch, name, options};
+use crate::test_node::{Link, TestNode, append, batch, batch_of, name, options};
 
 const MODES: [Durability; 3] = [Durability::Sync, Durability::Interval, Durability::Os];
 
@@ -198,7 +198,9 @@ fn append_within_a_batch_or_after_a_hole_ends_the_stream() {
     }
 }
 
+/// Ends the claim of the scene, and fills the table without a checkpoint, as earlier releases do.
 fn forget_producers(log: &netchan_store::Log) {
+    log.release(&log.claim(ProducerId([1; 16])));
     for other in 1..=MAX_PRODUCERS as u128 {
         append(log, "x");
         log.keep_producer(&log.claim(ProducerId(other.to_le_bytes())));
@@ -301,4 +303,22 @@ fn appends_that_wait_for_the_disk_are_limited() {
         (0..without_batch).for_each(|_| scene.begin(0..1, None, None));
         assert_eq!(scene.error(), code);
     }
+}
+
+/// NC-PUB-040
+#[test]
+fn senders_that_have_all_connected_before_displace_no_named_producer() {
+    let mut scene = Scene::new();
+    let mut others = Vec::new();
+    for number in 1..=MAX_PRODUCERS as u128 + 100 {
+        let (mut link, producer) = (Link::new(&scene.node), number.to_le_bytes());
+        others.push((link.publish_open_as("a", ProducerId(producer)), link, producer));
+    }
+    scene.append(0..2, None, Some("a"));
+    scene.link = Link::new(&scene.node);
+    for (id, mut link, producer) in others {
+        link.publish(id, batch_of(producer, 0, &[b"other"]));
+        assert_eq!(link.acks(id).len(), 1);
+    }
+    assert_eq!(scene.reopen(), (2, "a".into()));
 }

@@ -484,9 +484,10 @@ fn a_connection_can_publish_and_read_the_same_channel() {
     }
 }
 
-/// Publishes a record of each of so many other producers.
+/// Publishes a record of each of so many other producers without a checkpoint, as earlier releases do. Producer 1 is away.
 fn publish_as_others(node: &TestNode, channel: &str, count: usize) {
     let log = node.log(channel);
+    log.release(&log.claim(ProducerId([1; 16])));
     for number in 0..count as u64 {
         let mut producer = [0xff; 16];
         producer[..8].copy_from_slice(&number.to_le_bytes());
