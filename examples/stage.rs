@@ -1,24 +1,37 @@
 //! A stage that reads, transforms and writes each record exactly once, wherever it is stopped: `cargo run --example stage`.
 
 use std::error::Error;
+use std::time::Duration;
 
 use netchan::{Node, Note, ProducerId, Start};
-
-/// Identifies the stage, also after a restart.
-const STAGE: ProducerId = ProducerId(*b"words to capital");
+use tokio::time::timeout;
 
 /// Runs until the input is sealed.
 async fn stage(node: &Node) -> Result<(), Box<dyn Error>> {
-    let output = node.sender("capitals").producer(STAGE).open().await?;
-    let start = match str::from_utf8(output.producer().await?.note.bytes())? {
-        "" => Start::Earliest,
-        position => Start::Resume(position.parse()?),
+    let output = node.sender("capitals").producer(ProducerId(*b"words to capital")).open().await?;
+    let mut stored = match str::from_utf8(output.producer().await?.note.bytes())? {
+        "" => None,
+        position => Some(position.parse()?),
     };
-    let mut input = node.receiver("words").from(start).open().await?;
-    while let words @ [_, ..] = &input.recv_batch(100).await?[..] {
-        // The outputs and the position after their inputs are stored together, or not at all.
-        let note = Note::new(input.position().ok_or("no position")?.to_string())?;
-        output.append(words.iter().map(|word| word.payload.to_ascii_uppercase())).note(note).await?;
+    let start = stored.map_or(Start::Earliest, Start::Resume);
+    let mut input = node.receiver("words").from(start).filter("payload contains 'word'").open().await?;
+    let mut has_ended = false;
+    while !has_ended {
+        let (mut capitals, mut bytes) = (Vec::new(), 0);
+        // An append has a size limit, so a backlog takes several.
+        while !has_ended && bytes < 1 << 20 && capitals.len() < 1000 {
+            let wait = Duration::from_secs(if capitals.is_empty() { 1 } else { 0 });
+            let Ok(word) = timeout(wait, input.recv()).await else { break };
+            let capital = word?.map(|word| word.payload.to_ascii_uppercase());
+            has_ended = capital.is_none();
+            bytes += capital.as_ref().map_or(0, Vec::len);
+            capitals.extend(capital);
+        }
+        // The position also moves past records that do not match, so it is stored without outputs too.
+        if let Some(position) = input.position().filter(|position| Some(*position) != stored) {
+            output.append(capitals).note(Note::new(position.to_string())?).await?;
+            stored = Some(position);
+        }
     }
     Ok(())
 }
@@ -28,7 +41,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let data = tempfile::tempdir()?;
     let node = Node::builder().data_dir(data.path()).start().await?;
     let words = node.sender("words").open().await?;
-    words.send_batch((0..1000).map(|number| format!("word {number}"))).await?;
+    words.send_batch((0..5000).map(|number| format!("word {number}"))).await?;
     words.seal().await?;
 
     // The first run is stopped as soon as it has written something. The second one does the rest.
@@ -38,13 +51,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         first = capitals.recv() => drop(first?),
     }
     stage(&node).await?;
-    assert_eq!(node.seal("capitals").await?.0, 1000);
+    assert_eq!(node.seal("capitals").await?.0, 5000);
 
     capitals.seek(Start::Earliest);
     while let Some(record) = capitals.recv().await? {
         assert_eq!(record.payload, format!("WORD {}", record.offset));
     }
-    println!("each of 1000 words was written once");
+    println!("each of 5000 words was written once");
     Ok(())
 }
 

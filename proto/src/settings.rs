@@ -24,15 +24,23 @@ pub struct Retention {
     pub max_age: Option<Duration>,
     /// Delete the oldest segments while the log's other files have at least this many bytes. Segments are made
     /// small enough for this, so the log has at most twice as many, and a few MiB.
+    ///
+    /// This is `--keep-size` of the program.
     pub max_bytes: Option<u64>,
     /// Delete the oldest records beyond this number. The log has at most twice as many for longer than a
     /// moment.
+    ///
+    /// This is `--keep-records` of the program, and `keep_records` in Python.
     pub max_records: Option<u64>,
     /// Delete the oldest segments while the volume has fewer free bytes than this, whatever uses the space.
     pub min_free: Option<u64>,
     /// Never delete a segment if the log's files would then have fewer bytes than this.
+    ///
+    /// This is a minimum, `--least-size` of the program. Its `--keep-size` is [`max_bytes`](Self::max_bytes).
     pub keep_bytes: Option<u64>,
     /// Never delete a segment if the log would then have fewer records than this.
+    ///
+    /// This is a minimum, `--least-records` of the program. Its `--keep-records` is [`max_records`](Self::max_records).
     pub keep_records: Option<u64>,
     /// The maximum size of the log's files in bytes. Records that were queued when it was reached are still
     /// written. `when_full` determines what happens then.
@@ -354,13 +362,13 @@ impl Settings {
         self.with(Setting::MIN_FREE, |options| options.retention.min_free = limit)
     }
 
-    /// [`Retention::keep_bytes`].
+    /// [`Retention::keep_bytes`], a minimum. The maximum is [`max_bytes`](Self::max_bytes).
     #[must_use]
     pub fn keep_bytes(self, limit: Option<u64>) -> Settings {
         self.with(Setting::KEEP_BYTES, |options| options.retention.keep_bytes = limit)
     }
 
-    /// [`Retention::keep_records`].
+    /// [`Retention::keep_records`], a minimum. The maximum is [`max_records`](Self::max_records).
     #[must_use]
     pub fn keep_records(self, limit: Option<u64>) -> Settings {
         self.with(Setting::KEEP_RECORDS, |options| options.retention.keep_records = limit)

@@ -7,6 +7,7 @@ mod debug_output;
 mod failures;
 mod fleets;
 mod glob_imports;
+mod recipes;
 mod restarts;
 mod services;
 mod settings;

@@ -144,7 +144,9 @@ pub(crate) struct Limits {
     /// The channel can take twice as much, plus a few MiB. See docs/storage.md.
     #[arg(long, value_name = "SIZE", env = "NETCHAN_KEEP_SIZE", value_parser = size_limit)]
     pub(crate) keep_size: Option<Limit<u64>>,
-    /// Delete the oldest records beyond this number, or `none`
+    /// Delete the oldest records beyond this maximum, or `none`
+    ///
+    /// In Rust it is max_records.
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_KEEP_RECORDS", value_parser = count_limit)]
     pub(crate) keep_records: Option<Limit<u64>>,
     /// Delete the oldest records while the volume has less free space than this, or `none`
@@ -154,6 +156,8 @@ pub(crate) struct Limits {
     #[arg(long, value_name = "SIZE", env = "NETCHAN_LEAST_SIZE", value_parser = size_limit)]
     pub(crate) least_size: Option<Limit<u64>>,
     /// Always keep at least this many records, whatever the --keep options say, or `none`
+    ///
+    /// In Rust this minimum is keep_records.
     #[arg(long, value_name = "RECORDS", env = "NETCHAN_LEAST_RECORDS", value_parser = count_limit)]
     pub(crate) least_records: Option<Limit<u64>>,
     /// Keep records that cursors still need, until the channel is larger than this, or `none`

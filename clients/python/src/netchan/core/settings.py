@@ -37,13 +37,13 @@ class Settings:
     keep_size: int | None = None
     """Delete the oldest records beyond this size."""
     keep_records: int | None = None
-    """Delete the oldest records beyond this number."""
+    """Delete the oldest records beyond this maximum. Rust calls it `max_records`."""
     keep_free: int | None = None
     """Delete the oldest records while the volume has less free space."""
     least_size: int | None = None
     """Always keep this size."""
     least_records: int | None = None
-    """Always keep this many records."""
+    """Always keep this many records. Rust calls this minimum `keep_records`."""
     hold_cursors: int | None = None
     """Keep the records that cursors need, until the channel has this size."""
     queue: bool = False
