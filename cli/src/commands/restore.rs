@@ -50,6 +50,16 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
     let BucketStatus { url, entry, fetched_bytes, .. } = &restored.status;
     let dir = dir.display().to_string();
     report_losses(&restored, status);
+    for (channel, before) in &restored.lifted {
+        let age = before
+            .max_age
+            .map(|age| format!(" --keep-age {}s", age.as_secs_f64().ceil()))
+            .unwrap_or_default();
+        let free = before.min_free.map(|bytes| format!(" --keep-free {bytes}")).unwrap_or_default();
+        status.warn(format_args!(
+            "the records of {channel} do not expire in this directory; if you serve it, run `netchan set {channel}{age}{free}` there"
+        ));
+    }
     if args.newest {
         status.warn("this directory can only be served with the bucket, and then takes it over: the first node must be gone");
     } else if is_selective(args) {

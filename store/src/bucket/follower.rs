@@ -10,7 +10,7 @@ use super::download::{Closed, Comparison, Download, Round};
 use super::files::{self, disk_error, failed};
 use super::options::BucketOptions;
 use super::salvage::{Restored, salvage};
-use super::selection::Selection;
+use super::selection::{Selection, lift_limits};
 use crate::disk::Disk;
 use crate::link::{Link, Standing, tombstones};
 
@@ -247,6 +247,9 @@ impl Follower {
                     let (files, damage) =
                         (selection.files_of(manifest)?, download.damage.take().unwrap_or_default());
                     self.restored = salvage(&*self.disk, journal, &files, &damage).map_err(disk_error)?;
+                    if selection.wanted.at.is_some() {
+                        self.restored.lifted = lift_limits(&*self.disk, &files).map_err(disk_error)?;
+                    }
                     // The bucket would take the result for a directory that has lost files, and put them back.
                     return Link::remove(&*self.disk).map(|()| true).map_err(disk_error);
                 }

@@ -33,6 +33,8 @@ impl Restore {
     }
 
     /// Restores what the owner had begun to upload by this time of its clock. The time must be within the [history](BucketOptions::history).
+    ///
+    /// The limits `max_age` and `min_free` are lifted, so that the records stay until they are copied. [`Restored::lifted`] has their values.
     pub fn at(mut self, time: impl Into<Timestamp>) -> Restore {
         self.selection.wanted.at = Some(time.into());
         self

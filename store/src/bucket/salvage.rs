@@ -8,13 +8,13 @@ use std::io;
 use netchan_proto::bucket::{BucketStatus, FileKind, FileName, Journal, Manifest, Object};
 use netchan_proto::{ChannelName, LogId, Offset, Timestamp};
 
-use crate::StoreError;
 use crate::disk::{Disk, Open};
 use crate::log::file::read_exactly;
 use crate::log::scan::{Checked, Location, Window, check, search};
 use crate::log::segment::{HEAD_LEN, SegmentHead};
 use crate::meta::{Meta, failed};
 use crate::offline::repair::repair_durable;
+use crate::{Retention, StoreError};
 
 /// The result of a [`Restore`](super::Restore).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub struct Restored {
     pub lacks_state: bool,
     /// The salvage has ended before a damaged entry of the journal. All later changes are lost, also new channels.
     pub is_cut_short: bool,
+    /// The channels whose limits a restore of an [earlier time](super::Restore::at) has lifted, each with the retention that it had.
+    pub lifted: Vec<(ChannelName, Retention)>,
 }
 
 impl Restored {

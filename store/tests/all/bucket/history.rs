@@ -152,3 +152,24 @@ fn a_salvage_leaves_the_directory_of_a_follower_alone() {
 }
 
 also_under_windows_rules!(a_deleted_channel_can_be_restored_until_it_leaves_the_history,);
+
+// NC-BKT-055
+#[test]
+fn the_records_of_an_earlier_time_do_not_expire() {
+    let (disk, bucket) = (sim_disk(1), Memory::default());
+    let mut options = small(Durability::Sync);
+    options.retention.max_age = Some(DAY);
+    run(&disk, bucket.options().history(DAY), 10, |store| {
+        store.create_or_open(&name("a"), &options).unwrap();
+        send(store, 0..50);
+    });
+    let (disk, restored) = bucket.restore_with(|restore| restore.at(hour(11))).unwrap();
+    assert_eq!(restored.lifted, [(name("a"), options.retention)]);
+
+    let clock = crate::rig::HandClock::default();
+    clock.set(i64::MAX / 2);
+    let store = Store::open(Arc::new(disk), crate::rig::options(&clock)).unwrap();
+    let log = store.open_existing(&name("a")).unwrap().unwrap();
+    store.run_commits(clock.now());
+    assert_eq!(texts(&log), records(0..50));
+}
