@@ -386,6 +386,7 @@ impl From<StoreError> for Error {
         let kind = match &error {
             StoreError::Locked { .. } => ErrorKind::Locked,
             StoreError::Damaged { .. } => ErrorKind::Damaged,
+            StoreError::LaterFormat { .. } => ErrorKind::Unsupported,
             StoreError::Closed => ErrorKind::Closed,
             StoreError::NoChannel { .. } => ErrorKind::NoChannel,
             StoreError::Partitioned { count, .. } => ErrorKind::Partitioned { count: count.get() },

@@ -37,6 +37,16 @@ pub enum StoreError {
         /// What is wrong with it.
         what: &'static str,
     },
+    /// A file is intact, but a later release has written it in a format that this one cannot read. The file was not changed.
+    #[error(
+        "{path} has the format {format} of a later release, and was left as it is; open it with a newer netchan"
+    )]
+    LaterFormat {
+        /// The file, relative to the data directory.
+        path: String,
+        /// The name with which it begins, such as `NCMETA04`.
+        format: String,
+    },
     /// The store is closed, or the channel was deleted. Nothing was changed.
     #[error("the store or the channel is closed; nothing was changed")]
     Closed,

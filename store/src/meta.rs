@@ -20,6 +20,9 @@ use crate::{LogOptions, Retention, StoreError, WhenFull, reserve};
 const META_MAGIC: [u8; 8] = *b"NCMETA03";
 /// Earlier versions, which are read but not written, with their number of bytes before the name.
 const OLD_VERSIONS: [([u8; 8], usize); 2] = [(*b"NCMETA02", 120), (*b"NCMETA01", 72)];
+pub(crate) const CLOCK_MAGIC: [u8; 8] = *b"NCCLOCK2";
+pub(crate) const LINK_MAGIC: [u8; 8] = *b"NCLINK01";
+pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"NCSEG001";
 const NODE_MAGIC: [u8; 8] = *b"NCNODE01";
 /// The file `node` while the ids of the data directory are being renewed.
 pub(crate) const RENEWING: &[u8] = b"NCRENEW1";
@@ -185,7 +188,25 @@ pub(crate) fn read_only(dir: &str) -> StoreError {
 /// The most bytes that are read of a small file. Larger ones are damaged.
 pub(crate) const SMALL_MAX: usize = 4096;
 
-/// Reads a small file; `None` if there is none.
+/// Fails if the bytes of a small file or of a segment's head are intact, and of a later format. As damage, they would be replaced.
+pub(crate) fn check_format(path: &str, bytes: &[u8]) -> Result<(), StoreError> {
+    let Some(magic) = bytes.first_chunk::<8>() else { return Ok(()) };
+    let follows = |known: &[u8; 8]| {
+        let letters = known.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
+        magic[..letters] == known[..letters] && magic > known
+    };
+    if [META_MAGIC, NODE_MAGIC, CLOCK_MAGIC, LINK_MAGIC, SEGMENT_MAGIC].iter().any(follows)
+        && without_crc(bytes).is_some()
+    {
+        return Err(StoreError::LaterFormat {
+            path: path.to_owned(),
+            format: magic.escape_ascii().to_string(),
+        });
+    }
+    Ok(())
+}
+
+/// Reads a small file; `None` if there is none. One of a later format is an error.
 pub(crate) fn read_small(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>, StoreError> {
     let mut attempts = 1;
     loop {
@@ -196,7 +217,10 @@ pub(crate) fn read_small(disk: &dyn Disk, path: &str) -> Result<Option<Vec<u8>>,
         match contents(&*file) {
             // On Windows a file may become unreadable when it is replaced.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && attempts < 3 => attempts += 1,
-            read => return read.map(Some).map_err(failed("reading", path)),
+            read => {
+                let bytes = read.map_err(failed("reading", path))?;
+                return check_format(path, &bytes).map(|()| Some(bytes));
+            }
         }
     }
 }

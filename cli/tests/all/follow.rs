@@ -454,3 +454,16 @@ fn wait_for_journal(dir: &TestDir, log: &str, text: &str) {
         journals.any(|journal| journal.contains(&format!("/{log}")) && journal.contains(text)).then_some(())
     });
 }
+
+#[test]
+fn a_journal_of_a_later_release_is_refused_and_kept() {
+    let dir = TestDir::new();
+    fs::write(dir.path("app.log"), "1\n").unwrap();
+    dir.run("send app app.log --resume --listen none").success();
+    let first = |path| fs::read_dir(path).unwrap().next().unwrap().unwrap().path();
+    let journal = first(first(dir.path("data/followed/journals")));
+    fs::write(&journal, r#"{"journal2":{}}"#).unwrap();
+    let said = dir.run("send app app.log --resume --listen none").code(1).stderr;
+    assert!(said.contains("format journal2"), "{said}");
+    assert_eq!(fs::read_to_string(journal).unwrap(), r#"{"journal2":{}}"#);
+}

@@ -48,6 +48,8 @@ pub enum ErrorKind {
     Followed(u32),
     #[error("is sent as a part of {}", .0.display())]
     PartOf(PathBuf),
+    #[error("has the format journal{0} of a later release, and was left as it is; use a newer netchan")]
+    LaterFormat(u32),
 }
 
 impl Error {

@@ -98,6 +98,8 @@ pub fn remember(
     count: u64,
 ) -> io::Result<()> {
     let Some(store) = Store::new(Arc::new(RealDisk), options) else { return Ok(()) };
+    // A journal of a later release must not be replaced.
+    store.load().try_for_each(|read| read.map(drop)).map_err(io::Error::other)?;
     let (channel, producer) =
         (Some(u128::from_be_bytes(channel.0)), producer.map(|id| u128::from_be_bytes(id.0)));
     for ReadFile(mut file) in files {
@@ -116,7 +118,7 @@ pub fn remember(
             },
         )?;
     }
-    let all: Vec<_> = store.load().collect();
+    let all: Vec<_> = store.load().flatten().collect();
     store::surplus(&RealDisk, all.iter().map(|(key, journal, _)| (*key, journal)).collect())
         .into_iter()
         .for_each(|key| store.remove(key));
@@ -139,8 +141,12 @@ pub fn sent_before(options: &Options, files: &[&Path]) -> Vec<SentBefore> {
     let Some(store) = Store::new(Arc::new(RealDisk), options).filter(|_| !files.is_empty()) else {
         return Vec::new();
     };
-    let logs: Vec<Journal> =
-        store.load().filter(|(key, it, _)| *key == options.key(&it.path)).map(|(_, it, _)| it).collect();
+    let logs: Vec<Journal> = store
+        .load()
+        .flatten()
+        .filter(|(key, it, _)| *key == options.key(&it.path))
+        .map(|(_, it, _)| it)
+        .collect();
     let mut found = Vec::new();
     for &file in files.iter().filter(|_| !logs.is_empty()) {
         let (Ok(content), Ok(stat), Ok(path)) =

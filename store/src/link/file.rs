@@ -8,7 +8,7 @@ use crate::disk::{Disk, if_found};
 use crate::meta::{self, failed};
 
 const PATH: &str = "replica/link";
-const MAGIC: &[u8; 8] = b"NCLINK01";
+const MAGIC: &[u8; 8] = &meta::LINK_MAGIC;
 
 /// The origin of a directory's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use crate::meta::{self, failed, join, seal, unseal};
 
 /// The file in a channel's directory.
 pub(super) const FILE: &str = "clock";
-const MAGIC: [u8; 8] = *b"NCCLOCK2";
+const MAGIC: [u8; 8] = meta::CLOCK_MAGIC;
 const CHANGE_LEN: usize = 40;
 const FIRST_MAGIC: [u8; 8] = *b"NCCLOCK1";
 const FIRST_CHANGE_LEN: usize = 24;

@@ -31,7 +31,7 @@ use super::writer::{Writer, retryable};
 use crate::disk::{DiskFile, Open, READ_ONLY};
 use crate::error::is_shortage;
 use crate::link::Ticket;
-use crate::meta::{Meta, failed, partition_count};
+use crate::meta::{Meta, check_format, failed, partition_count};
 use crate::reserve::STATE_DIR;
 use crate::sync::{Mutex, locked};
 use crate::{LogOptions, StoreError, quarantine};
@@ -169,9 +169,9 @@ impl Recovery<'_> {
         let io = |action| failed(action, path);
         let how = if self.env.is_read_only { Open::Read } else { Open::Write };
         let file = self.env.disk.open(path, how).map_err(io("opening"))?;
-        let head =
-            SegmentHead::decode(&read_exactly(&*file, 0, HEAD_LEN).map_err(io("reading the head of"))?)
-                .filter(|head| head.base == segment.base);
+        let head = read_exactly(&*file, 0, HEAD_LEN).map_err(io("reading the head of"))?;
+        check_format(path, &head)?;
+        let head = SegmentHead::decode(&head).filter(|head| head.base == segment.base);
         let seed = &self.meta.id.0;
         if let Some(head) = &head
             && head.log != self.meta.id

@@ -17,7 +17,7 @@ use crate::sync::{Mutex, MutexGuard, locked};
 
 /// Bytes of a head's fixed part. The first batch begins at a multiple of it.
 pub(crate) const HEAD_LEN: usize = 4096;
-const MAGIC: [u8; 8] = *b"NCSEG001";
+const MAGIC: [u8; 8] = crate::meta::SEGMENT_MAGIC;
 const PAIRS_AT: usize = 80;
 const PAIR_LEN: usize = 12;
 const NAME_AT: usize = PAIRS_AT + MAX_EPOCHS * PAIR_LEN;

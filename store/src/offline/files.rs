@@ -4,6 +4,7 @@ use std::io;
 
 use netchan_proto::Offset;
 
+use crate::StoreError;
 use crate::disk::{Disk, Open};
 use crate::log::segment::base_of;
 use crate::meta::{self, join};
@@ -28,6 +29,16 @@ pub(super) fn segments(disk: &dyn Disk, dir: &str) -> io::Result<Vec<(String, Of
         names.iter().filter_map(|name| Some((join(dir, name), base_of(name)?))).collect();
     segments.sort_unstable_by_key(|(_, base)| *base);
     Ok(segments)
+}
+
+/// Fails if a log has a file of a later format. Other errors are left to the reading that follows.
+pub(super) fn check_formats(disk: &dyn Disk, dir: &str) -> Result<(), StoreError> {
+    // A segment's head is as long as the longest small file, and also ends in its CRC.
+    let heads = segments(disk, dir).unwrap_or_default().into_iter().map(|(path, _)| path);
+    heads.chain([join(dir, "clock")]).try_for_each(|path| match meta::read_small(disk, &path) {
+        Err(error @ StoreError::LaterFormat { .. }) => Err(error),
+        _ => Ok(()),
+    })
 }
 
 /// The bytes of a directory's segments. A segment that cannot be read counts as empty.

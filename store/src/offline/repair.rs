@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use netchan_proto::{ChannelName, LogId, Offset, Timestamp};
 
 use super::close_notes::close_notes;
-use super::files::segment_bytes;
+use super::files::{check_formats, segment_bytes};
 use super::repair_log::{Repair, RepairReport, RepairStep};
 use super::repair_segments::LogRepair;
 use super::verify_report::VerifyProgress;
@@ -138,6 +138,7 @@ fn find_logs(disk: &dyn Disk) -> Result<Vec<FoundLog>, StoreError> {
 
 /// The log in a directory, if there is one. `id` is that of a channel's directory; the state log's is only in its files.
 fn find_log(disk: &dyn Disk, dir: String, id: Option<LogId>) -> Result<Option<FoundLog>, StoreError> {
+    check_formats(disk, &dir)?;
     let bytes = meta::read_small(disk, &join(&dir, "meta"))?;
     let meta = bytes.as_deref().and_then(Meta::decode).filter(|meta| id.is_none_or(|id| meta.id == id));
     let has_meta = meta.is_some();

@@ -136,6 +136,7 @@ fn verify_log(
     closed: CloseNote,
     progress: &mut dyn FnMut(u64),
 ) -> io::Result<Option<VerifyReport>> {
+    read_decoded(disk, &join(dir, "clock"), |_| Some(()))?; // for its format
     let mut report = VerifyReport { name, dir: dir.to_owned(), ..VerifyReport::default() };
     let path = join(dir, "meta");
     let meta = read_decoded(disk, &path, Meta::decode)?;

@@ -92,7 +92,9 @@ impl SegmentCheck<'_> {
     }
 
     fn read_head(&self) -> io::Result<Option<SegmentHead>> {
-        Ok(SegmentHead::decode(&read_exactly(self.file, 0, HEAD_LEN)?))
+        let head = read_exactly(self.file, 0, HEAD_LEN)?;
+        crate::meta::check_format(self.path, &head).map_err(io::Error::other)?;
+        Ok(SegmentHead::decode(&head))
     }
 
     /// Checks an intact head against the file and the segment before. Returns where the first batch begins.

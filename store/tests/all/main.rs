@@ -31,6 +31,7 @@ mod disk_format;
 mod full_disk;
 mod idle_logs;
 mod kept_sizes;
+mod later_formats;
 mod listing;
 mod log;
 mod log_model;

@@ -111,8 +111,8 @@ impl Follower {
         let logs = store
             .iter()
             .flat_map(Store::load)
-            .map(|(key, journal, saved)| (key, Box::new(Log::new(key, journal, saved))))
-            .collect();
+            .map(|read| read.map(|(key, journal, saved)| (key, Box::new(Log::new(key, journal, saved)))))
+            .collect::<Result<_, _>>()?;
         let (listings, heads, unloaded, senders, steps, events) = Default::default();
         let (index, discovery, queue, running, unchecked, awake, uncompared, unannounced, begun_links) =
             Default::default();

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Generation, Journal, Key, Kind, legacy};
 use crate::disk::{Disk, MINUTE, Time, UNFINISHED, between};
+use crate::event::{Error, ErrorKind};
 use crate::mark::{hash, long_hash};
 use crate::options::Options;
 
@@ -63,6 +64,13 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<(Journal, Saved)> {
     Some((journal, saved))
 }
 
+/// Returns the version of an intact journal that a later release has written.
+fn later_version(bytes: &[u8]) -> Option<u32> {
+    let first = bytes.split(|byte| *byte == b'\n').next()?;
+    let line: BTreeMap<String, serde::de::IgnoredAny> = serde_json::from_slice(first).ok()?;
+    line.keys().find_map(|key| key.strip_prefix("journal")?.parse().ok()).filter(|version| *version > 1)
+}
+
 pub(crate) fn encode(journal: &Journal) -> io::Result<Vec<u8>> {
     Ok(serde_json::to_vec(&Line::Whole(Cow::Borrowed(journal)))?)
 }
@@ -90,10 +98,11 @@ impl Store {
     }
 
     /// Reads all journals, with those that earlier releases have left in their own form.
-    pub(crate) fn load(&self) -> impl Iterator<Item = (Key, Journal, Option<Saved>)> {
+    pub(crate) fn load(&self) -> impl Iterator<Item = Result<(Key, Journal, Option<Saved>), Error>> {
         let old = legacy::lists(self.legacy()).filter(|(key, _)| !self.disk.exists(&self.path(*key)));
-        let own = read_all(&*self.disk, &self.dir).map(|(key, journal, saved)| (key, journal, Some(saved)));
-        own.chain(old.map(|(key, journal)| (key, journal, None)))
+        let own = read_all(&*self.disk, &self.dir);
+        let own = own.map(|read| read.map(|(key, journal, saved)| (key, journal, Some(saved))));
+        own.chain(old.map(|(key, journal)| Ok((key, journal, None))))
     }
 
     pub(crate) fn read(&self, key: Key) -> Option<(Journal, Saved)> {
@@ -146,7 +155,7 @@ impl Store {
 }
 
 /// Reads the journals of a folder, and removes the unfinished ones that kills have left.
-fn read_all(disk: &dyn Disk, dir: &Path) -> impl Iterator<Item = (Key, Journal, Saved)> {
+fn read_all(disk: &dyn Disk, dir: &Path) -> impl Iterator<Item = Result<(Key, Journal, Saved), Error>> {
     disk.list(dir).unwrap_or_default().into_iter().filter_map(|entry| {
         let path = dir.join(&entry.name);
         if path.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(UNFINISHED.as_bytes()))
@@ -156,7 +165,11 @@ fn read_all(disk: &dyn Disk, dir: &Path) -> impl Iterator<Item = (Key, Journal, 
             let _ = disk.remove(&path);
         }
         let key = Key::from_str_radix(entry.name.to_str()?, 16).ok()?;
-        decode(&disk.read(&path).ok()?).map(|(journal, saved)| (key, journal, saved))
+        let bytes = disk.read(&path).ok()?;
+        match decode(&bytes) {
+            Some((journal, saved)) => Some(Ok((key, journal, saved))),
+            None => Some(Err(Error::new(&path, ErrorKind::LaterFormat(later_version(&bytes)?)))),
+        }
     })
 }
 
@@ -183,7 +196,8 @@ pub(crate) fn surplus(disk: &dyn Disk, mut journals: Vec<(Key, &Journal)>) -> Ve
 pub(crate) fn translate(disk: &dyn Disk, root: &Path, ids: &BTreeMap<u128, u128>) -> io::Result<()> {
     for folder in disk.list(&root.join(FOLDER)).unwrap_or_default() {
         let dir = root.join(FOLDER).join(folder.name);
-        for (key, journal, _) in read_all(disk, &dir) {
+        for read in read_all(disk, &dir) {
+            let (key, journal, _) = read.map_err(io::Error::other)?;
             if let channel @ Some(_) = journal.channel.and_then(|old| ids.get(&old).copied()) {
                 disk.replace(
                     &dir.join(format!("{key:032x}")),
