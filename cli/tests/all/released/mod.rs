@@ -4,6 +4,7 @@
 
 mod cd9c3356;
 mod followed;
+mod r09152409;
 
 use std::fs;
 use std::process::Command;
