@@ -113,3 +113,29 @@ fn the_peer_timeout_sets_the_keepalive_of_connections() {
     }
     assert!(dir.run("ls --peer-timeout 1s").code(2).stderr.contains("from 6s to 1h"));
 }
+
+const NO_LOCKS: &str = "-e trace=flock -e inject=flock:retval=0";
+
+/// NC-DSK-137
+#[test]
+fn where_locks_exclude_nobody_a_second_program_works_through_the_first() {
+    let Some(dir) = dir() else { return };
+    let (node, address) = serve(&dir, "127.0.0.1:0");
+    dir.run_with_stdin(&format!("send {address}/x"), b"0\n").success();
+    traced(&dir, NO_LOCKS, "send x").0.success();
+    dir.run_with_stdin(&format!("send {address}/x"), b"3\n").success();
+    node.kill();
+    assert_eq!(received(&dir, ""), ["0", "1", "2", "3"]);
+}
+
+/// NC-DSK-137
+#[test]
+fn without_locks_and_a_socket_the_first_program_stops_writing() {
+    let Some(dir) = dir() else { return };
+    let send = format!("strace -f -o /dev/null {NO_LOCKS} $NC send x");
+    let input =
+        format!("echo 0; until [ -s acks ]; do sleep 0.02; done; rm data/socket; seq 2 | {send}; echo 3");
+    let said = shell(&dir, &format!("({input}) | {send} --acks >acks")).code(1).stderr;
+    assert!(said.contains("locks do not work"), "{said}");
+    assert_eq!(received(&dir, ""), ["0", "1", "2"]);
+}

@@ -4,6 +4,7 @@
 //! removed directory entry is durable once the directory was synced. A file's bytes are durable once the file was synced through the
 //! handle that wrote them.
 
+mod fence;
 mod handles;
 mod real;
 mod sim;

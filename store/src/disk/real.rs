@@ -6,6 +6,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::fence::Fence;
 use super::handles::Handles;
 use super::{Disk, DiskFile, DiskLock, Open, Space};
 use crate::os;
@@ -19,6 +20,7 @@ pub struct RealDisk {
     /// Canonical, so it begins with `\\?\` on Windows. `/` separates nothing in such a path, but `join` converts it.
     root: PathBuf,
     handles: Handles,
+    fence: Fence,
 }
 
 impl fmt::Debug for RealDisk {
@@ -46,7 +48,7 @@ impl RealDisk {
     /// The file system's error.
     pub fn existing(root: impl AsRef<Path>) -> io::Result<RealDisk> {
         let root = root.as_ref().canonicalize()?;
-        Ok(RealDisk { handles: Handles::of(&root), root })
+        Ok(RealDisk { handles: Handles::of(&root), fence: Fence::default(), root })
     }
 
     /// The data directory.
@@ -75,7 +77,12 @@ impl Disk for RealDisk {
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn DiskFile>> {
         let mut options = os::file_options();
         options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew);
-        self.handles.open(path, how, || Ok(Arc::new(RealFile(options.open(self.root.join(path))?))))
+        if how != Open::Read {
+            self.fence.check()?;
+        }
+        self.handles.open(path, how, || {
+            Ok(Arc::new(RealFile(options.open(self.root.join(path))?, self.fence.clone())))
+        })
     }
 
     fn size(&self, path: &str) -> io::Result<u64> {
@@ -83,12 +90,14 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.fence.check()?;
         os::retry_while_in_use(|| {
             self.handles.rename(from, to, || fs::rename(self.root.join(from), self.root.join(to)))
         })
     }
 
     fn remove_file(&self, path: &str) -> io::Result<()> {
+        self.fence.check()?;
         self.handles.remove(self, path, || os::retry_while_in_use(|| fs::remove_file(self.root.join(path))))
     }
 
@@ -120,25 +129,37 @@ impl Disk for RealDisk {
     fn try_lock(&self, path: &str) -> io::Result<Option<Box<dyn DiskLock>>> {
         let dir = os::lockable_dir(&self.root)?;
         let path = self.root.join(path);
-        let (file, lock): (_, Lock) = if self.is_read_only() {
+        let is_read_only = self.is_read_only();
+        let (file, lock): (_, Lock) = if is_read_only {
             // A copy need not have the lock file.
             let file =
-                File::open(path).map(Some).or_else(|_| dir.as_ref().map(File::try_clone).transpose())?;
+                File::open(&path).map(Some).or_else(|_| dir.as_ref().map(File::try_clone).transpose())?;
             (file, File::try_lock_shared)
         } else {
             let mut options = os::lock_file_options();
             options.read(true).write(true).create(true).truncate(false);
-            (Some(options.open(path)?), File::try_lock)
+            (Some(options.open(&path)?), File::try_lock)
         };
         // Not every file system can lock a directory.
         if let Some(Err(TryLockError::WouldBlock)) = dir.as_ref().map(lock) {
             return Ok(None);
         }
         match file.as_ref().map_or(Ok(()), lock) {
-            Ok(()) => Ok(Some(Box::new(RealLock { file, _dir: dir }))),
-            Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(error),
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Ok(None),
+            Err(TryLockError::Error(error)) => return Err(error),
         }
+        let mut twin = None;
+        if let Some(file) = file.as_ref().filter(|_| !is_read_only) {
+            twin = File::open(&path).ok().filter(|twin| twin.try_lock().is_ok());
+            if twin.is_some() || os::is_shared_volume(&self.root) {
+                if os::is_served(&self.root) {
+                    return Ok(None);
+                }
+                self.fence.raise(file, path);
+            }
+        }
+        Ok(Some(Box::new(RealLock { file, _dir: dir, _twin: twin, fence: self.fence.clone() })))
     }
 }
 
@@ -177,12 +198,16 @@ fn sync_dir(path: &Path) -> io::Result<()> {
 struct RealLock {
     file: Option<File>,
     _dir: Option<File>,
+    /// A second handle that got the lock too. Where a lock belongs to the process, closing it would release that.
+    _twin: Option<File>,
+    fence: Fence,
 }
 
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
     fn drop(&mut self) {
+        self.fence.lower();
         if let Some(file) = self.file.take() {
             os::close_locked(file);
         }
@@ -190,7 +215,7 @@ impl Drop for RealLock {
 }
 
 #[derive(Debug)]
-struct RealFile(File);
+struct RealFile(File, Fence);
 
 impl DiskFile for RealFile {
     fn read_at(&self, into: &mut Vec<u8>, at: u64) -> io::Result<usize> {
@@ -208,15 +233,19 @@ impl DiskFile for RealFile {
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<()> {
-        write_all(parts, at, |parts, at| os::write_at(&self.0, parts, at))
+        self.1.check()?;
+        write_all(parts, at, |parts, at| os::write_at(&self.0, parts, at))?;
+        self.1.check()
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        self.1.check()?;
         let size = self.size()?;
         if size < len { os::allocate(&self.0, size, len) } else { Ok(()) }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.1.check()?;
         self.0.set_len(len)
     }
 

@@ -2,7 +2,8 @@
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -73,6 +74,31 @@ pub(crate) fn dir_builder() -> DirBuilder {
 /// Opens a directory in order to lock it, because somebody may remove its lock file.
 pub(crate) fn lockable_dir(path: &Path) -> io::Result<Option<File>> {
     File::open(path).map(Some)
+}
+
+/// Returns true unless the file system is known to be this kernel's alone. Others may pass a lock on to nobody.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_shared_volume(dir: &Path) -> bool {
+    // ext2 to ext4, XFS, btrfs, tmpfs, overlayfs, ZFS and F2FS.
+    const LOCAL: [u32; 7] =
+        [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994, 0x794c_7630, 0x2fc1_2fc1, 0xf2f5_2010];
+    rustix::fs::statfs(dir).is_ok_and(|stat| !LOCAL.contains(&(stat.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn is_shared_volume(_dir: &Path) -> bool {
+    false
+}
+
+/// Returns true if a node listens on the socket of this data directory.
+pub(crate) fn is_served(dir: &Path) -> bool {
+    // In a copy of a directory, the file names the socket of the original.
+    let is_own = |path: &String| {
+        dir.metadata().is_ok_and(|dir| path.ends_with(&format!("-{:x}-{:x}.socket", dir.dev(), dir.ino())))
+    };
+    let elsewhere = std::fs::read_to_string(dir.join("socket.at")).ok().filter(is_own);
+    UnixStream::connect(dir.join("socket")).is_ok()
+        || elsewhere.is_some_and(|path| UnixStream::connect(path).is_ok())
 }
 
 pub(crate) fn close_locked(file: File) {

@@ -85,6 +85,16 @@ pub(crate) fn lockable_dir(_path: &Path) -> io::Result<Option<File>> {
     Ok(None)
 }
 
+/// The locks of Windows also hold on network shares.
+pub(crate) fn is_shared_volume(_dir: &Path) -> bool {
+    false
+}
+
+/// A data directory has no socket here.
+pub(crate) fn is_served(_dir: &Path) -> bool {
+    false
+}
+
 /// Closing alone may release the lock only later ("LockFileEx").
 pub(crate) fn close_locked(file: File) {
     let _ = file.unlock();

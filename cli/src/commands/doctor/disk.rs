@@ -100,11 +100,13 @@ fn volume(dir: &Path) -> Finding {
             "this file system is in memory: a restart of the machine deletes all channels",
         );
     }
-    if matches!(kind.as_deref(), Some("nfs" | "nfs4" | "cifs" | "smb3" | "9p")) {
+    if name.starts_with("fuse")
+        || ["nfs", "nfs4", "cifs", "smb3", "9p", "fakeowner", "virtiofs", "vboxsf"].contains(&name)
+    {
         return Finding::warning(
             "disk",
             what,
-            "this is a network file system, on which syncs and locks may not be reliable: use a local disk",
+            "this is a network file system or a shared folder, on which syncs and locks may not be reliable: use a local disk, or a named volume",
         );
     }
     if percent < f64::from(least) * 2.0 || free < LOW_SPACE {
