@@ -22,13 +22,17 @@ pub enum Commit {
 /// The highest default of `max_open_files`: an open file costs about 10 KiB of kernel memory.
 const MAX_DEFAULT_FILES: usize = 4096;
 
+const DEFAULT_FREE_PERCENT: u8 = 5;
+/// On a large volume the default share is far more than the store and the system need.
+const ENOUGH_FREE: u64 = 1 << 30;
+
 /// Options for opening a store.
 #[derive(Clone)]
 pub struct StoreOptions {
     /// Which threads commit. Default: up to 16, because they wait for the disk and not for a processor.
     pub commit: Commit,
     /// While less than this share of the volume is free, in percent, [`Retention::when_full`](crate::Retention::when_full) decides
-    /// what happens to appends. Default 5; 0 disables the check.
+    /// what happens to appends. Default 5; 0 disables the check. Up to 5, a free GiB is always enough.
     pub min_free_percent: u8,
     /// Bytes that a log queues before appends fail with [`AppendError::Full`](crate::AppendError::Full). Default 8 MiB.
     /// While twice as many wait in the full batches of all logs, a log takes records only until it has queued 64 KiB.
@@ -49,11 +53,20 @@ pub struct StoreOptions {
     pub seed: Option<u64>,
 }
 
+impl StoreOptions {
+    /// The bytes that must stay free on a volume of `total` bytes, by [`min_free_percent`](Self::min_free_percent).
+    #[must_use]
+    pub fn min_free(&self, total: u64) -> u64 {
+        let share = (total / 100).saturating_mul(self.min_free_percent.into());
+        if self.min_free_percent <= DEFAULT_FREE_PERCENT { share.min(ENOUGH_FREE) } else { share }
+    }
+}
+
 impl Default for StoreOptions {
     fn default() -> StoreOptions {
         StoreOptions {
             commit: Commit::Threads(NonZeroUsize::new(16).unwrap_or(NonZeroUsize::MIN)),
-            min_free_percent: 5,
+            min_free_percent: DEFAULT_FREE_PERCENT,
             max_queued: 8 << 20,
             tail_cache: 4 << 20,
             tail_budget: 16 << 20,

@@ -33,6 +33,11 @@ pub(crate) struct Home {
     /// The default on Linux is ~/.local/share/netchan.
     #[arg(long, value_name = "DIR", env = "NETCHAN_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Refuse records while less of the volume is free [default: 5]
+    ///
+    /// Up to 5, a free GiB is always enough.
+    #[arg(long, value_name = "N", env = "NETCHAN_MIN_FREE_PERCENT", value_parser = clap::value_parser!(u8).range(..=100), hide_short_help = true)]
+    pub(crate) min_free_percent: Option<u8>,
     /// File with the token, the secret that a node expects; `netchan token` makes one
     #[arg(long, value_name = "FILE", env = "NETCHAN_TOKEN_FILE", conflicts_with = "token")]
     pub(crate) token_file: Option<PathBuf>,

@@ -30,6 +30,7 @@ Examples:
   netchan serve --bucket file://$PWD/backup --bucket-interval 10s --local-size 20G
   netchan serve --bucket file://$PWD/backup --bucket-history 24h
   netchan serve --bucket file://$PWD/shared --bucket-mode safe --takeover-after 10s
+  netchan serve --min-free-percent 1          # fills more of a small disk
   netchan serve --peer-timeout 10s            # notices sooner that a machine has vanished
   netchan serve --max-connections 20000 --max-per-address 100 --max-handshakes 1000
   netchan serve --max-peer-memory 256M --max-disk-jobs 32   # for many busy receivers

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use etcetera::BaseStrategy;
-use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, Target};
+use netchan::{BucketOptions, Error, ErrorKind, LogOptions, Node, NodeBuilder, Remote, StoreOptions, Target};
 use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
@@ -21,6 +21,14 @@ impl Home {
         let platform =
             etcetera::choose_base_strategy().context("there is no home directory: use --data-dir")?;
         Ok(platform.data_dir().join("netchan"))
+    }
+
+    pub(crate) fn store_options(&self) -> StoreOptions {
+        let default = StoreOptions::default();
+        StoreOptions {
+            min_free_percent: self.min_free_percent.unwrap_or(default.min_free_percent),
+            ..default
+        }
     }
 
     /// A node without a data directory, with the settings for connections to others.
@@ -50,7 +58,7 @@ impl Home {
     /// Like [`here`](Self::here), with the tokens of `--grant`.
     fn here_with(&self, shared: bool, grants: &[Grant]) -> Result<NodeBuilder> {
         limits::raise_descriptors();
-        Ok(self.builder(grants)?.data_dir(self.data_dir()?).shared(shared))
+        Ok(self.builder(grants)?.data_dir(self.data_dir()?).store(self.store_options()).shared(shared))
     }
 
     /// A node for channels of this machine, or of the cluster. See [`here`](Self::here).

@@ -191,3 +191,12 @@ fn a_volume_that_reports_no_size_takes_records() {
     let Some(output) = with_mounts(&TestDir::new(), script) else { return };
     assert_eq!(output.success().lines(), ["1000"]);
 }
+
+#[test]
+fn the_share_that_stays_free_is_an_option() {
+    let dir = TestDir::new();
+    let said = shell(&dir, "seq 1000000 | $NC send x --min-free-percent 100").code(1).stderr;
+    assert!(said.contains("100 %"), "{said}");
+    shell(&dir, "echo 1 | $NC send x --min-free-percent 0").success();
+    dir.run("send x --min-free-percent 101").code(2);
+}

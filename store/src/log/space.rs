@@ -22,12 +22,11 @@ impl Env {
 
     /// How many bytes the volume would be short of its minimum of free space after another `more` bytes.
     fn volume_shortfall(&self, more: u64) -> u64 {
-        let percent = u64::from(self.options.min_free_percent);
-        if percent == 0 {
+        if self.options.min_free_percent == 0 {
             return 0;
         }
         let shortfall =
-            |space: Space| (space.total / 100 * percent).saturating_add(more).saturating_sub(space.free);
+            |space: Space| self.options.min_free(space.total).saturating_add(more).saturating_sub(space.free);
         // A volume that does not report its size does not count as full.
         self.disk.space().map_or(0, shortfall)
     }

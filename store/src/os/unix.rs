@@ -44,8 +44,12 @@ pub(crate) fn max_file_len() -> Option<u64> {
 
 /// The total and the available bytes of the volume that holds `dir`.
 pub(crate) fn space(dir: &Path) -> io::Result<(u64, u64)> {
-    let stat = rustix::fs::statvfs(dir)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+    // The `statvfs` of macOS counts blocks in 32 bits.
+    #[cfg(target_vendor = "apple")]
+    let (block, stat) = rustix::fs::statfs(dir).map(|stat| (u64::from(stat.f_bsize), stat))?;
+    #[cfg(not(target_vendor = "apple"))]
+    let (block, stat) = rustix::fs::statvfs(dir).map(|stat| (stat.f_frsize, stat))?;
+    let bytes = |blocks: u64| blocks.saturating_mul(block);
     Ok((bytes(stat.f_blocks), bytes(stat.f_bavail)))
 }
 

@@ -59,5 +59,6 @@ mod state_log;
 mod truncation;
 mod verify;
 mod visibility;
+mod volumes;
 mod windows_rules;
 mod writeback;

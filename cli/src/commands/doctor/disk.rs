@@ -22,7 +22,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(50);
 const LOW_SPACE: u64 = 1 << 30;
 
 /// Checks the directory, and returns the program that uses it.
-pub(crate) fn check(dir: &Path, all: &mut Vec<Finding>) -> Holder {
+pub(crate) fn check(dir: &Path, options: &StoreOptions, all: &mut Vec<Finding>) -> Holder {
     let holder = holder(dir);
     // If the directory does not exist yet, the checks apply to the one in which it will be created.
     let Some(there) = dir.ancestors().map(above).find(|above| above.exists()) else {
@@ -45,7 +45,7 @@ pub(crate) fn check(dir: &Path, all: &mut Vec<Finding>) -> Holder {
             format!("{} does not exist yet; it is created when it is needed", dir.display()),
         ),
     });
-    all.push(volume(&there));
+    all.push(volume(&there, options));
     if let Ok(file) = file {
         all.push(syncs(file));
     }
@@ -66,7 +66,7 @@ fn holder_text(holder: &Holder) -> String {
     }
 }
 
-fn volume(dir: &Path) -> Finding {
+fn volume(dir: &Path, options: &StoreOptions) -> Finding {
     let stat = match rustix::fs::statvfs(dir) {
         Ok(stat) => stat,
         Err(error) => {
@@ -82,15 +82,15 @@ fn volume(dir: &Path) -> Finding {
         return Finding::warning("disk", "its file system reports no size", OTHER);
     }
     let percent = free as f64 * 100.0 / total as f64;
-    let least = StoreOptions::default().min_free_percent;
+    let least = options.min_free(total);
     let kind = file_system(dir);
     let name = kind.as_deref().unwrap_or("an unknown file system");
     let what = format!("{} of {} free ({percent:.0} %), on {name}", bytes(free), bytes(total));
     if stat.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY) {
         return Finding::problem("disk", "its file system is mounted read-only", OTHER);
     }
-    if percent < f64::from(least) {
-        let help = format!("records are refused while less than {least} % is free: free some space");
+    if free < least {
+        let help = format!("records are refused while less than {} is free: free some space", bytes(least));
         return Finding::problem("disk", what, help);
     }
     if matches!(kind.as_deref(), Some("tmpfs" | "ramfs")) {
@@ -109,7 +109,7 @@ fn volume(dir: &Path) -> Finding {
             "this is a network file system or a shared folder, on which syncs and locks may not be reliable: use a local disk, or a named volume",
         );
     }
-    if percent < f64::from(least) * 2.0 || free < LOW_SPACE {
+    if free / 2 < least || free < LOW_SPACE {
         return Finding::warning(
             "disk",
             what,
