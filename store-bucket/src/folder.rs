@@ -45,6 +45,20 @@ impl Folder {
             .unwrap_or_else(|error| Failure::of(&error).into_reply())
     }
 
+    /// Deletes objects durably, in order. `object_store` would fail where a directory cannot be synced.
+    pub(crate) async fn delete(self: &Arc<Self>, names: &[String]) -> Reply {
+        let name_of = |name: &String| object_store::path::Path::from(name.as_str());
+        let paths: Vec<_> = names.iter().map(|name| self.path.join(name_of(name).as_ref())).collect();
+        let delete = |path: &PathBuf| match fs::remove_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| path.parent().map_or(Ok(()), os::sync_dir)),
+        };
+        let deleted = tokio::task::spawn_blocking(move || paths.iter().try_for_each(delete)).await;
+        deleted
+            .unwrap_or_else(|error| Err(error.into()))
+            .map_or_else(|error| Failure::of(&error).into_reply(), |()| Reply::Done)
+    }
+
     fn create_blocking(&self, name: &str, bytes: &[u8]) -> io::Result<Reply> {
         let mut dir = self.path.clone();
         self.create_dir(&dir)?;

@@ -156,6 +156,9 @@ impl Objects {
     }
 
     async fn delete(&self, names: &[String]) -> Result<Reply, Error> {
+        if let Some(folder) = &self.folder {
+            return Ok(folder.delete(names).await);
+        }
         let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
         let mut results = self.store.delete_stream(stream::iter(paths).boxed());
         while let Some(result) = results.next().await {

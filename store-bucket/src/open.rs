@@ -52,8 +52,7 @@ fn open_url(text: &str, settings: &Settings) -> Result<ObjectBucket, OpenError> 
             // On Windows a host names a network share, but `object_store` would read without it.
             let path = url.to_file_path().ok().filter(|path| url.host().is_none() && path.parent().is_some());
             let path = path.ok_or_else(|| OpenError::url(crate::os::EXPECTED_PATH))?;
-            Objects::new(Box::new(LocalFileSystem::new().with_fsync(true)), prefix)
-                .in_folder(Folder::new(path))
+            Objects::new(Box::new(LocalFileSystem::new()), prefix).in_folder(Folder::new(path))
         }
         "s3" => s3(bucket_name(&url)?, prefix, settings)?,
         "gs" => Objects::new(google(bucket_name(&url)?, settings)?, prefix),

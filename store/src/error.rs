@@ -294,10 +294,13 @@ pub(crate) fn log_unusable(dir: &str, why: impl fmt::Display) -> StoreError {
     StoreError::Io { action: "using the log in", path: dir.to_owned(), source }
 }
 
-/// Whether the system lacks something that may be available later: disk space, also within a quota or a limit of the file's size, or
-/// file descriptors.
+/// Whether the system lacks something that may be available later: disk space, also within a quota or a limit of the file's size,
+/// file descriptors, or a file that another program holds.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
-    is_short_of_files(error) || is_short_of_space(error) || error.kind() == io::ErrorKind::FileTooLarge
+    crate::os::is_in_use(error)
+        || is_short_of_files(error)
+        || is_short_of_space(error)
+        || error.kind() == io::ErrorKind::FileTooLarge
 }
 
 /// Whether there is no disk space for a write, so that removing other files would help.

@@ -139,3 +139,65 @@ fn without_locks_and_a_socket_the_first_program_stops_writing() {
     assert!(said.contains("locks do not work"), "{said}");
     assert_eq!(received(&dir, ""), ["0", "1", "2"]);
 }
+
+#[test]
+fn without_sockets_and_a_runtime_directory_a_private_temporary_one_is_used() {
+    let Some(dir) = dir() else { return };
+    let send = |error: &str| {
+        let options = format!(
+            "-E XDG_RUNTIME_DIR -E TMPDIR=\"$PWD\" -e trace=bind -e inject=bind:error={error}:when=1"
+        );
+        traced(&dir, &options, "send x").0
+    };
+    send("EOPNOTSUPP").success();
+    send("EIO").success();
+    shell(&dir, "test -S \"$(cat data/socket.at)\" && chmod 777 netchan-$(id -u)").success();
+    assert!(send("EIO").code(1).stderr.contains("is not private"));
+}
+
+#[test]
+fn a_sender_outlasts_a_refused_open_of_its_idle_segment() {
+    let Some(dir) = dir() else { return };
+    let script = "mkfifo in; $NC send x --wait 1m --acks <in >acks & sender=$!; exec 4>in; echo 1 >&4
+        until [ -s acks ]; do sleep 0.02; done; segment=$(echo $PWD/data/channels/*/*.log)
+        while ls -l /proc/$sender/fd | grep -q $segment; do sleep 0.5; done
+        strace -f -o trace -p $sender -P $segment -e trace=openat -e inject=openat:error=EACCES:when=1 2>said 4>&- &
+        until [ -s said ]; do sleep 0.02; done; grep -q attached said || exit 77
+        echo 2 >&4; exec 4>&-; wait $sender && wait && grep -q INJECTED trace";
+    match shell(&dir, script) {
+        output if output.status.code() == Some(77) => {
+            return netchan_suite::skip("the right to trace a process");
+        }
+        output => output.success(),
+    };
+    assert_eq!(received(&dir, ""), ["1", "2"]);
+}
+
+/// NC-DSK-138
+#[test]
+fn a_channel_whose_directory_cannot_be_renamed_is_deleted_also_over_a_kill() {
+    let Some(dir) = dir() else { return };
+    for kill in ["", "-P data/channels/*/*.log -e inject=/^unlink:signal=KILL"] {
+        shell(&dir, "seq 2 | $NC send x").success();
+        let options = format!("-P data/channels/* -e inject=/^rename:error=EXDEV {kill}");
+        let (output, trace) = traced(&dir, &options, "rm x --yes");
+        assert!(trace.contains("EXDEV") && output.status.success() == kill.is_empty(), "{trace}");
+        dir.run("info x").code(1);
+        assert_eq!(std::fs::read_dir(dir.path("data/channels")).unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn a_bucket_works_in_a_folder_that_cannot_be_synced() {
+    let Some(dir) = dir() else { return };
+    let script = "set -e; seq 2 | $NC send x; mkdir b
+        for run in 1 2; do
+            strace -f -o trace -P $PWD/b -P $PWD/b/journal -P $PWD/b/checkpoint -e trace=fsync -e inject=fsync:error=EINVAL \
+                sh -c 'echo $$ >pid; exec $NC serve --bucket file://$PWD/b' 2>log$run &
+            until grep -qs serving log$run; do kill -0 $!; sleep 0.02; done
+            kill $(cat pid); wait $!; grep -q INJECTED trace
+        done
+        rm -r data; $NC restore file://$PWD/b";
+    shell(&dir, script).success();
+    assert_eq!(received(&dir, ""), ["1", "2"]);
+}

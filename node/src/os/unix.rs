@@ -23,7 +23,7 @@ pub(crate) fn concerns_one_datagram(_: &io::Error) -> bool {
 }
 
 /// Listens with `bind` on the socket of a data directory that this process has locked. Only the same user can connect. The
-/// socket of an earlier process is replaced. If the file system has no sockets, listens in the user's runtime directory and leaves a
+/// socket of an earlier process is replaced. If the file system has no sockets, listens in the user's runtime or temporary directory and leaves a
 /// file in the data directory that says where. Blocks.
 ///
 /// # Errors
@@ -34,10 +34,10 @@ pub fn listen_at<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io::R
         done => return done,
     };
     let runtime_dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|dir| dir.is_absolute());
-    let Some(runtime_dir) = runtime_dir else {
-        let what = "this file system has no sockets or the path is too long, and XDG_RUNTIME_DIR names no directory for one";
-        return Err(io::Error::new(error.kind(), format!("{error}: {what}")));
-    };
+    let runtime_dir = runtime_dir.filter(|dir| dir.is_dir()).map_or_else(private_temp_dir, Ok).map_err(|other| {
+        let what = "this file system has no sockets or the path is too long; set XDG_RUNTIME_DIR to a private directory";
+        io::Error::new(error.kind(), format!("{error}: {what} ({other})"))
+    })?;
     let dir = std::fs::metadata(path.parent().unwrap_or(path))?;
     let elsewhere = runtime_dir.join(format!("netchan-{:x}-{:x}.socket", dir.dev(), dir.ino()));
     let listener = listen_privately(&elsewhere, &bind)?;
@@ -46,11 +46,24 @@ pub fn listen_at<L>(path: &Path, bind: impl Fn(&Path) -> io::Result<L>) -> io::R
     Ok(listener)
 }
 
+/// Creates or finds a temporary directory of this user alone. Another user may have taken its name first.
+fn private_temp_dir() -> io::Result<PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    let dir = std::path::absolute(std::env::temp_dir())?.join(format!("netchan-{user}"));
+    let created = DirBuilder::new().mode(0o700).create(&dir);
+    match dir.symlink_metadata() {
+        Ok(found) if found.is_dir() && found.uid() == user && found.mode() & 0o077 == 0 => Ok(dir),
+        Ok(_) => Err(io::Error::other(format!("{} is not private", dir.display()))),
+        Err(error) => created.and(Err(error)),
+    }
+}
+
 /// Returns true if creating a socket failed because the file system has none.
 fn has_no_sockets(error: &io::Error) -> bool {
-    // FAT says EPERM, and shared folders of virtual machines EOPNOTSUPP or EINVAL.
+    // FAT says EPERM, exFAT over FUSE EIO, and shared folders of virtual machines EOPNOTSUPP or EINVAL.
     use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
     matches!(error.kind(), PermissionDenied | Unsupported | InvalidInput)
+        || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
 }
 
 /// Listens with `bind` on a socket to which only the same user can connect, at any moment and whatever the umask: it is created in a

@@ -5,6 +5,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+use netchan_store::disk::{Disk, RealDisk};
+
 pub(crate) const EXPECTED_PATH: &str = "expected an absolute path, as in file:///mnt/backup";
 
 /// The permissions within a data directory.
@@ -26,8 +28,9 @@ pub(crate) fn make_private(dir: &Path, found: &Metadata) {
     }
 }
 
+/// The store knows which errors only say that a share cannot sync directories.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    RealDisk::existing(dir)?.sync_dir("")
 }
 
 /// The name of a deleted file is free at once.

@@ -47,7 +47,11 @@ impl RealDisk {
     /// # Errors
     /// The file system's error.
     pub fn existing(root: impl AsRef<Path>) -> io::Result<RealDisk> {
-        let root = root.as_ref().canonicalize()?;
+        let root = match root.as_ref().canonicalize() {
+            // Some RAM disks and virtual drives of Windows cannot tell a final path.
+            Err(_) if root.as_ref().is_dir() => std::path::absolute(root)?,
+            root => root?,
+        };
         Ok(RealDisk { handles: Handles::of(&root), fence: Fence::default(), root })
     }
 
@@ -81,7 +85,10 @@ impl Disk for RealDisk {
             self.fence.check()?;
         }
         self.handles.open(path, how, || {
-            Ok(Arc::new(RealFile(options.open(self.root.join(path))?, self.fence.clone())))
+            Ok(Arc::new(RealFile(
+                os::retry_while_in_use(|| options.open(self.root.join(path)))?,
+                self.fence.clone(),
+            )))
         })
     }
 

@@ -33,7 +33,12 @@ impl Writer {
         if let Some(file) = &self.file {
             return Ok(Arc::clone(file));
         }
-        let file = log.env.disk.open(&self.segment.path, Open::Write).map_err(retryable("opening"))?;
+        let file = log.env.disk.open(&self.segment.path, Open::Write).map_err(|error| {
+            // This process has had the file open, so a refusal is likely to pass, as while a backup holds it.
+            let is_refused = error.kind() == std::io::ErrorKind::PermissionDenied;
+            let failure = retryable("opening")(error);
+            WriteFailure { may_retry: failure.may_retry || is_refused, ..failure }
+        })?;
         self.segment.set_open_file(Some(Arc::clone(&file)));
         self.file = Some(Arc::clone(&file));
         log.enter_cache();

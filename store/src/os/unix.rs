@@ -23,6 +23,11 @@ pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
     is_one_of(error, &[Errno::MFILE, Errno::NFILE])
 }
 
+/// Returns true if another program holds the file, as a share of Windows reports it. Nothing was changed.
+pub(crate) fn is_in_use(error: &io::Error) -> bool {
+    is_one_of(error, &[Errno::BUSY])
+}
+
 /// The time by a clock that nobody sets.
 pub(crate) fn steady_time() -> Option<Duration> {
     // On other systems this clock goes on while the machine sleeps, or there is none that does.
@@ -110,7 +115,7 @@ pub(crate) fn close_locked(file: File) {
 }
 
 /// Open files never keep a rename or removal from succeeding here.
-pub(crate) fn retry_while_in_use(change: impl Fn() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn retry_while_in_use<T>(change: impl Fn() -> io::Result<T>) -> io::Result<T> {
     change()
 }
 

@@ -41,6 +41,11 @@ pub(crate) fn is_short_of_files(error: &io::Error) -> bool {
     is_one_of(error, &[codes::ERROR_TOO_MANY_OPEN_FILES])
 }
 
+/// Returns true if another program holds the file, or a part of it. Nothing was changed.
+pub(crate) fn is_in_use(error: &io::Error) -> bool {
+    is_one_of(error, &[codes::ERROR_SHARING_VIOLATION, codes::ERROR_LOCK_VIOLATION])
+}
+
 /// `Instant` reads the performance counter, which goes on while the machine sleeps ("Acquiring high-resolution time stamps").
 pub(crate) fn steady_time() -> Option<Duration> {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -100,8 +105,8 @@ pub(crate) fn close_locked(file: File) {
     let _ = file.unlock();
 }
 
-/// Repeats a refused rename or removal for about a second, because virus scanners and indexers open new files for a moment.
-pub(crate) fn retry_while_in_use(change: impl Fn() -> io::Result<()>) -> io::Result<()> {
+/// Repeats a refused open, rename or removal for about a second, because virus scanners and indexers open new files for a moment.
+pub(crate) fn retry_while_in_use<T>(change: impl Fn() -> io::Result<T>) -> io::Result<T> {
     for attempt in 0..10 {
         match change() {
             Err(error)

@@ -5,13 +5,15 @@ use std::io;
 use netchan_proto::{ChannelName, LogId, NodeId, Offset, Timestamp};
 
 use super::identity::Identities;
-use crate::disk::{Disk, Open};
+use crate::disk::{Disk, Open, if_found};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
 use crate::{LogOptions, StoreError, quarantine};
 
 /// The suffix of a directory that is being removed.
 const TRASH: &str = ".trash";
+/// The suffix of an empty directory which says that the one without it is deleted. overlayfs cannot rename those of an image.
+const DELETED: &str = ".deleted";
 /// The suffix of a directory with the copy of a log under a new id.
 pub(crate) const COPY: &str = ".new";
 
@@ -66,7 +68,13 @@ pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
         disk.sync_dir("channels").map_err(failed("syncing", "channels"))?;
     }
     let mut metas = Vec::new();
-    for name in disk.list("channels").map_err(failed("listing", "channels"))? {
+    let names = disk.list("channels").map_err(failed("listing", "channels"))?;
+    let deleted: Vec<LogId> =
+        names.iter().filter_map(|name| name.strip_suffix(DELETED)?.parse().ok()).collect();
+    if !is_read_only {
+        deleted.iter().try_for_each(|id| delete_in_place(disk, *id))?;
+    }
+    for name in names {
         let dir = join("channels", &name);
         if name.ends_with(TRASH) {
             if !is_read_only {
@@ -74,7 +82,7 @@ pub(crate) fn channels(disk: &dyn Disk) -> Result<Vec<Meta>, StoreError> {
             }
             continue;
         }
-        let Ok(id) = name.parse::<LogId>() else { continue };
+        let Some(id) = name.parse().ok().filter(|id| !deleted.contains(id)) else { continue };
         match find_meta(disk, &dir)? {
             Some(meta) if meta.id == id => metas.push(meta),
             Some(_) => tracing::error!(dir, "ignoring a directory: its meta belongs to another channel"),
@@ -200,20 +208,45 @@ pub(super) fn remove_uncreated(disk: &dyn Disk, id: LogId) {
     let _ = disk.remove_dir(&dir);
 }
 
-/// Whether [`delete`] has renamed a channel's directory, though perhaps not durably.
+/// Whether [`delete`] has renamed or marked a channel's directory, though perhaps not durably.
 pub(crate) fn is_moved(disk: &dyn Disk, id: LogId) -> bool {
-    disk.list(&path(id)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    is_marked(disk, id) || disk.list(&path(id)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+fn is_marked(disk: &dyn Disk, id: LogId) -> bool {
+    disk.list(&(path(id) + DELETED)).is_ok()
+}
+
+/// Marks a channel as deleted, durably, and then removes its directory and the mark.
+fn delete_in_place(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
+    let (dir, mark) = (path(id), path(id) + DELETED);
+    let sync = || disk.sync_dir("channels").map_err(failed("syncing", "channels"));
+    disk.create_dir(&mark).map_err(failed("creating", &mark))?;
+    sync()?;
+    if if_found(disk.list(&dir)).map_err(failed("listing", &dir))?.is_some() {
+        // A bucket drops the whole channel with its meta.
+        if_found(disk.remove_file(&join(&dir, "meta"))).map_err(failed("removing", &dir))?;
+        remove_dir_all(disk, &dir)?;
+        sync()?;
+    }
+    disk.remove_dir(&mark).map_err(failed("removing", &mark))
 }
 
 /// Renames a channel's directory durably, so that the channel no longer exists, and removes it.
 pub(crate) fn delete(disk: &dyn Disk, id: LogId) -> Result<(), StoreError> {
     let dir = path(id);
     let trash = format!("{dir}{TRASH}");
+    if is_marked(disk, id) {
+        return delete_in_place(disk, id);
+    }
     if is_moved(disk, id) {
         // The sync of an earlier attempt failed. Another sync would not write that rename, so it is undone and done again.
         disk.rename(&trash, &dir).map_err(failed("setting aside", &dir))?;
     }
-    disk.rename(&dir, &trash).map_err(failed("setting aside", &dir))?;
+    match disk.rename(&dir, &trash) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => return delete_in_place(disk, id),
+        renamed => renamed.map_err(failed("setting aside", &dir))?,
+    }
     disk.sync_dir("channels").map_err(failed("syncing", "channels"))?;
     if let Err(error) = remove_dir_all(disk, &trash) {
         tracing::warn!(trash, %error, "cannot remove a deleted channel's files: the next start does");

@@ -1,4 +1,4 @@
-//! Volumes that are large, and files that another program holds.
+//! The space that stays free on volumes of any size.
 
 use netchan_store::StoreOptions;
 

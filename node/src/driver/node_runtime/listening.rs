@@ -183,6 +183,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if addresses.iter().any(|address| is_reachable(*address)) {
             tokens.refuse_weak(None)?;
         }
+        // These systems would let it take the local clients of a node that listens on all addresses.
+        if cfg!(not(target_os = "linux"))
+            && !self.settings.must_listen
+            && addresses.iter().any(has_wildcard_listener)
+        {
+            return Ok(Err(io::ErrorKind::AddrInUse.into()));
+        }
         let listening = if self.settings.joining.is_member {
             listen_for_both::<Rt>(&addresses)
         } else {
@@ -259,4 +266,16 @@ async fn listen_again<Rt: Runtime>(runtime: Weak<NodeRuntime<Rt>>, address: Sock
 
 fn cannot_listen(address: &str, error: &io::Error) -> Error {
     Error::new(ErrorKind::Unreachable, format!("cannot listen on {address}: {error}"))
+}
+
+/// Returns true if a program listens on this port of all addresses. The probe is only bound, so nobody can reach it.
+fn has_wildcard_listener(address: &SocketAddr) -> bool {
+    let any = if address.is_ipv4() { [0; 4].into() } else { [0_u16; 8].into() };
+    let probe = || {
+        let socket =
+            socket2::Socket::new(socket2::Domain::for_address(*address), socket2::Type::STREAM, None)?;
+        socket.set_reuse_address(cfg!(unix))?; // or closed connections would count
+        socket.bind(&SocketAddr::new(any, address.port()).into())
+    };
+    probe().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
