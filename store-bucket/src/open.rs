@@ -55,8 +55,8 @@ fn open_url(text: &str, settings: &Settings) -> Result<ObjectBucket, OpenError> 
             Objects::new(Box::new(LocalFileSystem::new()), prefix).in_folder(Folder::new(path))
         }
         "s3" => s3(bucket_name(&url)?, prefix, settings)?,
-        "gs" => Objects::new(google(bucket_name(&url)?, settings)?, prefix),
-        "az" => Objects::new(azure(bucket_name(&url)?, settings)?, prefix),
+        "gs" => Objects::new(google(bucket_name(&url)?, settings)?, prefix).sorted(true),
+        "az" => Objects::new(azure(bucket_name(&url)?, settings)?, prefix).sorted(true),
         "http" | "https" => return Err(address_in_url()),
         _ => return Err(OpenError::url(EXPECTED)),
     };
@@ -96,6 +96,7 @@ fn s3(bucket: &str, prefix: Path, settings: &Settings) -> Result<Objects, OpenEr
     let mut builder = settings.apply(AmazonS3Builder::new(), AmazonS3Builder::with_config);
     check_s3_headers(&builder)?;
     check_s3_credentials(&builder, settings)?;
+    let is_express = bucket.ends_with("--x-s3") || bucket.ends_with("--xa-s3");
     let mut is_protected = true;
     if let Some(text) =
         [S3Key::S3Endpoint, S3Key::Endpoint].iter().find_map(|key| builder.get_config_value(key))
@@ -103,6 +104,9 @@ fn s3(bucket: &str, prefix: Path, settings: &Settings) -> Result<Objects, OpenEr
         let endpoint = endpoint(&text)?;
         is_protected = is_private(&endpoint);
         builder = builder.with_config(S3Key::S3Endpoint, endpoint.as_str().trim_end_matches('/'));
+    } else if is_express {
+        // A directory bucket answers only at the endpoint of its zone.
+        builder = builder.with_s3_express(true);
     }
     // Objects have checksums of their own, and a signed payload costs both ends a pass of SHA-256.
     if settings.get("aws_unsigned_payload").or(settings.get("unsigned_payload")).is_none() {
@@ -112,7 +116,6 @@ fn s3(bucket: &str, prefix: Path, settings: &Settings) -> Result<Objects, OpenEr
     let builder = builder.with_bucket_name(bucket).with_retry(no_retries()).with_http_connector(http);
     let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
     let builder = builder.with_credentials(Arc::new(Renewing::new(source)));
-    let is_express = bucket.ends_with("--x-s3") || bucket.ends_with("--xa-s3");
     Ok(Objects::new(boxed(builder.clone().build())?, prefix)
         .sorted(!is_express)
         .with_checksummed(boxed(builder.with_checksum_algorithm(Checksum::SHA256).build())?))
@@ -198,7 +201,9 @@ fn is_private(url: &Url) -> bool {
 fn google(bucket: &str, settings: &Settings) -> Result<Box<dyn ObjectStore>, OpenError> {
     use object_store::gcp::GoogleCloudStorageBuilder as Builder;
     let builder = settings.apply(Builder::new(), Builder::with_config).with_bucket_name(bucket);
-    boxed(builder.with_retry(no_retries()).with_http_connector(Http::new(settings, None)?).build())
+    let builder = builder.with_retry(no_retries()).with_http_connector(Http::new(settings, None)?);
+    let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+    boxed(builder.with_credentials(Arc::new(Renewing::new(source))).build())
 }
 
 #[cfg(not(feature = "google"))]
@@ -210,7 +215,9 @@ fn google(_: &str, _: &Settings) -> Result<Box<dyn ObjectStore>, OpenError> {
 fn azure(container: &str, settings: &Settings) -> Result<Box<dyn ObjectStore>, OpenError> {
     use object_store::azure::MicrosoftAzureBuilder as Builder;
     let builder = settings.apply(Builder::new(), Builder::with_config).with_container_name(container);
-    boxed(builder.with_retry(no_retries()).with_http_connector(Http::new(settings, None)?).build())
+    let builder = builder.with_retry(no_retries()).with_http_connector(Http::new(settings, None)?);
+    let source = Arc::clone(builder.clone().build().map_err(invalid)?.credentials());
+    boxed(builder.with_credentials(Arc::new(Renewing::new(source))).build())
 }
 
 #[cfg(not(feature = "azure"))]
@@ -226,5 +233,16 @@ fn invalid(error: object_store::Error) -> OpenError {
     match error {
         object_store::Error::Generic { source, .. } => OpenError::settings(source),
         error => OpenError::settings(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_directory_bucket_is_addressed_by_the_zone_in_its_name() {
+        // Opening sends nothing.
+        let open = |url| super::open_with(url, [("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")]);
+        assert!(open("s3://shop--usw2-az1--x-s3/a").is_ok());
+        assert!(open("s3://shop--x-s3/a").unwrap_err().to_string().contains("Zone"));
     }
 }

@@ -5,7 +5,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use object_store::aws::{AwsCredential, AwsCredentialProvider};
 use object_store::{CredentialProvider, Result};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -16,16 +15,17 @@ const GRACE: Duration = Duration::from_secs(5 * 60);
 const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-#[derive(Clone, derive_more::Debug)]
+type Source<C> = Arc<dyn CredentialProvider<Credential = C>>;
+
+#[derive(derive_more::Debug)]
 #[debug("Renewing")]
-pub(crate) struct Renewing {
-    source: AwsCredentialProvider,
-    state: Arc<Mutex<State>>,
+pub(crate) struct Renewing<C> {
+    source: Source<C>,
+    state: Arc<Mutex<State<C>>>,
 }
 
-#[derive(Default)]
-struct State {
-    last: Option<Arc<AwsCredential>>,
+struct State<C> {
+    last: Option<Arc<C>>,
     failing_since: Option<Instant>,
     attempt: Option<Attempt>,
 }
@@ -37,22 +37,25 @@ struct Attempt {
     answered: watch::Receiver<()>,
 }
 
-impl Renewing {
-    pub(crate) fn new(source: AwsCredentialProvider) -> Renewing {
-        Renewing { source, state: Arc::default() }
+impl<C: Send + Sync + 'static> Renewing<C> {
+    pub(crate) fn new(source: Source<C>) -> Renewing<C> {
+        Renewing {
+            source,
+            state: Arc::new(Mutex::new(State { last: None, failing_since: None, attempt: None })),
+        }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, State<C>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn usable(&self) -> Option<Arc<AwsCredential>> {
+    fn usable(&self) -> Option<Arc<C>> {
         let state = self.state();
         state.last.clone().filter(|_| state.failing_since.is_none_or(|since| since.elapsed() < GRACE))
     }
 
     /// The source answers from its cache until a renewal is due.
-    async fn ask_source(&self) -> Result<Arc<AwsCredential>> {
+    async fn ask_source(&self) -> Result<Arc<C>> {
         let result = self.source.get_credential().await;
         let mut state = self.state();
         match &result {
@@ -67,7 +70,8 @@ impl Renewing {
         let mut state = self.state();
         let patience = if state.failing_since.is_none() { PATIENCE } else { Duration::ZERO };
         let begin = || {
-            let (this, (asking, answered)) = (self.clone(), watch::channel(()));
+            let this = Renewing { source: Arc::clone(&self.source), state: Arc::clone(&self.state) };
+            let (asking, answered) = watch::channel(());
             tokio::spawn(async move {
                 let has_failed = this.ask_source().await.is_err();
                 drop(asking);
@@ -83,10 +87,10 @@ impl Renewing {
 }
 
 #[async_trait::async_trait]
-impl CredentialProvider for Renewing {
-    type Credential = AwsCredential;
+impl<C: Send + Sync + 'static> CredentialProvider for Renewing<C> {
+    type Credential = C;
 
-    async fn get_credential(&self) -> Result<Arc<AwsCredential>> {
+    async fn get_credential(&self) -> Result<Arc<C>> {
         let Some(last) = self.usable() else { return self.ask_source().await };
         let mut attempt = self.attempt();
         let _ = timeout_at(attempt.wait_until, attempt.answered.changed()).await;
