@@ -36,7 +36,7 @@ impl NatsServer {
         let debian = Some(PathBuf::from("/usr/sbin/nats-server")).filter(|file| !on_path && file.is_file());
         let program = debian.or_else(|| crate::skip::tool("nats-server"))?;
         let mut server = NatsServer { program, shell: None, port: 0, dir: tempfile::tempdir().unwrap() };
-        fs::write(server.dir.path().join("config"), config).unwrap();
+        server.set_config(config);
         for _ in 0..20 {
             // Below the ephemeral ports, so that no connection takes it during a restart.
             server.port = fastrand::u16(10_000..32_000);
@@ -79,6 +79,11 @@ impl NatsServer {
     /// Starts a stopped server, with the same port and data.
     pub fn start_again(&mut self) {
         assert!((0..1000).any(|_| self.spawn()), "the port of nats-server is taken");
+    }
+
+    /// Replaces the configuration for the next start.
+    pub fn set_config(&self, config: &str) {
+        fs::write(self.dir.path().join("config"), config).unwrap();
     }
 
     /// Returns the folder of JetStream's data.

@@ -13,7 +13,7 @@ use super::units::duration;
 const BRIDGE_HELP: &str = "\
 Credentials for NATS, from the environment:
   NATS_TOKEN; NATS_USER and NATS_PASSWORD; or the file NATS_CREDS or NATS_NKEY. For TLS write tls:// instead of nats://; \
-NATS_CA, NATS_CERT and NATS_KEY name PEM files. The options --token and --tls are for the channel's node.
+NATS_CA, NATS_CERT and NATS_KEY name PEM files, and NATS_TLS_FIRST=true is for a server with handshake_first. The options --token and --tls are for the channel's node.
 
 Exit codes:
   3 if records or messages had been deleted before they were read, 4 if FROM has lost some that TO has.
@@ -22,6 +22,7 @@ Examples:
   netchan bridge app nats://localhost:4222/shop.app --stream SHOP --no-follow
   netchan bridge 'nats://localhost:4222/shop.>' shop --stream SHOP --wait 1m
   netchan bridge 'nats://localhost:4222/shop.>' shop --stream SHOP --domain paris --site paris
+  netchan bridge app nats://localhost:4222/shop.copied --stream SHOP --ids-only
   netchan bridge app nats://localhost:4222/app --cursor to-nats --skip 17
   netchan bridge 'nats://localhost:4222/logs.*' build7:4747/all --queue bridges
   netchan bridge nats://localhost:4222/size sizes --reply --group workers --timeout 5s";
@@ -45,6 +46,9 @@ pub(crate) struct Bridge {
     /// JetStream domain of the stream [default: that of the server]
     #[arg(long, value_name = "NAME", requires = "stream", conflicts_with_all = ["queue", "reply"])]
     pub(crate) domain: Option<String>,
+    /// Publish one message at a time without conditions, so that other streams take its copies
+    #[arg(long, requires = "stream", conflicts_with_all = ["queue", "reply"], hide_short_help = true)]
+    pub(crate) ids_only: bool,
     /// Keep a separate position under this name, if several NATS systems have the same stream or subject
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) site: Option<String>,

@@ -46,6 +46,7 @@ pub(crate) async fn run(mut args: args::Bridge, status: Status) -> Result<Exit> 
     let route = format!("{} to {}", args.from, args.to);
     let mut bridge = Bridge::new(&node, &channel, subject)
         .follow(!args.no_follow)
+        .ids_only(args.ids_only)
         .skip(args.skip.clone())
         .until(async move { _ = stopping.wait().await })
         .on_event(move |event| {
@@ -98,6 +99,7 @@ fn misplaced_option(args: &args::Bridge) -> Option<&'static str> {
         true if args.from.contains("{key}") => {
             Some("{key} is for a bridge to NATS; to read all keys, write > in its place")
         }
+        true if args.ids_only => Some("--ids-only is for a bridge to NATS"),
         true if args.cursor.is_some() => Some("--cursor is for a bridge to NATS"),
         true if args.stream.is_none() && (args.no_follow || !args.skip.is_empty()) => {
             Some("--no-follow and --skip need --stream here, since core NATS stores no messages")
@@ -153,7 +155,11 @@ fn credentials() -> Result<NatsBuilder> {
     if let Some((certificate, key)) = pair("NATS_CERT", "NATS_KEY")? {
         nats = nats.tls_certificate(certificate, key);
     }
-    Ok(nats)
+    match variable("NATS_TLS_FIRST")?.as_deref() {
+        None | Some("0" | "false") => Ok(nats),
+        Some("1" | "true") => Ok(nats.tls_first()),
+        Some(_) => bail!("NATS_TLS_FIRST must be true or false"),
+    }
 }
 
 /// Adds the option that avoids an error.
@@ -213,6 +219,9 @@ fn print(event: Event, route: &str, channel: &str, status: Status) -> Exit {
         )),
         Event::NoMatch => status.warn(
             "none of the stream's messages has this subject; if a mapping rewrites it, read the mapped subject",
+        ),
+        Event::ConditionsCopied => status.warn(
+            "the stream has the setting republish: if another stream takes the copies, it drops most of them unless this bridge has --ids-only",
         ),
         other => status.warn(format_args!("{other:?}")),
     }

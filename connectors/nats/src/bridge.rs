@@ -44,6 +44,8 @@ pub enum Event {
     FromCursor(Offset),
     /// The stream has messages, but none with the subject, and the bridge has never had one. A mapping may rewrite the subject.
     NoMatch,
+    /// The stream has `republish`. Streams that take its copies may drop them, unless the bridge has [`ids_only`](Bridge::ids_only).
+    ConditionsCopied,
 }
 
 /// Connects a channel with a subject. One of five methods runs it, and returns the number of records or messages that it has passed on.
@@ -64,6 +66,7 @@ pub struct Bridge {
     pub(crate) patience: Option<Duration>,
     pub(crate) cursor: Option<String>,
     pub(crate) domain: Option<String>,
+    pub(crate) has_ids_only: bool,
     site: Option<String>,
     stop: Shared<BoxFuture<'static, ()>>,
     on_event: Box<dyn Fn(Event) + Send + Sync>,
@@ -83,6 +86,7 @@ impl Bridge {
             patience: None,
             cursor: None,
             domain: None,
+            has_ids_only: false,
             site: None,
             stop: std::future::pending().boxed().shared(),
             on_event: Box::new(drop),
@@ -114,6 +118,12 @@ impl Bridge {
     /// Uses the stream in this JetStream domain, such as that of a leaf node. The default is the server's own domain.
     pub fn domain(self, name: impl Into<String>) -> Bridge {
         Bridge { domain: Some(name.into()), ..self }
+    }
+
+    /// Publishes into a stream without `Nats-Expected-*` headers, which other streams check again when they get copies. The bridge
+    /// then waits for each acknowledgement, and relies on the duplicate window for the last message of a killed run.
+    pub fn ids_only(self, has_ids_only: bool) -> Bridge {
+        Bridge { has_ids_only, ..self }
     }
 
     /// Fails when the server or the channel's node is out of reach for so long, or a full stream takes no message for so long.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use async_nats::connection::State;
 use async_nats::{
-    Client, ConnectErrorKind, ConnectOptions, Event, HeaderMap, ServerAddr, ServerError, Subscriber,
+    Client, ClientError, ConnectErrorKind, ConnectOptions, Event, HeaderMap, ServerAddr, ServerError,
+    Subscriber,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
@@ -22,6 +23,8 @@ use crate::subject;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Unread messages of a subscription. Further ones are dropped.
 const CAPACITY: usize = 65_536;
+/// Refused reconnections after which the credentials count as wrong. They take about ten seconds, which a server may need to load accounts.
+const MAX_DENIALS: u32 = 13;
 /// Ends the subject of a message that a client sends to itself.
 const ECHO: &str = ".netchan-echo";
 
@@ -59,6 +62,11 @@ impl NatsBuilder {
     pub fn tls_certificate(self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> NatsBuilder {
         let options = self.options.add_client_certificate(certificate.into(), key.into());
         NatsBuilder { options: options.require_tls(true), ..self }
+    }
+
+    /// Begins TLS before the server's greeting, as a server with `handshake_first` expects.
+    pub fn tls_first(self) -> NatsBuilder {
+        NatsBuilder { options: self.options.tls_first(), ..self }
     }
 
     /// Connects to `nats://HOST[:PORT]`, or to `tls://HOST[:PORT]`, which requires TLS.
@@ -115,12 +123,28 @@ struct Health {
     overflows: u64,
     refused_echoes: u64,
     refusal: Option<String>,
+    /// The reconnections of this outage whose credentials were refused.
+    denials: u32,
 }
 
 impl Health {
     fn see(&mut self, event: Event) {
         match event {
             Event::Disconnected => self.outages += 1,
+            Event::Connected => {
+                self.refusal.take_if(|_| self.denials >= MAX_DENIALS);
+                self.denials = 0;
+            }
+            // The client gives only the text of the error's kind.
+            Event::ClientError(ClientError::Other(why))
+                if why == ConnectErrorKind::AuthorizationViolation.to_string() =>
+            {
+                self.denials = self.denials.saturating_add(1);
+                if self.denials == MAX_DENIALS {
+                    self.refusal =
+                        Some(format!("cannot connect again: {why}; the credentials may have changed"));
+                }
+            }
             Event::SlowConsumer(_) => self.overflows += 1,
             Event::ServerError(ServerError::Other(text)) => {
                 let lower = text.to_lowercase();
@@ -184,7 +208,10 @@ impl Nats {
     }
 
     fn lost(&self) -> Error {
-        Error::Unavailable(self.about("the connection was lost"))
+        match &*self.health.borrow() {
+            Health { refusal: Some(why), denials: MAX_DENIALS.., .. } => Error::Refused(self.about(why)),
+            _ => Error::Unavailable(self.about("the connection was lost")),
+        }
     }
 
     /// Waits until the server has handled all earlier commands. The client's own flush only reaches the socket.
@@ -228,7 +255,8 @@ impl<'a> Session<'a> {
     pub(crate) async fn ended(self) -> Error {
         let mut health = self.nats.health.clone();
         let _ = health.wait_for(|health| health.outages != self.outages || health.refusal.is_some()).await;
-        health.borrow().refusal.as_ref().map_or_else(|| self.nats.lost(), |why| self.refused(why))
+        let refusal = health.borrow().refusal.clone();
+        refusal.map_or_else(|| self.nats.lost(), |why| self.refused(why))
     }
 
     /// Waits for a call of the client, with a time limit.

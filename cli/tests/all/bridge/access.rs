@@ -100,3 +100,31 @@ fn tls_checks_both_certificates() {
     assert_says(publish(&dir, "NATS_CERT=cert NATS_KEY=key", &to), 1, "certificate");
     publish(&dir, "NATS_CA=cert", &to).code(1);
 }
+
+#[test]
+fn bridges_end_when_the_server_has_got_other_credentials() {
+    let (Some(mut server), dir) = (NatsServer::with_config(""), TestDir::new()) else { return };
+    dir.run("create out").success();
+    let mut bridges = ["NATS/a in --data-dir other", "out NATS/b"]
+        .map(|route| dir.spawn(&format!("-v bridge {}", route.replace("NATS", &server.url()))));
+    bridges.iter_mut().for_each(|bridge| drop(bridge.wait_for_line("bridging")));
+    server.stop("TERM");
+    server.set_config("authorization { token: s3cret }");
+    server.start_again();
+    dir.run_with_stdin("send out --listen none", b"a\n").success();
+    for bridge in bridges {
+        assert_says(bridge.wait(), 1, "authorization violation");
+    }
+}
+
+#[test]
+fn tls_can_begin_before_the_greeting() {
+    let (dir, silent) = (TestDir::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    fs::write(dir.path("cert"), own.cert.pem()).unwrap();
+    let mut command = dir.netchan(&format!("bridge tls://{}/a in", silent.local_addr().unwrap()));
+    command.envs([("NATS_TLS_FIRST", "true"), ("NATS_CA", "cert")]);
+    let (_bridge, mut first) = (dir.spawn_command(command), [0; 2]);
+    std::io::Read::read_exact(&mut silent.accept().unwrap().0, &mut first).unwrap();
+    assert_eq!(first, [0x16, 0x03], "a TLS handshake");
+}

@@ -28,6 +28,8 @@ const NO_STREAM: u32 = 10059;
 const WRONG_LAST_SEQUENCE: [u32; 2] = [10071, 10164];
 const DUPLICATE_IN_PROCESS: u32 = 10158;
 const SUBJECT_IN_PROCESS: u32 = 10163;
+/// The only server with the stream or the consumer is away from its cluster.
+const OFFLINE: [u32; 2] = [10118, 10119];
 const TOO_MANY_REQUESTS: u32 = 10167;
 
 /// The acknowledgement of a message. Every other answer has its `error` too.
@@ -63,6 +65,7 @@ impl Ack {
 impl ApiError {
     pub(super) fn is_temporary(&self) -> bool {
         matches!(self.err_code, TEMPORARILY_UNAVAILABLE | SUBJECT_IN_PROCESS | TOO_MANY_REQUESTS)
+            || OFFLINE.contains(&self.err_code)
     }
 
     pub(super) fn is_full(&self) -> bool {

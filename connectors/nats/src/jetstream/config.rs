@@ -22,6 +22,7 @@ const MEMORY_OVERHEAD: usize = 16;
 #[serde(default)]
 pub(super) struct Config {
     pub(super) duplicate_window: u64,
+    pub(super) republish: Option<serde::de::IgnoredAny>,
     name: String,
     /// The subjects to publish to. A mirror has none.
     subjects: Vec<String>,

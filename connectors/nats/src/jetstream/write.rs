@@ -51,13 +51,17 @@ impl Bridge {
         let work = async {
             let check = |stream, info| check_writable(stream, info, &pattern);
             let Some(info) = self.open_stream(nats, stream, check).await? else { return Ok(()) };
+            if info.config.republish.is_some() && !self.has_ids_only {
+                self.report(Event::ConditionsCopied);
+            }
             let Some(source) = Source::open(&self, stream).await? else { return Ok(()) };
             let mut writer = Writer {
                 bridge: &self,
                 ids: Ids::new(source.confirmed, &self.subject),
                 scope: match source.template {
-                    Template::Fixed(subject) => Scope::Subject(subject),
-                    Template::Keyed(_) => Scope::Stream,
+                    // Only a condition shows that a subject is mapped.
+                    Template::Fixed(subject) if !self.has_ids_only => Scope::Subject(subject),
+                    _ => Scope::Stream,
                 },
                 source,
                 config: info.config,
@@ -65,7 +69,7 @@ impl Bridge {
                 unconfirmed: VecDeque::new(),
                 bytes: 0,
                 absent_at: Instant::now(),
-                max_window: MAX_WINDOW,
+                max_window: if self.has_ids_only { 1 } else { MAX_WINDOW },
                 was_interrupted: false,
                 has_answered: false,
                 is_full: false,
@@ -367,6 +371,7 @@ impl Writer<'_> {
         let record = &self.unconfirmed[index];
         let message = record.message.clone().with_header(MESSAGE_ID, self.ids.id(record.end));
         let message = match (index, last, self.scope) {
+            _ if self.bridge.has_ids_only => message,
             (0, None, _) => message,
             (0, Some(last), Scope::Subject(_)) => {
                 message.with_header("Nats-Expected-Last-Subject-Sequence", last.to_string())

@@ -2,11 +2,15 @@
 #![cfg(test)]
 
 mod back_pressure;
+mod cluster;
 mod fixture;
 mod settings;
 mod sites;
 
 // The rest of the suite would bring in every runtime.
+#[allow(dead_code, unreachable_pub, reason = "the file is part of a library")]
+#[path = "../../../../suite/src/ports.rs"]
+mod ports;
 #[allow(dead_code, unreachable_pub, reason = "the file is part of a library")]
 #[path = "../../../../suite/src/nats.rs"]
 mod server;

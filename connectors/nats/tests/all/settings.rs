@@ -19,7 +19,7 @@ async fn assert_round_trip(site: &Site, to: &str, from: &str) {
     }
     assert_eq!(site.words().await, "1 2 3 4 5 x 6 x 7");
     assert_eq!(back.words().await.replace(" x", ""), "1 2 3 4 5 6 7");
-    assert_eq!(out.warnings() + &back.warnings(), "");
+    assert_eq!(out.warnings().replace("ConditionsCopied", "") + &back.warnings(), "");
 }
 
 #[tokio::test]
@@ -153,4 +153,31 @@ async fn an_interest_stream_needs_a_consumer_of_the_subject() {
     site.write(channel.bridge("s.a")).await.unwrap();
     assert_eq!(site.words().await, "1 2");
     assert_refused(site.read(channel.bridge("s.a")).await, "interest");
+}
+
+#[tokio::test]
+async fn streams_that_copy_get_all_records_with_ids_only() {
+    let Some(site) = Site::new(json!({ "republish": { "src": "s.>", "dest": "copy.>" } })).await else {
+        return;
+    };
+    let filtered = json!({ "name": "S", "filter_subject": "s.a" });
+    site.set("CREATE.A", json!({ "name": "A", "subjects": ["copy.a"] })).await;
+    site.set("CREATE.B", json!({ "name": "B", "subjects": [], "sources": [filtered] })).await;
+    site.set("CREATE.C", json!({ "name": "C", "subjects": [], "mirror": filtered, "duplicate_window": 0 }))
+        .await;
+    let channel = Channel::new().await;
+    for (words, cursor) in [("1 2 3", "a"), ("4 5", "b")] {
+        site.publish("s.other", "x").await;
+        channel.send(words).await;
+        site.write(channel.bridge("s.a").cursor(cursor).ids_only(true)).await.unwrap();
+    }
+    assert_eq!((site.words().await, channel.warnings()), ("x 1 2 3 x 4 5".into(), String::new()));
+    for name in ["A", "B", "C"] {
+        wait_until(async || {
+            site.api(&format!("STREAM.INFO.{name}"), json!({})).await["state"]["messages"] == 5
+        })
+        .await;
+    }
+    site.write(channel.bridge("s.b")).await.unwrap();
+    assert_eq!(channel.warnings(), "ConditionsCopied");
 }
