@@ -14,6 +14,9 @@ use netchan_tokio::Node;
 
 use self::server::NatsServer;
 
+#[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "it is the tests' module")]
+#[path = "../suite/src/ports.rs"]
+mod ports;
 #[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "the whole suite would take long to build")]
 #[path = "../suite/src/nats.rs"]
 mod server;

@@ -38,8 +38,7 @@ impl NatsServer {
         let mut server = NatsServer { program, shell: None, port: 0, dir: tempfile::tempdir().unwrap() };
         server.set_config(config);
         for _ in 0..20 {
-            // Below the ephemeral ports, so that no connection takes it during a restart.
-            server.port = fastrand::u16(10_000..32_000);
+            server.port = crate::ports::free_port();
             if server.spawn() {
                 return Some(server);
             }

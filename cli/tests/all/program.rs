@@ -15,11 +15,17 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
 /// A temporary directory, with the data directory `data` in it.
 pub(crate) struct TestDir {
     dir: tempfile::TempDir,
+    listens: bool,
 }
 
 impl TestDir {
     pub(crate) fn new() -> TestDir {
-        TestDir { dir: tempfile::tempdir().unwrap() }
+        TestDir { dir: tempfile::tempdir().unwrap(), listens: false }
+    }
+
+    /// Its programs listen where their configuration or the default says.
+    pub(crate) fn listening() -> TestDir {
+        TestDir { listens: true, ..TestDir::new() }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -51,6 +57,8 @@ impl TestDir {
             }
         }
         command.env("NETCHAN_DATA_DIR", self.path("data")).env("XDG_CONFIG_HOME", self.path("config"));
+        // Otherwise the programs of parallel tests would compete for the default port.
+        command.envs((!self.listens).then_some(("NETCHAN_LISTEN", "none")));
         command.stdin(Stdio::null());
         command
     }

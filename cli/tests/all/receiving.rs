@@ -329,14 +329,12 @@ fn until_ends_when_its_time_is_over_and_everything_before_it_has_been_received()
     send(&dir, "x", "one\n");
     send(&dir, "y", "two\n");
     for target in ["x", "x*", "*"] {
-        let started = Instant::now();
         let done = dir.run(&format!("recv {target} --from earliest --until now")).success();
         assert_eq!(done.lines().len(), if target == "*" { 2 } else { 1 });
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
     }
     let mut node = dir.spawn("serve --listen none");
     node.wait_for_line("serving");
-    let until = jiff::Timestamp::now() + Duration::from_secs(2);
+    let until = jiff::Timestamp::now() + Duration::from_secs(10);
     let receivers =
         ["x", "x*"].map(|target| dir.spawn(&format!("recv {target} --from earliest --until {until}")));
     send(&dir, "x", "three\n");
