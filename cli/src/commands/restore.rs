@@ -57,7 +57,7 @@ pub(crate) fn run(args: &args::Restore, status: Status) -> Result<Exit> {
             .unwrap_or_default();
         let free = before.min_free.map(|bytes| format!(" --keep-free {bytes}")).unwrap_or_default();
         status.warn(format_args!(
-            "the records of {channel} do not expire in this directory; if you serve it, run `netchan set {channel}{age}{free}` there"
+            "the records of {channel} do not expire in this directory; if you serve it, run `netchan set {channel}{age}{free} --data-dir {dir:?}`"
         ));
     }
     if args.newest {

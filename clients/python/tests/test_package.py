@@ -5,12 +5,12 @@ import sys
 from importlib.resources import files
 
 import pytest
-from conftest import ROOT, fill, numbers, payloads, read
+from conftest import ROOT, background, fill, numbers, payloads, read, until
 
 import netchan
 
 
-@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 8)])
+@pytest.mark.parametrize(("page", "count"), [("README.md", 1), ("clients/python/README.md", 9)])
 def test_the_examples_run_with_the_program_of_the_wheel(node, tmp_path, page, count):
     examples = re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
     assert len(examples) == count
@@ -36,6 +36,17 @@ def test_the_service_of_the_guide_repeats_no_job_after_sigterm(tmp_path):
     with netchan.Node(data) as node:
         done = payloads(read("receipts", node=node))
     assert len(set(done)) == len(done) >= 3
+
+
+def test_the_loop_of_the_guide_commits_past_records_that_do_not_match(node, target):
+    guide, names = (ROOT / "clients/python/README.md").read_text(), {"netchan": netchan}
+    exec(re.search(r"```python\n(def follow.*?)```", guide, re.DOTALL)[1], names)
+    fill(target, numbers(777))
+    with netchan.Receiver(target, start="earliest", filter="key == 'rare'", cursor="c") as receiver:
+        following = background(names["follow"], receiver)
+        until(lambda: '"offset":777' in str(node.command("cursor", "ls", target, "--json")))
+        fill(target, [], seal=True)
+        following.result()
 
 
 def test_the_package_is_marked_as_typed():
