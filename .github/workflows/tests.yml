@@ -24,17 +24,21 @@ jobs:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
       - run: rustup update --no-self-update stable
-      - name: All tests
+      - name: The two commands of README
+        if: runner.os != 'Windows'
+        run: |
+          cargo run --locked -p netchan --example crash
+          cargo test --locked --no-fail-fast --workspace
+      # Many of them look into /proc, or use namespaces.
+      - name: The slow tests
         if: runner.os == 'Linux'
-        run: cargo test --locked --no-fail-fast --workspace
-      # Many other tests look into /proc, or use namespaces.
+        run: .ci/slow
       - name: The store and the scenarios
         if: runner.os != 'Linux'
         run: |
-          cargo test --locked --no-fail-fast -p netchan-store
-          cargo test --locked -p netchan-suite --test all -- scenarios::
-      - name: The exports and the program
+          cargo test --locked --no-fail-fast -p netchan-store -- --include-ignored
+          cargo test --locked -p netchan-store --test process
+          cargo test --locked -p netchan-suite --test all --test slow -- scenarios::
+      - name: The demo
         if: runner.os == 'macOS'
-        run: |
-          cargo test --locked -p netchan-pipeline --features sqlite
-          cargo run --locked -- demo
+        run: cargo run --locked -- demo

@@ -53,6 +53,7 @@ async fn a_push_keeps_codecs_outlasts_failed_and_deleted_channels_and_ends_with_
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_push_that_follows_reports_channels_beyond_1024_and_one_that_does_not_copies_all() {
     let node = Node::builder().in_memory().start().await.unwrap();
     for number in 0..1025 {

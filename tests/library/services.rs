@@ -129,6 +129,7 @@ async fn a_stopper_ends_a_run_and_the_next_one_reports_deleted_jobs() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn jobs_outlast_an_outage() {
     for (seconds, attempts) in [(3, 5), (7, 5), (8 * 60, 25)] {
         let (node, back) = (node_with(200).await, Instant::now() + seconds * SECOND);
@@ -155,6 +156,7 @@ async fn the_last_attempt_answers_a_call_before_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_restarted_worker_with_the_wrong_key_kills_no_job() {
     for runs in [true, false] {
         let (node, [right, wrong]) = (node_with(0).await, [1, 2].map(|byte| EncryptionKey::new([byte; 32])));

@@ -1,4 +1,4 @@
-//! The cases and the program, with peers that are plainly wrong. `suite/tests/all/conformance` has the real ones.
+//! The cases and the program, with peers that are plainly wrong. `suite/tests/slow/conformance` has the real ones.
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
 use std::collections::HashSet;
@@ -130,6 +130,7 @@ fn a_silent_peer_fails_after_the_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_driver_that_does_nothing_passes_no_case() {
     let ended = kit(&["client", "--strict", "--timeout", "120", "--", "sh", "-c", "echo sorry >&2; exit 1"]);
     assert_ends(ended, 1, &["\n0 passed", " 0 skipped", "stderr: sorry"]);

@@ -318,6 +318,7 @@ fn a_channel_and_a_node_have_only_so_many_cursors() {
 /// NC-CUR-006, NC-DSK-070: the power goes at each operation of a script of takes, commits, sets and removals, with many
 /// survivor subsets: what was answered is there, in order, and no generation is given twice.
 #[test]
+#[ignore = "slow"]
 fn whatever_the_power_cut_takes_a_cursor_is_where_its_last_answer_said() {
     /// What was answered, and what was asked and may have come about.
     #[derive(Clone, Default)]

@@ -205,6 +205,7 @@ fn a_full_queue_refuses_and_says_when_there_is_room() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_batch_larger_than_what_memory_there_is_comes_in_parts() {
     let disk = SimDisk::new(1);
     let store = open(&disk);

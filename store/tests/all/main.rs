@@ -5,9 +5,10 @@
 
 /// Repeats tests of the calling module with the rules of Windows on each disk from [`rig::sim_disk`].
 macro_rules! also_under_windows_rules {
-    ($($test:ident),+ $(,)?) => {
+    ($($(#[$attribute:meta])* $test:ident),+ $(,)?) => {
         mod windows_rules {
             $(#[test]
+            $(#[$attribute])*
             fn $test() {
                 crate::rig::WINDOWS_RULES.set(true);
                 super::$test();

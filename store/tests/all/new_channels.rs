@@ -100,6 +100,7 @@ fn channels_are_told_once_each_in_the_order_in_which_they_were_made() {
 
 /// NC-LIM-017
 #[test]
+#[ignore = "slow"]
 fn so_many_are_looked_at_at_a_time() {
     let store = open(&SimDisk::new(2));
     for number in 0..1200 {

@@ -103,6 +103,7 @@ proptest! {
 
     // NC-DSK-020, NC-DSK-044
     #[test]
+    #[ignore = "slow"]
     fn damaged_files_never_panic_and_never_lie(
         closed in any::<bool>(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), rot()), 1..5),

@@ -75,6 +75,7 @@ fn checked_ids(disk: &SimDisk) -> [[u8; 16]; 3] {
 
 // NC-DSK-120, NC-DSK-121, NC-DSK-122
 #[test]
+#[ignore = "slow"]
 fn all_ids_are_new_or_none_wherever_a_renewal_is_interrupted() {
     let (original, _) = filled();
     let before = checked_ids(&original);
@@ -151,6 +152,7 @@ fn a_log_without_its_oldest_segment_and_with_a_torn_tail_goes_on() {
 }
 
 also_under_windows_rules!(
+    #[ignore = "slow"]
     all_ids_are_new_or_none_wherever_a_renewal_is_interrupted,
     damage_is_refused_and_a_repaired_log_keeps_its_gap,
     a_log_without_its_oldest_segment_and_with_a_torn_tail_goes_on,

@@ -44,7 +44,8 @@ impl<Rt: TestRuntime> Rig<Rt> {
 
     fn worker(&self, name: &str, set: impl FnOnce(WorkerBuilder<Rt>) -> WorkerBuilder<Rt>) -> Worker<Rt> {
         let address = self.node.local_addr().unwrap();
-        let builder = set(self.other.worker(format!("{address}/{name}")));
+        let builder =
+            set(self.other.worker(format!("{address}/{name}")).retry_delay(Duration::ZERO, Duration::ZERO));
         Rt::wait(move || builder.open()).unwrap()
     }
 

@@ -126,6 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow"]
     fn the_file_has_more_than_100_000_lines_on_any_machine() {
         let dir = tempfile::tempdir().unwrap();
         let input = make(&dir.path().join("input")).unwrap();

@@ -170,6 +170,7 @@ async fn a_long_response_needs_http_1_1() {
 
 // NC-HTP-010
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_producer_and_stream_seq_outlast_thousands_of_other_named_producers() {
     let mut site = Site::in_memory().await;
     site.call("PUT a", &[], "0").await.is(201);

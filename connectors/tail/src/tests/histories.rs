@@ -394,6 +394,7 @@ impl History {
 
 /// NC-FIL-003, NC-FIL-004
 #[test]
+#[ignore = "slow"]
 fn each_line_arrives_once_or_a_loss_or_a_doubt_is_reported() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let seeds: BTreeSet<u64> = match number("NETCHAN_SEED") {

@@ -22,6 +22,7 @@ fn senders(world: &World) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn finished_files_cost_no_sender_no_descriptor_and_no_more_polling() {
     let calls = [300, 900].map(|count| {
         let mut world = with_files(count);
@@ -57,6 +58,7 @@ fn a_restored_channel_gets_the_lines_of_all_resting_files_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_go_on_whose_producers_the_channel_has_forgotten_and_old_journals_are_removed() {
     let count = MAX_PRODUCERS + 300;
     let mut world = with_files(count);

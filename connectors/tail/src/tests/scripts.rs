@@ -204,6 +204,7 @@ fn a_log_that_is_longer_than_its_copy_and_begins_with_it_is_sent_whole_with_a_wa
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lines_of_a_backup_are_not_sent_again() {
     let mut rows = Vec::new();
     for endings in [

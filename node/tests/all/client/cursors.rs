@@ -316,6 +316,7 @@ fn set_if_missing(node: &TestNode, served: &mut ServedNode, start: Start) {
 
 /// No record is lost, no committed record comes again, and a commit without a reply is made once.
 #[test]
+#[ignore = "slow"]
 fn committed_cursors_are_exact_after_a_cut_at_any_byte() {
     let play = |wire: &mut Wire| {
         let node = filled(12, true);
@@ -348,6 +349,7 @@ fn committed_cursors_are_exact_after_a_cut_at_any_byte() {
 
 /// NC-CUR-012: a receiver that takes a moved cursor again, and gets no answer, still has it.
 #[test]
+#[ignore = "slow"]
 fn a_moved_cursor_keeps_its_receiver_after_a_cut_at_any_byte() {
     // Returns how many bytes passed while the cursor was taken again. The wire is cut after so many of them.
     let play = |cut_to_client: usize, cut_to_peer: usize| {

@@ -59,6 +59,7 @@ fn filled(count: u64, apart: bool, seal: bool) -> ServedNode {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_receiver_gets_each_record_once_after_a_cut_at_any_byte() {
     for apart in [false, true] {
         let mut whole = Wire::new();
@@ -88,6 +89,7 @@ fn a_receiver_gets_each_record_once_after_a_cut_at_any_byte() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_publisher_stores_each_record_once_after_a_cut_at_any_byte() {
     let play = |wire: &mut Wire, durability: Durability| {
         let node = TestNode::new();

@@ -306,6 +306,7 @@ fn the_cursor_of_a_channel_that_was_created_again_moves_to_its_first_record() {
 
 /// NC-PAT-031
 #[test]
+#[ignore = "slow"]
 fn many_channels_are_committed_with_a_slot_or_without() {
     commit_many_channels(false);
     commit_many_channels(true);
@@ -343,6 +344,7 @@ fn commit_many_channels(is_old: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn positions_are_committed_in_channels_that_were_not_read_yet() {
     let names: Vec<String> = (0..3 * MAX_SLOTS).map(|number| format!("logs/{number:03}")).collect();
     for follow in [true, false] {

@@ -212,6 +212,7 @@ fn turns(count: usize, wire: &mut Wire, client: &mut PatternCore, node: &mut Lis
 
 /// NC-PAT-021
 #[test]
+#[ignore = "slow"]
 fn too_many_matching_channels_are_reported_once() {
     let names = numbered(MAX_MATCHES + 300);
     let mut node = ListingNode { names: names.clone(), ..ListingNode::default() };

@@ -155,6 +155,7 @@ fn without_follow_receiving_ends_with_the_existing_records() {
 
 /// NC-PAT-016, NC-PAT-019
 #[test]
+#[ignore = "slow"]
 fn each_record_comes_once_after_a_cut_at_any_byte() {
     let play = |wire: &mut Wire| {
         let node = TestNode::new();

@@ -307,6 +307,7 @@ fn appends_that_wait_for_the_disk_are_limited() {
 
 /// NC-PUB-040
 #[test]
+#[ignore = "slow"]
 fn senders_that_have_all_connected_before_displace_no_named_producer() {
     let mut scene = Scene::new();
     let mut others = Vec::new();

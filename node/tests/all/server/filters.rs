@@ -421,6 +421,7 @@ fn dice(seed: &mut u64) -> usize {
 
 /// NC-FLT-027, NC-FLT-029, NC-FLT-030: each matching record comes once, wherever the connection is cut.
 #[test]
+#[ignore = "slow"]
 fn filtered_reads_survive_random_reconnects() {
     let mut seed = 6;
     let mut cuts = 0;

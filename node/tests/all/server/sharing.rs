@@ -198,6 +198,7 @@ fn closed_streams_leave_no_wakers_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_readers_receive_records_larger_than_their_share_of_memory() {
     let node = uncached_node();
     let log = node.log("large");

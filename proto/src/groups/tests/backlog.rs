@@ -31,6 +31,7 @@ fn the_backlog_of_a_key_is_passed_only_for_a_worker_with_room() {
 
 // NC-WRK-013
 #[test]
+#[ignore = "slow"]
 fn a_group_looks_no_further_at_its_limits() {
     let mut group = Group::new(Assign::ByKey, Offset(0));
     group.join(options("a", 3));

@@ -20,6 +20,7 @@ fn encode(sample: &Sample) -> NewRecord {
 
 /// NC-FLT-008, NC-FLT-010, NC-FLT-011, NC-FLT-012, NC-FLT-013, NC-FLT-017
 #[test]
+#[ignore = "slow"]
 fn a_million_results_equal_those_of_the_naive_implementation() {
     let mut dice = Dice(14);
     let mut passed = 0;

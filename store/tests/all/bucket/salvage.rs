@@ -69,6 +69,7 @@ fn check(disk: &SimDisk, restored: &Restored) -> u64 {
 
 // NC-BKT-053
 #[test]
+#[ignore = "slow"]
 fn whichever_object_is_deleted_or_damaged_no_record_is_wrong_and_each_loss_is_reported() {
     let bucket = bucket();
     let (objects, mut random) = (bucket.objects().clone(), fastrand::Rng::with_seed(66));

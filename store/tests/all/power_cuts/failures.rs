@@ -135,6 +135,7 @@ fn go_on(store: &Store, log: &Log, mut told: Told, fault: Fault) -> Told {
 
 // NC-DSK-036, NC-DSK-045
 #[test]
+#[ignore = "slow"]
 fn whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on() {
     let wanted = std::env::var("NETCHAN_FAULTS").map_or(SLICE, |scripts| scripts.parse().unwrap());
     let stride = if wanted > SLICE { 1 } else { STRIDE };
@@ -163,4 +164,7 @@ fn whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on() {
     println!("{} failures of operations of {wanted} scripts", count.into_inner());
 }
 
-also_under_windows_rules!(whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on,);
+also_under_windows_rules!(
+    #[ignore = "slow"]
+    whatever_operation_fails_nothing_durable_is_lost_and_the_channel_goes_on,
+);

@@ -6,8 +6,8 @@
 //! recovery. Every second recovery is cut short once more. Every test run takes a slice; for the whole of it:
 //!
 //! ```console
-//! $ NETCHAN_CUTS=1000000 cargo test --release -p netchan-store --test all power_cuts:: -- --nocapture
-//! $ NETCHAN_CUT=SCRIPT,OPERATION,HOW,SUBSET cargo test -p netchan-store --test all power_cuts::     # one of them again
+//! $ NETCHAN_CUTS=1000000 cargo test --release -p netchan-store --test all power_cuts:: -- --include-ignored --nocapture
+//! $ NETCHAN_CUT=SCRIPT,OPERATION,HOW,SUBSET cargo test -p netchan-store --test all power_cuts:: -- --include-ignored   # one of them again
 //! ```
 
 mod check;
@@ -160,6 +160,7 @@ fn again(one: &str) {
 
 // NC-DSK-030, NC-DSK-040, NC-DSK-041, NC-DSK-009
 #[test]
+#[ignore = "slow"]
 fn whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_read() {
     if let Ok(one) = std::env::var("NETCHAN_CUT") {
         return again(&one);
@@ -203,4 +204,7 @@ fn whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_re
     assert!(cuts >= wanted && operations >= cuts / SUBSETS);
 }
 
-also_under_windows_rules!(whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_read,);
+also_under_windows_rules!(
+    #[ignore = "slow"]
+    whatever_survives_a_power_cut_nothing_durable_is_lost_and_nothing_wrong_is_read,
+);

@@ -65,6 +65,7 @@ fn all_channels_are_merged_exactly() {
 
 /// NC-PAT-035, NC-FLW-013
 #[test]
+#[ignore = "slow"]
 fn backlogs_share_one_window() {
     const CHANNELS: usize = 300;
     for tail_cache in [1, 1 << 20] {

@@ -1,5 +1,5 @@
 //! Sends and receives 50 MB in constant memory. More with
-//! `NETCHAN_BIG_BYTES=500000000 cargo test --release -p netchan-cli --test all constant_memory`.
+//! `NETCHAN_BIG_BYTES=500000000 cargo test --release -p netchan-cli --test slow constant_memory`.
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};

@@ -173,7 +173,7 @@ fn a_peer_beside_a_holder_stays_connected_while_its_own_token_is_valid() {
 /// NC-HSK-034
 #[test]
 fn a_sender_with_the_settings_of_the_node_accepts_its_grants_and_gives_it_the_port() {
-    let dir = TestDir::new();
+    let dir = TestDir::listening();
     let address = netchan_suite::free_address().to_string();
     let write = |name: &str, text: &str| std::fs::write(dir.path(name), text).unwrap();
     write("reader", "reader-token");
@@ -227,7 +227,7 @@ fn beside_a_holder_peers_keep_their_addresses_and_get_the_defaults_of_the_node()
 /// NC-HSK-034
 #[test]
 fn a_node_with_a_token_closes_the_open_port_of_a_sender_and_succeeds_it_before_other_senders() {
-    let dir = TestDir::new();
+    let dir = TestDir::listening();
     let open = netchan_suite::free_address().to_string();
     std::fs::write(dir.path("c.toml"), format!("[defaults]\nlisten = '{open}'\n")).unwrap();
     let send = || {

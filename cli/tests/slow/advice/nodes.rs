@@ -130,7 +130,7 @@ fn a_name_with_channels_below_it_gets_a_pattern() {
 
 #[test]
 fn a_token_for_a_channel_of_this_machine_suggests_an_address() {
-    let dir = TestDir::new();
+    let dir = TestDir::listening();
     dir.run("token --file token").success();
     assert_says(&dir.run_with_stdin("send x --token-file token", b"a\n").success().stderr, &["HOST:PORT/x"]);
 }

@@ -169,7 +169,7 @@ fn after_generics(header: &str) -> &str {
 /// The functions whose futures the schedules drop: those that this folder gives to `DropCounts::cut`.
 pub(crate) fn dropped() -> Vec<String> {
     let mut texts = Vec::new();
-    read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/all/cancel_safety"), &mut texts);
+    read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/slow/cancel_safety"), &mut texts);
     let names = texts.iter().flat_map(|text| text.split(".cut(").skip(1));
     let names = names.filter_map(|call| call.trim_start().strip_prefix('"')?.split_once('"'));
     let names =
@@ -189,7 +189,7 @@ pub(crate) fn hold_to(dropped: &[String]) {
         if !dropped.contains(name) && !is_request {
             wrong.insert(
                 name.clone(),
-                "no schedule drops its future: add a call to suite/tests/all/cancel_safety",
+                "no schedule drops its future: add a call to suite/tests/slow/cancel_safety",
             );
         }
     }

@@ -1,6 +1,6 @@
 //! Workers, and the node that has their channel, are killed again and again, and every job is done all the same.
 //!
-//! A long run: `NETCHAN_KILLS=500 NETCHAN_JOBS=100000 cargo test --release -p netchan-suite --test all killed_workers`.
+//! A long run: `NETCHAN_KILLS=500 NETCHAN_JOBS=100000 cargo test --release -p netchan-suite --test slow killed_workers`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};

@@ -1,5 +1,5 @@
 //! `serve --bucket` and `restore` with MinIO. Larger and longer with
-//! `NETCHAN_TEST_LOCAL_MIB=64 NETCHAN_TEST_AWAY_SECONDS=60 cargo test -p netchan-cli --test all bucket_s3 -- --nocapture`.
+//! `NETCHAN_TEST_LOCAL_MIB=64 NETCHAN_TEST_AWAY_SECONDS=60 cargo test -p netchan-cli --test slow bucket_s3 -- --nocapture`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -3,7 +3,7 @@
 //! Here and in the other tests of followed files, a message is known by the files, options and numbers that it names. A word of its
 //! text is added only to tell it from another message about the same file.
 //!
-//! The tests with kills take ten each. `NETCHAN_KILLS=300 cargo test -p netchan-cli --test all follow::` makes a long run, with a
+//! The tests with kills take ten each. `NETCHAN_KILLS=300 cargo test -p netchan-cli --test slow follow::` makes a long run, with a
 //! rotation each second. It needs an idle machine: a sender that falls behind by more than [`ROTATED`] files loses lines, and says so.
 
 use std::fs::{self, File, OpenOptions};

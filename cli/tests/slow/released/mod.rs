@@ -17,7 +17,7 @@ const PRELUDE: &str =
 
 fn unpack(sample: &str) -> TestDir {
     let dir = TestDir::new();
-    let archive = format!("{}/tests/all/released/{sample}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{}/tests/slow/released/{sample}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     run(&dir, &format!("tar -xzf '{archive}' --no-same-owner"));
     dir
 }

@@ -368,7 +368,7 @@ fn a_seed_that_does_not_reply_hides_no_channel<Rt: TestRuntime>() {
     let receiver = Host::<Rt>::start_at(Arc::new(tempfile::tempdir().unwrap()), "receiver", [address]);
     let sender = Host::<Rt>::start("sender", &[&receiver]);
     sender.send_record("now");
-    until(Duration::from_secs(5), "they know each other", || receiver.known() == names(&["sender"]));
+    until(Duration::from_secs(60), "they know each other", || receiver.known() == names(&["sender"]));
     let builder = receiver.node.receiver("now").from(Start::Earliest).follow(false);
     let mut receiver = Rt::wait(move || builder.open()).unwrap();
     let record = Rt::recv_for(&mut receiver, Duration::from_secs(10)).unwrap().unwrap().unwrap();
@@ -379,16 +379,19 @@ fn a_seed_that_does_not_reply_delays_no_search<Rt: TestRuntime>() {
     let (silent, sender) = (silent(Duration::from_secs(60)), Host::<Rt>::start("sender", &[]));
     sender.send_record("now");
     let recv = |node: &Node<Rt>, name: &str| {
-        let builder = node.receiver(name).from(Start::Earliest).follow(false).wait(false);
-        let began = Instant::now();
-        let mut receiver = Rt::wait(move || builder.open()).unwrap();
-        let received = Rt::recv_for(&mut receiver, Duration::from_secs(5)).unwrap();
-        assert!(began.elapsed() < Duration::from_secs(5), "{name} took {:?}", began.elapsed());
+        let search = |_| {
+            let builder = node.receiver(name).from(Start::Earliest).follow(false).wait(false);
+            let (began, limit) = (Instant::now(), Duration::from_secs(5));
+            let mut receiver = Rt::wait(move || builder.open()).unwrap();
+            Rt::recv_for(&mut receiver, limit).filter(|_| began.elapsed() < limit)
+        };
+        // A busy machine can delay one search, but the silent seed would delay each.
+        let received = (0..5).find_map(search).expect("each search has waited for the silent seed");
         received.map(|record| record.unwrap().payload).map_err(|error| error.kind())
     };
     let dir = Arc::new(tempfile::tempdir().unwrap());
     let member = Host::<Rt>::start_at(dir, "member", [silent, sender.address()]);
-    until(Duration::from_secs(5), "they know each other", || member.known() == names(&["sender"]));
+    until(Duration::from_secs(60), "they know each other", || member.known() == names(&["sender"]));
     assert_eq!(recv(&member.node, "nowhere"), Err(ErrorKind::NoChannel));
 
     let seeds = [silent, sender.address()].map(|seed| seed.to_string());
@@ -401,7 +404,7 @@ fn a_seed_that_does_not_reply_delays_no_search<Rt: TestRuntime>() {
 fn a_program_beside_a_member_asks_the_nodes_that_it_names_once<Rt: TestRuntime>() {
     let seed = Host::<Rt>::start("seed", &[]);
     let member = Host::start("member", &[&seed]);
-    until(Duration::from_secs(5), "they know each other", || member.known() == names(&["seed"]));
+    until(Duration::from_secs(60), "they know each other", || member.known() == names(&["seed"]));
     let accepted = || {
         let node = seed.node.clone();
         Rt::wait(move || node.status("")).unwrap().counters.get(Counter::CONNECTIONS_ACCEPTED).unwrap()

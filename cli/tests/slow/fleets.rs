@@ -118,7 +118,7 @@ fn a_channel_is_found_at_the_address_that_its_node_advertises() {
     if !netchan_suite::is_in_own_network() {
         return;
     }
-    let dir = TestDir::new();
+    let dir = TestDir::listening();
     let (_seed, seed) = serve(&dir, "seed", "");
     let join = format!("--join {seed} {}", token(&dir));
     shell(&dir, "echo hello | netchan send app --data-dir inside; ip addr add 10.0.0.9/32 dev lo");
@@ -136,7 +136,7 @@ fn find_each_other([near, far]: [&str; 2]) {
     if !netchan_suite::is_in_own_network() {
         return;
     }
-    let dir = TestDir::new();
+    let dir = TestDir::listening();
     let token = token(&dir);
     let up = |link, address| {
         format!(

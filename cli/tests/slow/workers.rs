@@ -250,7 +250,7 @@ fn a_stopped_worker_finishes_what_it_has_and_a_second_signal_kills_the_command()
 fn the_command_gets_the_job_and_its_environment() {
     let dir = TestDir::new();
     send(&dir, "a/jobs --seal --key k --header n=1", &["the job"]);
-    let script = "cat; echo; env | grep ^NETCHAN_ | grep -v DATA_DIR | sort";
+    let script = "cat; echo; env | grep ^NETCHAN_ | grep -v -e DATA_DIR -e LISTEN | sort";
     work(&dir, "a/jobs --group g", script).wait().success();
     let results = payloads(&dir, "a/jobs.results");
     let lines: Vec<&str> = results.first().unwrap().lines().collect();

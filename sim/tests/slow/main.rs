@@ -1,0 +1,6 @@
+//! Many seeds of each simulation.
+
+mod appends;
+mod bucket;
+mod members;
+mod seeds;
