@@ -60,6 +60,14 @@ pub fn parse(contents: &[u8]) -> Result<Vec<Vec<u8>>, UnclearLine> {
     Ok(tokens)
 }
 
+/// The generated tokens of a file, whatever its other lines are.
+#[must_use]
+pub fn generated_in(contents: &[u8]) -> Vec<Vec<u8>> {
+    let text = decode(contents);
+    let lines = text.split(|byte| b"\r\n".contains(byte)).filter_map(generated);
+    parse(&lines.collect::<Vec<_>>().join(&b'\n')).unwrap_or_default()
+}
+
 /// Changes a generated token so that a file may have it beside `passphrase`. It keeps 208 random bits, and the form that earlier
 /// releases know.
 #[must_use]

@@ -10,7 +10,7 @@ use netchan_proto::limits::MAX_MEMBER_NAME;
 
 use crate::args::{Cluster, DEFAULT_LISTEN, Grant, Home, Listen, Tls};
 use crate::limits;
-use crate::settings::tokens::accepted;
+use crate::settings::tokens::{self, Role};
 
 impl Home {
     /// The directory of this machine's channels.
@@ -32,7 +32,7 @@ impl Home {
     }
 
     /// A node without a data directory, with the settings for connections to others.
-    fn builder(&self, grants: &[Grant]) -> Result<NodeBuilder> {
+    fn builder(&self, role: Role, grants: &[Grant]) -> Result<NodeBuilder> {
         let Tls { tls, tls_cert, tls_key, tls_ca } = &self.tls;
         let mut builder = Node::builder().tls(tls.map(Into::into).unwrap_or_default());
         if let Some((certificate, key)) = tls_cert.as_ref().zip(tls_key.as_ref()) {
@@ -47,7 +47,7 @@ impl Home {
         if let Ok(dir) = self.data_dir() {
             builder = builder.known_nodes(dir.join("tls-nodes"));
         }
-        Ok(builder.tokens(accepted(self, grants)?))
+        Ok(builder.tokens(tokens::of(role, self, grants)?))
     }
 
     /// A node for channels of this machine. A `shared` one connects to the node that already uses the directory, if there is one.
@@ -58,7 +58,11 @@ impl Home {
     /// Like [`here`](Self::here), with the tokens of `--grant`.
     fn here_with(&self, shared: bool, grants: &[Grant]) -> Result<NodeBuilder> {
         limits::raise_descriptors();
-        Ok(self.builder(grants)?.data_dir(self.data_dir()?).store(self.store_options()).shared(shared))
+        Ok(self
+            .builder(Role::Node, grants)?
+            .data_dir(self.data_dir()?)
+            .store(self.store_options())
+            .shared(shared))
     }
 
     /// A node for channels of this machine, or of the cluster. See [`here`](Self::here).
@@ -69,7 +73,7 @@ impl Home {
 
     /// A node for channels of other machines.
     pub(crate) fn away(&self) -> Result<NodeBuilder> {
-        self.builder(&[])
+        self.builder(Role::Client, &[])
     }
 
     /// Starts a node that can open `target`.

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use netchan::Tokens;
-use netchan_proto::token_file::{PREFIX, is_generated, parse, replacing};
+use netchan_proto::token_file::{PREFIX, generated_in, is_generated, parse, replacing};
 
 use crate::args::{Grant, Home};
 
@@ -38,13 +38,28 @@ pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
     Ok(contents)
 }
 
+/// What a program does with its tokens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It accepts them, so leaving a line out could lock others out.
+    Node,
+    /// It only tries them, and can do without a line that is unclear.
+    Client,
+}
+
 /// The tokens in a file: at least one. The first is the one to use with other nodes.
 ///
 /// # Errors
 /// If the file cannot be read, they omit its path: a user may have typed the token itself there.
-pub(crate) fn read(path: &Path) -> Result<Vec<Vec<u8>>> {
+pub(crate) fn read(path: &Path, role: Role) -> Result<Vec<Vec<u8>>> {
     let contents = contents(path)
         .context("cannot read the token file (of --token-file, NETCHAN_TOKEN_FILE or the configuration)")?;
+    if let (Err(unclear), tokens @ [_, ..], Role::Client) =
+        (parse(&contents), &generated_in(&contents)[..], role)
+    {
+        tracing::warn!("only the generated tokens of {} are used: {unclear}", path.display());
+        return Ok(tokens.to_vec());
+    }
     Tokens::parse_file(&contents).with_context(|| format!("cannot use the token file {}", path.display()))
 }
 
@@ -83,16 +98,22 @@ pub(crate) fn add(token: &str, path: &Path) -> Result<bool> {
 /// # Errors
 /// A file cannot be read.
 pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
+    of(Role::Node, home, grants)
+}
+
+/// Like [`accepted`], for either role.
+pub(super) fn of(role: Role, home: &Home, grants: &[Grant]) -> Result<Tokens> {
     let own = match (&home.token_file, &home.token) {
-        (Some(path), _) => read(path)?,
+        (Some(path), _) => read(path, role)?,
         (None, Some(token)) => vec![token.clone().into_bytes()],
         (None, None) => Vec::new(),
     };
     let mut tokens = Tokens::new();
     if let Some(path) = home.token_file.clone() {
         // A pipe can be read only once.
-        tokens = tokens
-            .renew_with(move || if path.is_file() { read(&path).unwrap_or_default() } else { Vec::new() });
+        tokens = tokens.renew_with(move || {
+            if path.is_file() { read(&path, Role::Client).unwrap_or_default() } else { Vec::new() }
+        });
     }
     for (index, token) in own.iter().enumerate() {
         tokens = if index == 0 { tokens.main(token) } else { tokens.grant(token, netchan::Permissions::ALL) };
@@ -100,7 +121,7 @@ pub(crate) fn accepted(home: &Home, grants: &[Grant]) -> Result<Tokens> {
     for grant @ Grant { may, channels, file } in grants {
         let what =
             || format!("cannot read the file of {}, which must be a file with the token", describe(grant));
-        for token in read(file).map_err(|error| anyhow!("{}: {}", what(), error.root_cause()))? {
+        for token in read(file, Role::Node).map_err(|error| anyhow!("{}: {}", what(), error.root_cause()))? {
             tokens = match channels {
                 Some(channels) => tokens.grant_on(token, *may, channels.as_str()),
                 None => tokens.grant(token, *may),
@@ -158,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_token_in_the_place_of_its_file_is_not_shown() {
-        let error = format!("{:#}", read(Path::new("s3cret")).unwrap_err());
+        let error = format!("{:#}", read(Path::new("s3cret"), Role::Node).unwrap_err());
         assert!(error.contains("No such file") && !error.contains("s3cret"), "{error}");
     }
 
@@ -166,9 +187,11 @@ mod tests {
     fn a_file_that_is_too_large_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len(MAX_FILE).unwrap();
-        assert_eq!(read(file.path()).unwrap()[0].len() as u64, MAX_FILE);
+        assert_eq!(read(file.path(), Role::Node).unwrap()[0].len() as u64, MAX_FILE);
         file.as_file().set_len(MAX_FILE + 1).unwrap();
-        assert!(format!("{:#}", read(file.path()).unwrap_err()).contains("more than 32768 bytes"));
+        assert!(
+            format!("{:#}", read(file.path(), Role::Node).unwrap_err()).contains("more than 32768 bytes")
+        );
     }
 
     #[test]
@@ -180,7 +203,10 @@ mod tests {
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&path, "s3cret").unwrap();
         assert!(add(&two, &path).unwrap());
-        assert_eq!(read(&path).unwrap(), [b"s3cret".to_vec(), replacing(two.as_bytes(), b"s3cret")]);
+        assert_eq!(
+            read(&path, Role::Node).unwrap(),
+            [b"s3cret".to_vec(), replacing(two.as_bytes(), b"s3cret")]
+        );
         fs::write(&path, "#Ansible managed").unwrap();
         assert!(add(&one, &path).unwrap_err().to_string().contains("looks like a comment"));
         fs::write(&path, "first line\nsecond").unwrap();

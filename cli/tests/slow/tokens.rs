@@ -251,6 +251,8 @@ fn a_comment_in_a_file_of_tokens_or_grants_is_no_token() {
     reader.lines().for_each(|line| drop(with_text(line).code(1)));
 
     fs::write(dir.path("labelled"), reader.replace("# reader", "production")).unwrap();
+    let said = dir.run(&format!("ls {at} --token-file labelled")).code(1).stderr;
+    assert!(said.contains("line 1 is neither"), "{said}");
     for option in ["--token-file labelled", "--grant all=labelled"] {
         let said = dir.run(&format!("serve --listen 127.0.0.1:0 --data-dir other {option}")).code(1).stderr;
         assert!(said.contains("line 1 is neither") && !said.contains("production"), "{said}");
