@@ -118,6 +118,17 @@ const NO_LOCKS: &str = "-e trace=flock -e inject=flock:retval=0";
 
 /// NC-DSK-137
 #[test]
+fn without_locks_the_first_program_is_found_at_a_path_too_long_for_a_socket() {
+    let Some(dir) = dir() else { return };
+    let at = format!("--data-dir {}", "d".repeat(120));
+    let send = format!("strace -f -o /dev/null {NO_LOCKS} $NC send x {at}");
+    let input = format!("echo 0; until [ -s acks ]; do sleep 0.02; done; seq 2 | {send}; echo 3");
+    shell(&dir, &format!("({input}) | {send} --acks >acks")).success();
+    assert_eq!(received(&dir, &at), ["0", "1", "2", "3"]);
+}
+
+/// NC-DSK-137
+#[test]
 fn where_locks_exclude_nobody_a_second_program_works_through_the_first() {
     let Some(dir) = dir() else { return };
     let (node, address) = serve(&dir, "127.0.0.1:0");

@@ -157,13 +157,13 @@ impl Disk for RealDisk {
             Err(TryLockError::Error(error)) => return Err(error),
         }
         let mut twin = None;
-        if let Some(file) = file.as_ref().filter(|_| !is_read_only) {
+        if !is_read_only {
             twin = File::open(&path).ok().filter(|twin| twin.try_lock().is_ok());
             if twin.is_some() || os::is_shared_volume(&self.root) {
                 if os::is_served(&self.root) {
                     return Ok(None);
                 }
-                self.fence.raise(file, path);
+                self.fence.raise(&path)?;
             }
         }
         Ok(Some(Box::new(RealLock { file, _dir: dir, _twin: twin, fence: self.fence.clone() })))

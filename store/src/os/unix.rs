@@ -2,6 +2,7 @@
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -106,7 +107,10 @@ pub(crate) fn is_served(dir: &Path) -> bool {
         dir.metadata().is_ok_and(|dir| path.ends_with(&format!("-{:x}-{:x}.socket", dir.dev(), dir.ino())))
     };
     let elsewhere = std::fs::read_to_string(dir.join("socket.at")).ok().filter(is_own);
+    // Linux has this short name for a path that is too long for a socket.
+    let through_handle = |dir: File| UnixStream::connect(format!("/proc/self/fd/{}/socket", dir.as_raw_fd()));
     UnixStream::connect(dir.join("socket")).is_ok()
+        || File::open(dir).and_then(through_handle).is_ok()
         || elsewhere.is_some_and(|path| UnixStream::connect(path).is_ok())
 }
 
