@@ -139,6 +139,19 @@ fn a_verification_that_cannot_start_is_an_error_with_a_hint() {
     assert!(!dir.path("nowhere").exists() && fs::read_dir(dir.path("empty")).unwrap().count() == 0);
 }
 
+#[test]
+fn a_channel_that_was_being_deleted_in_place_is_not_damaged() {
+    let dir = TestDir::new();
+    dir.run_with_stdin("send gone", b"1\n").success();
+    let channel = fs::read_dir(dir.path("data/channels")).unwrap().next().unwrap().unwrap().path();
+    fs::create_dir(channel.with_extension("deleted")).unwrap();
+    fs::remove_file(channel.join("meta")).unwrap();
+    for command in ["verify", "repair"] {
+        let said = dir.run(command).success().lines().join("\n");
+        assert!(!said.contains("gone"), "{said}");
+    }
+}
+
 /// The most memory that a running process has used, in KiB.
 fn peak(process: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;

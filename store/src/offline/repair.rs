@@ -16,6 +16,7 @@ use super::verify_report::VerifyProgress;
 use crate::disk::{Disk, Open};
 use crate::log::segment::{identity_of_segment, is_segment};
 use crate::meta::{self, Meta, failed, join};
+use crate::store::directory::is_marked;
 use crate::store::lock_directory;
 use crate::{StoreError, quarantine};
 
@@ -125,7 +126,7 @@ struct FoundLog {
 fn find_logs(disk: &dyn Disk) -> Result<Vec<FoundLog>, StoreError> {
     let mut logs = Vec::new();
     for entry in disk.list("channels").map_err(failed("listing", "channels"))? {
-        let Ok(id) = entry.parse::<LogId>() else { continue };
+        let Some(id) = entry.parse::<LogId>().ok().filter(|&id| !is_marked(disk, id)) else { continue };
         logs.extend(find_log(disk, join("channels", &entry), Some(id))?);
     }
     logs.sort_by_key(|log: &FoundLog| {

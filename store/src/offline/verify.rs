@@ -20,6 +20,7 @@ use crate::disk::{Disk, Open, if_found};
 use crate::log::CloseNote;
 use crate::log::segment::identity_of_segment;
 use crate::meta::{self, Meta, join};
+use crate::store::directory::is_marked;
 
 /// Reads and checks the logs of the channels `names`, or all logs and the state log if it is empty. Calls `each` with the report of
 /// every log, and `progress` while it reads.
@@ -76,7 +77,7 @@ fn find_logs(disk: &dyn Disk, names: &[ChannelName]) -> io::Result<Vec<(Option<C
     let mut dirs = BTreeMap::new();
     let mut nameless = Vec::new();
     for entry in disk.list("channels")? {
-        let Ok(id) = entry.parse::<LogId>() else { continue };
+        let Some(id) = entry.parse::<LogId>().ok().filter(|&id| !is_marked(disk, id)) else { continue };
         let dir = join("channels", &entry);
         let meta = read_decoded(disk, &join(&dir, "meta"), Meta::decode)?.filter(|meta| meta.id == id);
         match meta {

@@ -213,7 +213,7 @@ pub(crate) fn is_moved(disk: &dyn Disk, id: LogId) -> bool {
     is_marked(disk, id) || disk.list(&path(id)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
-fn is_marked(disk: &dyn Disk, id: LogId) -> bool {
+pub(crate) fn is_marked(disk: &dyn Disk, id: LogId) -> bool {
     disk.list(&(path(id) + DELETED)).is_ok()
 }
 
