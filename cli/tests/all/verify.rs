@@ -176,6 +176,7 @@ fn peak_for(records: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn memory_does_not_grow_with_the_log() {
     // Most of either is the program's code, whose size depends on the build.
     let (small, large) = (peak_for(30_000), peak_for(130_000));

@@ -1,5 +1,5 @@
 // The protocol's own clients exchange records with `netchan send` and `netchan recv`.
-// NETCHAN_PYTHON names a Python that has requirements.txt; the default is the one that `.ci/http` sets up.
+// NETCHAN_PYTHON names a Python that has requirements.txt; `.ci/http` sets one up.
 
 import { spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
@@ -15,7 +15,7 @@ import { Node } from "./node.mjs";
 vi.setConfig({ testTimeout: 600_000, hookTimeout: 120_000 });
 
 const path = (relative) => fileURLToPath(new URL(relative, import.meta.url));
-const PYTHON = process.env.NETCHAN_PYTHON ?? path("../../../target/http/bin/python");
+const PYTHON = process.env.NETCHAN_PYTHON ?? "python3";
 const KILLS = 30;
 const JSON_TYPE = "application/json";
 const BYTES_TYPE = "application/octet-stream";
