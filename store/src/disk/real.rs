@@ -166,7 +166,7 @@ impl Disk for RealDisk {
                 self.fence.raise(&path)?;
             }
         }
-        Ok(Some(Box::new(RealLock { file, _dir: dir, _twin: twin, fence: self.fence.clone() })))
+        Ok(Some(Box::new(RealLock { file, dir, _twin: twin, fence: self.fence.clone() })))
     }
 }
 
@@ -200,11 +200,11 @@ fn sync_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Closing the files releases the lock. The lock file itself stays: another process could have opened it, and would lock a removed file.
+/// Dropping it releases the lock. The lock file itself stays: another process could have opened it, and would lock a removed file.
 #[derive(Debug)]
 struct RealLock {
     file: Option<File>,
-    _dir: Option<File>,
+    dir: Option<File>,
     /// A second handle that got the lock too. Where a lock belongs to the process, closing it would release that.
     _twin: Option<File>,
     fence: Fence,
@@ -215,8 +215,9 @@ impl DiskLock for RealLock {}
 impl Drop for RealLock {
     fn drop(&mut self) {
         self.fence.lower();
-        if let Some(file) = self.file.take() {
-            os::close_locked(file);
+        // Closing is not enough: a child that is being started shares the handles for a moment, and Windows may release a lock late.
+        for file in self.file.iter().chain(&self.dir) {
+            let _ = file.unlock();
         }
     }
 }

@@ -114,10 +114,6 @@ pub(crate) fn is_served(dir: &Path) -> bool {
         || elsewhere.is_some_and(|path| UnixStream::connect(path).is_ok())
 }
 
-pub(crate) fn close_locked(file: File) {
-    drop(file);
-}
-
 /// Open files never keep a rename or removal from succeeding here.
 pub(crate) fn retry_while_in_use<T>(change: impl Fn() -> io::Result<T>) -> io::Result<T> {
     change()

@@ -100,11 +100,6 @@ pub(crate) fn is_served(_dir: &Path) -> bool {
     false
 }
 
-/// Closing alone may release the lock only later ("LockFileEx").
-pub(crate) fn close_locked(file: File) {
-    let _ = file.unlock();
-}
-
 /// Repeats a refused open, rename or removal for about a second, because virus scanners and indexers open new files for a moment.
 pub(crate) fn retry_while_in_use<T>(change: impl Fn() -> io::Result<T>) -> io::Result<T> {
     for attempt in 0..10 {

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use netchan_store::disk::RealDisk;
+use netchan_store::disk::{Disk, RealDisk};
 use netchan_store::{Store, StoreError};
 
 use crate::alone;
@@ -34,4 +34,19 @@ fn a_lock_is_held_though_its_file_is_removed_and_is_not_handed_to_a_child() {
     child.kill().unwrap();
     child.wait().unwrap();
     again.unwrap().close();
+}
+
+#[test]
+#[cfg_attr(windows, ignore = "there is no program true")]
+fn a_released_lock_is_free_at_once_while_another_thread_starts_programs() {
+    let _alone = alone();
+    let dir = tempfile::tempdir().unwrap();
+    let disk = RealDisk::new(dir.path()).unwrap();
+    std::thread::scope(|scope| {
+        let starts = scope.spawn(|| (0..200).all(|_| Command::new("true").status().unwrap().success()));
+        while !starts.is_finished() {
+            assert!(disk.try_lock("LOCK").unwrap().is_some());
+        }
+        assert!(starts.join().unwrap());
+    });
 }
