@@ -294,7 +294,7 @@ pub(crate) fn log_unusable(dir: &str, why: impl fmt::Display) -> StoreError {
     StoreError::Io { action: "using the log in", path: dir.to_owned(), source }
 }
 
-/// Whether the system lacks something that may be available later: disk space, also within a quota or a limit of the file's size,
+/// Returns true if the system lacks something that may be available later: disk space, also within a quota or a limit of the file's size,
 /// file descriptors, or a file that another program holds.
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
     crate::os::is_in_use(error)

@@ -38,7 +38,7 @@ pub(super) fn contents(path: &Path) -> io::Result<Vec<u8>> {
     Ok(contents)
 }
 
-/// What a program does with its tokens.
+/// The purpose for which a program reads its tokens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     /// It accepts them, so leaving a line out could lock others out.

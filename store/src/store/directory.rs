@@ -208,7 +208,7 @@ pub(super) fn remove_uncreated(disk: &dyn Disk, id: LogId) {
     let _ = disk.remove_dir(&dir);
 }
 
-/// Whether [`delete`] has renamed or marked a channel's directory, though perhaps not durably.
+/// Returns true if [`delete`] has renamed or marked a channel's directory, though perhaps not durably.
 pub(crate) fn is_moved(disk: &dyn Disk, id: LogId) -> bool {
     is_marked(disk, id) || disk.list(&path(id)).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
