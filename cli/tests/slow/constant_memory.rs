@@ -12,19 +12,19 @@ fn bytes() -> u64 {
 }
 
 /// The most memory that a process may use: it has a fixed number of buffers, whatever the size of the input.
-const MEMORY_KIB: u64 = 64 << 10;
+const MEMORY_KIB: u64 = 44 << 10;
 
-/// The most memory that the process has used so far.
-fn peak_kib(process: &Process) -> u64 {
+/// The memory of the process without the pages of its code, of which a debug build has about 50 MB.
+fn data_kib(process: &Process) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     line.and_then(|line| line.trim().trim_end_matches(" kB").parse().ok()).unwrap_or(0)
 }
 
 fn watched(mut process: Process) -> Output {
     let mut peak = 0;
     while process.is_running() {
-        peak = peak.max(peak_kib(&process));
+        peak = peak.max(data_kib(&process));
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
     assert!(peak < MEMORY_KIB, "{peak} KiB");
