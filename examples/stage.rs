@@ -50,10 +50,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ended = stage(&node) => ended?,
         first = capitals.recv() => drop(first?),
     }
+    // A dropped sender still delivers its last append. The shutdown waits for that, so the two runs do not overlap.
+    drop(capitals);
+    node.shutdown(Duration::from_secs(60)).await?.into_result()?;
+    let node = Node::builder().data_dir(data.path()).start().await?;
     stage(&node).await?;
     assert_eq!(node.seal("capitals").await?.0, 5000);
 
-    capitals.seek(Start::Earliest);
+    let mut capitals = node.receiver("capitals").from(Start::Earliest).open().await?;
     while let Some(record) = capitals.recv().await? {
         assert_eq!(record.payload, format!("WORD {}", record.offset));
     }
