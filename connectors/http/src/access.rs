@@ -3,7 +3,7 @@
 //! Any page can make a browser send requests to loopback. The browser then names that page in `Origin` or `Sec-Fetch-Site`. A site can
 //! also point its own name at loopback, so that both look harmless; `Host` shows that.
 
-use std::net::IpAddr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use hyper::header::{self, AsHeaderName};
 use hyper::http::request::Parts;
@@ -79,10 +79,9 @@ impl Origins {
 
     /// Returns true if no stranger can have pointed this host at the server.
     fn trusts(&self, host: &str) -> bool {
-        let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
-        let name = host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(name, _)| name);
-        name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case("localhost"))
-            || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        let is_local =
+            |name: &str| name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case("localhost"));
+        split_host(host).is_some_and(|(name, _)| is_local(name) || is_address(name))
             || self
                 .0
                 .iter()
@@ -96,10 +95,28 @@ fn as_browsers_write(origin: &str) -> Option<String> {
         return Some(origin.to_owned());
     }
     let uri: Uri = origin.to_ascii_lowercase().parse().ok()?;
-    let (scheme, host) = (uri.scheme_str()?, uri.authority()?.as_str());
-    let host = host.strip_suffix(if scheme == "https" { ":443" } else { ":80" }).unwrap_or(host);
-    (uri.path() == "/" && uri.query().is_none() && !host.contains(['*', '@']))
-        .then(|| format!("{scheme}://{host}"))
+    let scheme = uri.scheme_str().filter(|scheme| scheme.starts_with(char::is_alphabetic))?;
+    let (name, port) = split_host(uri.authority()?.as_str())?;
+    let port = port.filter(|port| !matches!((scheme, port), ("http", 80) | ("https", 443)));
+    let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+    (uri.path() == "/" && uri.query().is_none()).then(|| format!("{scheme}://{name}{port}"))
+}
+
+/// Splits a host into its name or address and its port. [`Authority`] would accept almost any text as either.
+fn split_host(host: &str) -> Option<(&str, Option<u16>)> {
+    let is_port = |port: &str| port.bytes().all(|byte| byte.is_ascii_digit());
+    let (name, port) = host.rsplit_once(':').filter(|(_, port)| is_port(port)).unwrap_or((host, ""));
+    let port = if port.is_empty() { None } else { Some(port.parse().ok()?) };
+    let is_name =
+        !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    (is_name || is_address(name)).then_some((name, port))
+}
+
+fn is_address(name: &str) -> bool {
+    match name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => name.parse::<Ipv4Addr>().is_ok(),
+    }
 }
 
 fn authority(origin: &str) -> Option<&str> {

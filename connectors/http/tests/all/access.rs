@@ -113,6 +113,8 @@ async fn pages_of_other_sites_can_neither_read_nor_write() {
         "sec-fetch-site: same-site",
         "host: other.example",
         "host: localhost.other.example",
+        "host: other.example:.localhost",
+        "host: ]127.0.0.1[",
     ] {
         for line in ["GET a", "POST a", "PUT b", "DELETE a", "GET /v1/node", "GET /metrics"] {
             let reply = site.call(line, &[header], "").await.has("access-control-allow-origin", "");
@@ -131,7 +133,13 @@ async fn pages_of_other_sites_can_neither_read_nor_write() {
 
 #[tokio::test]
 async fn an_allowed_origin_can_write() {
-    for allowed in [FRIEND, "HTTPS://App.example.com:443/", "*"] {
+    for allowed in [
+        FRIEND,
+        "HTTPS://App.example.com:443/",
+        "https://app.example.com:0443",
+        "https://app.example.com:",
+        "*",
+    ] {
         let mut site = Site::in_memory().await;
         site.service = Service::builder(&site.node)
             .allow_origin(allowed)

@@ -36,8 +36,17 @@ async fn wrong_settings_have_their_kinds_of_errors() {
         assert_eq!(Server::builder(address).bind().await.unwrap_err().kind(), ErrorKind::Io);
     }
     let service = || Service::builder(&site.node);
-    let origins = ["a.example", "https://a.example/b", "https://*.example"]
-        .map(|origin| service().allow_origin(origin));
+    let origins = [
+        "a.example",
+        "https://a.example/b",
+        "https://*.example",
+        "http://[::1]0:8000",
+        "http://a.example:80a",
+        "http://a.example:65536",
+        "http://:8000",
+        "://a.example",
+    ]
+    .map(|origin| service().allow_origin(origin));
     for builder in
         origins.into_iter().chain([SECOND / 11, 3601 * SECOND].map(|time| service().long_poll(time)))
     {
