@@ -26,9 +26,9 @@ pub(crate) enum Exposure {
     Insecure,
 }
 
-/// The value of a header, if it is ASCII.
+/// The value of a header. One that is not ASCII becomes U+FFFD, so that it counts as wrong and not as missing.
 pub(crate) fn header(request: &Parts, name: impl AsHeaderName) -> Option<&str> {
-    request.headers.get(name)?.to_str().ok()
+    Some(request.headers.get(name)?.to_str().unwrap_or("\u{fffd}"))
 }
 
 /// The host and port to which the client believes to be connected.
@@ -56,7 +56,7 @@ impl Origins {
     /// The request's origin, if it is one of these.
     pub(crate) fn allowed<'a>(&self, request: &'a Parts) -> Option<&'a str> {
         header(request, header::ORIGIN)
-            .filter(|origin| self.0.iter().any(|known| known == "*" || known == origin))
+            .filter(|origin| origin.is_ascii() && self.0.iter().any(|known| known == "*" || known == origin))
     }
 
     /// Refuses requests of other sites' pages. Following a link is harmless: that site does not get the response.

@@ -44,7 +44,7 @@ impl Create {
             return Err(Refusal::invalid("the time of Stream-Expires-At has passed"));
         }
         let media_type = MediaType::of(request)?.unwrap_or_else(MediaType::bytes);
-        let server = request.extensions.get::<Scheme>().zip(host(request));
+        let server = request.extensions.get::<Scheme>().zip(host(request).filter(|host| host.is_ascii()));
         let url = server.map(|(scheme, host)| format!("{scheme}://{host}{}", request.uri.path()));
         Ok(Create { config: Config { media_type, expiry, closes: headers::closes(request) }, url })
     }

@@ -70,7 +70,7 @@ impl MediaType {
     }
 
     fn essence(&self) -> &str {
-        self.0.split(';').next().unwrap_or_default().trim()
+        self.0.split(';').next().unwrap_or_default().trim_ascii()
     }
 
     pub(super) fn is_json(&self) -> bool {

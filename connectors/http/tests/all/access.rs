@@ -113,6 +113,8 @@ async fn pages_of_other_sites_can_neither_read_nor_write() {
         "sec-fetch-site: same-site",
         "host: other.example",
         "host: localhost.other.example",
+        "host: é.example",
+        "sec-fetch-site: é",
         "host: other.example:.localhost",
         "host: ]127.0.0.1[",
     ] {

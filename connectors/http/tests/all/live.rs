@@ -17,6 +17,7 @@ async fn events_resume_at_the_last_id_after_a_restart() {
     let site = site.restart().await;
     events.next_is("").await;
     site.send("a", &["2"]).await;
+    site.call("GET a?live=sse&offset=now", &["last-event-id: é"], "").await.is(400);
     let mut events = site.call("GET a?live=sse&offset=now", &[&format!("last-event-id: {end}")], "").await;
     assert_eq!(events.next_is("data").await.data, "[2]");
     site.node.seal("a").await.unwrap();

@@ -128,6 +128,7 @@ async fn a_request_that_cannot_be_done_stores_nothing() {
     let site = Site::new().await;
     site.call("PUT a", &["stream-forked-from: /v1/stream/b"], "").await.is(400).error("unsupported").await;
     site.call("PUT __ds/subscriptions/a", &[], "").await.is(400).error("unsupported").await;
+    site.call("PUT a", &["content-type: \u{a0}text/plain"], "").await.is(400);
     site.call("PUT a", &["content-encoding: gzip"], "").await.is(415);
     site.call("PUT a", &[], "{").await.is(400);
     assert!(site.node.channels("").await.unwrap().is_empty());
