@@ -40,7 +40,7 @@ impl Payload {
         memory: &Arc<Semaphore>,
         permit: impl Fn() -> Result<(), Refusal>,
     ) -> Result<Payload, Refusal> {
-        if request.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
+        if request.headers.get_all(CONTENT_ENCODING).iter().any(|encoding| encoding != "identity") {
             return Err(Refusal::new(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "unsupported",

@@ -130,6 +130,9 @@ async fn a_request_that_cannot_be_done_stores_nothing() {
     site.call("PUT __ds/subscriptions/a", &[], "").await.is(400).error("unsupported").await;
     site.call("PUT a", &["content-type: \u{a0}text/plain"], "").await.is(400);
     site.call("PUT a", &["content-encoding: gzip"], "").await.is(415);
+    let mut twice = crate::fixture::request("PUT a", &["content-encoding: identity"], "");
+    twice.headers_mut().append("content-encoding", "gzip".parse().unwrap());
+    site.answer(twice).await.is(415);
     site.call("PUT a", &[], "{").await.is(400);
     assert!(site.node.channels("").await.unwrap().is_empty());
     site.node.sender("a").unsealable(true).open().await.unwrap();
