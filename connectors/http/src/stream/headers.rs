@@ -4,7 +4,7 @@ use std::fmt;
 
 use hyper::header::{CONTENT_TYPE, HeaderName};
 use hyper::http::request::Parts;
-use netchan::Position;
+use netchan::{Offset, Position};
 
 use crate::limits::MAX_TEXT;
 use crate::response::{JSON, Refusal};
@@ -30,8 +30,10 @@ impl StreamOffset {
     /// Also takes the native spelling, which the format `records` has.
     pub(super) fn parse(text: &str) -> Result<Position, Refusal> {
         text.replace('_', ":")
-            .parse()
-            .map_err(|_| Refusal::invalid("an offset is -1, now, or a value of Stream-Next-Offset"))
+            .parse::<Position>()
+            .ok()
+            .filter(|position| position.offset != Offset::NONE)
+            .ok_or_else(|| Refusal::invalid("an offset is -1, now, or a value of Stream-Next-Offset"))
     }
 }
 

@@ -46,15 +46,18 @@ impl Reader {
         Found { state, info }: &Found,
         query: &Query,
     ) -> Result<Reader, Refusal> {
-        if matches!(query.start, Start::Resume(position) if position.log != info.id) {
-            return Err(other_log());
-        }
-        let mut builder = channel.receiver(query.start).window(WINDOW);
+        let start = match query.start {
+            Start::Resume(position) if position.log != info.id => return Err(other_log()),
+            // Offset 0 is valid with any epoch, but a receiver would refuse the records of earlier ones.
+            Start::Resume(position) if position.offset == Offset::ZERO => Start::ZERO,
+            start => start,
+        };
+        let mut builder = channel.receiver(start).window(WINDOW);
         if let Some(filter) = &query.filter {
             builder = builder.filter(filter);
         }
         let mut receiver = builder.open().await?;
-        let position = match query.start {
+        let position = match start {
             Start::Resume(position) => position,
             _ => beginning(&mut receiver, info.id)?,
         };

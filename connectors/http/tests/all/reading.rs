@@ -129,3 +129,11 @@ async fn json_and_times_are_taken_as_people_write_them() {
     site.send("a", &["", "2"]).await;
     assert!(site.get("a").await.body().await.is_err(), "a single request must not look complete");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_lowest_and_the_highest_offset_do_not_stall_a_read() {
+    let site = Site::in_memory().await;
+    let log = &site.call("PUT a", &[], "1").await.offset()[..32];
+    assert_eq!(site.read(&format!("a?offset={log}_{}_0", u32::MAX)).await, "[1]");
+    site.get(&format!("a?offset={log}_1_{}", u64::MAX)).await.is(400);
+}
