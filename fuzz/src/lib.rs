@@ -11,6 +11,7 @@ mod encoding;
 mod files;
 mod filter;
 mod formats;
+mod http;
 mod jobs;
 mod json;
 mod members;
@@ -37,6 +38,7 @@ pub use encoding::encoding;
 pub use files::{file_alignment, file_journal};
 pub use filter::filter;
 pub use formats::{batch, batch_stream, compressed, frame, message};
+pub use http::{http_access, http_head, http_protocol, http_records};
 pub use jobs::{group, job_messages};
 pub use json::json_fields;
 pub use members::members;
@@ -84,6 +86,10 @@ pub const TARGETS: &[Target] = &[
     ("address", address),
     ("relay", relay),
     ("tls_detection", tls_detection),
+    ("http_access", http_access),
+    ("http_head", http_head),
+    ("http_protocol", http_protocol),
+    ("http_records", http_records),
 ];
 
 /// An input that is read as a list of numbers and byte strings. After its end, all of them are zero or empty.
@@ -130,9 +136,13 @@ impl<'a> Operations<'a> {
 
     /// The text up to the next newline, which is dropped.
     pub(crate) fn line(&mut self) -> Cow<'a, str> {
+        String::from_utf8_lossy(self.raw_line())
+    }
+
+    pub(crate) fn raw_line(&mut self) -> &'a [u8] {
         let line = self.bytes(self.rest.iter().take_while(|byte| **byte != b'\n').count());
         self.byte();
-        String::from_utf8_lossy(line)
+        line
     }
 }
 

@@ -21,3 +21,5 @@ pub use self::metrics::MetricsServer;
 pub use self::response::Body;
 pub use self::server::{Server, ServerBuilder};
 pub use self::service::{Service, ServiceBuilder};
+#[doc(hidden)]
+pub use self::stream::fuzzing;

@@ -22,7 +22,7 @@ pub(super) struct Append {
     /// An invalid one matters only with a body.
     media_type: Result<Option<MediaType>, Refusal>,
     producer: Option<ProducerId>,
-    progress: Progress,
+    pub(super) progress: Progress,
     /// Where the channel must end.
     if_match: Option<Position>,
 }

@@ -19,7 +19,7 @@ use crate::access::host;
 use crate::response::{Refusal, Response, WithHeaders};
 
 pub(super) struct Create {
-    config: Config,
+    pub(super) config: Config,
     /// Not known in a program's own server, which may have removed a part of the path.
     url: Option<String>,
 }

@@ -9,12 +9,14 @@
 //! | `channel`, `registry` | that state in memory, the order of writes, and expiry |
 //! | `chunk`, `reader`, `events`, `read` | GET and HEAD |
 //! | `create`, `append` | PUT and POST |
+//! | `fuzzing` | entry points for the fuzz targets |
 
 mod append;
 mod channel;
 mod chunk;
 mod create;
 mod events;
+pub mod fuzzing;
 mod headers;
 mod notes;
 mod query;
