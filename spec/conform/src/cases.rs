@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use clap::ValueEnum;
 
 use crate::Profile;
+use crate::seeded::Role;
 use crate::syntax::Expression::{self, Literal, Word};
 use crate::syntax::{self, Line};
 
@@ -33,7 +34,7 @@ const FILES: &[(&str, &str)] = files![
 
 static LIBRARY: LazyLock<Library> = LazyLock::new(|| Library::parse().expect("the embedded cases are valid"));
 
-/// A script that checks one statement in one profile. It is displayed as its name.
+/// A script or a seeded run that checks one statement in one profile. It is displayed as its name.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Case {
@@ -48,12 +49,15 @@ pub struct Case {
     /// True if the case belongs to the [strict profile](crate::Options::strict).
     pub is_strict: bool,
     pub(crate) steps: Vec<Line>,
+    /// A seeded case has this instead of steps.
+    pub(crate) role: Option<Role>,
 }
 
 impl Case {
-    /// The word `positive`, `negative` or `strict`, and the name.
+    /// The word `positive`, `negative`, `strict` or `seeded`, and the name.
     pub fn listed(&self) -> String {
         match (self.is_strict, self.is_negative) {
+            _ if self.role.is_some() => format!("seeded {self}"),
             (true, _) => format!("strict {self}"),
             (false, true) => format!("negative {self}"),
             (false, false) => format!("positive {self}"),
@@ -74,7 +78,7 @@ pub(crate) struct Definition {
     pub(crate) steps: Vec<Line>,
 }
 
-/// All cases, ordered by profile and statement.
+/// All scripted cases, ordered by profile and statement.
 pub fn cases() -> &'static [Case] {
     &LIBRARY.cases
 }
@@ -132,6 +136,7 @@ impl Library {
                         title,
                         is_negative: verb == "negative",
                         is_strict: verb == "strict",
+                        role: None,
                         steps,
                     });
                 }

@@ -14,11 +14,11 @@ use crate::transcript::Transcript;
 use crate::value::{Item, NONE};
 use crate::{Profile, Stop};
 
-const PREFACE: &[u8] = b"\x89NCH\r\n\x1a\n";
+pub(crate) const PREFACE: &[u8] = b"\x89NCH\r\n\x1a\n";
 /// The number of items that may wait for a step.
 const MAX_UNREAD: usize = 4096;
 /// The parameter of SERVES that declares APPEND.
-const APPENDS: u64 = 0x17;
+pub(crate) const APPENDS: u64 = 0x17;
 
 /// The state that all connections of a case share.
 #[derive(Default)]

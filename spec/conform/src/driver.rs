@@ -11,8 +11,7 @@ use crate::input::{Input, Source};
 use crate::transcript::Transcript;
 use crate::value::Value;
 
-/// Other lines are ignored, since launchers and build tools print their own.
-const EVENTS: [&str; 4] = ["record ", "gap ", "truncated ", "job "];
+const EVENTS: &[&str] = &["record ", "gap ", "truncated ", "job "];
 const SHOWN_STDERR: usize = 4096;
 
 pub(crate) struct Driver {
@@ -23,6 +22,8 @@ pub(crate) struct Driver {
     partial_line: Vec<u8>,
     stderr: Vec<u8>,
     open_pipes: usize,
+    /// Lines that begin otherwise are ignored, since launchers and build tools print their own.
+    pub(crate) events: &'static [&'static str],
     pub(crate) lines: VecDeque<Value>,
 }
 
@@ -62,6 +63,7 @@ impl Driver {
             partial_line: Vec::new(),
             stderr: Vec::new(),
             open_pipes: 2,
+            events: EVENTS,
             lines: VecDeque::new(),
         })
     }
@@ -85,6 +87,10 @@ impl Driver {
         self.stdin = None;
     }
 
+    pub(crate) fn kill(&mut self) {
+        let _ = self.child.kill();
+    }
+
     pub(crate) fn on_output(&mut self, source: Source, bytes: &[u8], transcript: &mut Transcript) {
         self.open_pipes -= usize::from(bytes.is_empty());
         if let Source::Stderr = source {
@@ -97,7 +103,7 @@ impl Driver {
             if piece.ends_with(b"\n") {
                 let line = Value::from(self.partial_line.trim_ascii_end());
                 transcript.add(format!("printed {line}"), &[]);
-                if EVENTS.iter().any(|event| self.partial_line.starts_with(event.as_bytes())) {
+                if self.events.iter().any(|event| self.partial_line.starts_with(event.as_bytes())) {
                     self.lines.push_back(line);
                 }
                 self.partial_line.clear();
@@ -120,7 +126,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        let _ = self.child.kill();
+        self.kill();
         let _ = self.child.wait();
     }
 }

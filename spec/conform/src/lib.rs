@@ -8,12 +8,14 @@
 //! | `decode`, `scope` | the peer's bytes to items; expressions to the kit's bytes |
 //! | `transcript`, `input`, `stream`, `connection`, `driver` | the peer's connections and process |
 //! | `report`, `steps` | verdicts; the interpreter that arrives at them |
+//! | `seeded` | runs with random faults, which are judged by their outcome |
 #![forbid(unsafe_code)]
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
@@ -36,6 +38,7 @@ mod input;
 mod layouts;
 mod report;
 mod scope;
+mod seeded;
 mod statements;
 mod steps;
 mod stream;
@@ -45,6 +48,7 @@ mod value;
 
 pub use cases::{Case, cases};
 pub use report::{Outcome, Report, Verdict};
+pub use seeded::seeded_cases;
 pub use statements::statement;
 
 /// The role in which a peer is tested.
@@ -111,6 +115,8 @@ pub struct Options {
     pub without: Vec<Feature>,
     /// Adds the cases of the strict profile, which a minimal client need not pass.
     pub strict: bool,
+    /// Adds a run of each of the [`seeded_cases`] for each of these seeds. It is empty by default.
+    pub seeds: Range<u64>,
     /// The time that a step waits for the peer.
     pub timeout: Duration,
     /// The time for which a step watches that the peer does nothing. Too short a time misses bugs, but fails no peer.
@@ -125,6 +131,7 @@ impl Default for Options {
             only: Vec::new(),
             without: Vec::new(),
             strict: false,
+            seeds: 0..0,
             timeout: Duration::from_secs(10),
             quiet: Duration::from_millis(100),
             jobs: const { NonZeroUsize::new(4).unwrap() },
@@ -133,10 +140,11 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Returns true if [`only`](Self::only) and [`strict`](Self::strict) include the case.
+    /// Returns true if [`only`](Self::only), [`strict`](Self::strict) and [`seeds`](Self::seeds) include the case.
     pub fn selects(&self, case: &Case) -> bool {
         let listed = case.listed();
         (self.strict || !case.is_strict)
+            && (case.role.is_none() || !self.seeds.is_empty())
             && (self.only.is_empty() || self.only.iter().any(|part| listed.contains(part)))
     }
 }
@@ -144,23 +152,34 @@ impl Options {
 /// Runs the selected cases of the peer's profiles, and calls `on_outcome` as each one ends.
 pub fn run(peer: &Peer, options: &Options, mut on_outcome: impl FnMut(&Outcome)) -> Report {
     let fits_peer = |case: &Case| (case.profile == Profile::Server) == matches!(peer, Peer::Server { .. });
-    let selected: Vec<_> = cases().iter().filter(|case| fits_peer(case) && options.selects(case)).collect();
+    let scripted = cases().iter().map(|case| (case, None));
+    let seeded =
+        seeded_cases().iter().flat_map(|case| options.seeds.clone().map(move |seed| (case, Some(seed))));
+    let selected: Vec<_> =
+        scripted.chain(seeded).filter(|(case, _)| fits_peer(case) && options.selects(case)).collect();
+    let verbs = OnceLock::new();
+    let judge = |case: &Case, seed| match (case.role, seed, peer) {
+        (Some(role), Some(seed), Peer::Client { command }) => {
+            seeded::run(role, seed, command, verbs.get_or_init(|| seeded::verbs(command, options)), options)
+        }
+        _ => steps::run(case, peer, options),
+    };
     let (began, next) = (Instant::now(), AtomicUsize::new(0));
     let mut outcomes: Vec<Outcome> = thread::scope(|threads| {
         let (sender, outcomes) = mpsc::channel();
         for sender in std::iter::repeat_n(sender, options.jobs.get().min(selected.len())) {
             let (selected, next) = (&selected, &next);
             threads.spawn(move || {
-                while let Some(&case) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
+                while let Some(&(case, seed)) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let began = Instant::now();
-                    let verdict = steps::run(case, peer, options);
-                    let _ = sender.send(Outcome { case, verdict, time: began.elapsed() });
+                    let verdict = judge(case, seed);
+                    let _ = sender.send(Outcome { case, seed, verdict, time: began.elapsed() });
                 }
             });
         }
         outcomes.iter().inspect(|outcome| on_outcome(outcome)).collect()
     });
-    outcomes.sort_by_key(|outcome| std::ptr::from_ref(outcome.case));
+    outcomes.sort_by_key(|outcome| (outcome.seed, std::ptr::from_ref(outcome.case)));
     Report { outcomes, time: began.elapsed() }
 }
 
@@ -168,6 +187,13 @@ pub fn run(peer: &Peer, options: &Options, mut on_outcome: impl FnMut(&Outcome))
 enum Stop {
     Failed(String),
     Skipped(String),
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Stop::Failed(reason) | Stop::Skipped(reason)) = self;
+        out.write_str(reason)
+    }
 }
 
 impl From<String> for Stop {

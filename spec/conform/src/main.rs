@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use netchan_conform::{Feature, Options, Peer, Verdict, cases};
+use netchan_conform::{Feature, Options, Peer, Verdict, cases, seeded_cases};
 
 /// Test an implementation of the netchan protocol against its specification
 #[derive(Parser)]
@@ -23,6 +23,12 @@ struct Arguments {
     /// Add the strict profile: a client keeps written records, renews leases and resends unsettled answers
     #[arg(long, global = true)]
     strict: bool,
+    /// Add N runs with random faults for each verb of a client's driver
+    #[arg(long, global = true, value_name = "N")]
+    seeds: Option<u16>,
+    /// Begin those runs at this seed; without --seeds, add only this one [default: 0]
+    #[arg(long, global = true, value_name = "SEED")]
+    seed: Option<u32>,
     /// Also write the results to FILE as JUnit XML
     #[arg(long, global = true, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -70,6 +76,9 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> Result<ExitCode, String> {
     let mut options = Options::default();
     (options.only, options.strict, options.jobs) = (arguments.only, arguments.strict, arguments.jobs);
+    let first_seed = u64::from(arguments.seed.unwrap_or(0));
+    options.seeds =
+        first_seed..first_seed + arguments.seeds.map_or(arguments.seed.is_some().into(), u64::from);
     if let Some(seconds) = arguments.timeout {
         options.timeout = Duration::from_secs(seconds.get());
     }
@@ -84,7 +93,7 @@ fn run(arguments: Arguments) -> Result<ExitCode, String> {
             Peer::Client { command }
         }
         Command::List => {
-            for case in cases().iter().filter(|case| options.selects(case)) {
+            for case in cases().iter().chain(seeded_cases()).filter(|case| options.selects(case)) {
                 print(case.listed());
             }
             return Ok(ExitCode::SUCCESS);

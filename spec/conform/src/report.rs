@@ -35,6 +35,8 @@ pub enum Verdict {
 pub struct Outcome {
     /// The case.
     pub case: &'static Case,
+    /// The seed, if the case is a seeded one.
+    pub seed: Option<u64>,
     /// Its judgement.
     pub verdict: Verdict,
     /// Its duration.
@@ -52,6 +54,10 @@ pub struct Report {
 }
 
 impl Outcome {
+    fn seed_suffix(&self) -> String {
+        self.seed.map(|seed| format!(", seed {seed}")).unwrap_or_default()
+    }
+
     /// Quotes the case's statement, and any other that the reason names.
     fn explain(&self, reason: &str, details: &str) -> String {
         let own = self.case.statement;
@@ -64,7 +70,7 @@ impl Outcome {
     fn write_junit(&self, xml: &mut Writer<impl io::Write>) -> io::Result<()> {
         let element = xml.create_element("testcase").with_attributes([
             ("classname", &*self.case.profile.to_string()),
-            ("name", &format!("{} {}", self.case.statement, self.case.title)),
+            ("name", &format!("{} {}{}", self.case.statement, self.case.title, self.seed_suffix())),
             ("time", &format!("{:.3}", self.time.as_secs_f64())),
         ]);
         match &self.verdict {
@@ -83,11 +89,12 @@ impl Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = format!("{}{}", self.case, self.seed_suffix());
         match &self.verdict {
-            Verdict::Passed => write!(out, "ok   {}", self.case),
-            Verdict::Skipped { reason } => write!(out, "skip {} ({reason})", self.case),
+            Verdict::Passed => write!(out, "ok   {name}"),
+            Verdict::Skipped { reason } => write!(out, "skip {name} ({reason})"),
             Verdict::Failed { reason, details } => {
-                writeln!(out, "FAIL {}", self.case)?;
+                writeln!(out, "FAIL {name}")?;
                 self.explain(reason, details).lines().try_for_each(|line| writeln!(out, "     {line}"))
             }
         }

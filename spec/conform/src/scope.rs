@@ -116,7 +116,7 @@ impl Scope {
         Ok(item)
     }
 
-    fn encode(&self, item: Item) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode(&self, item: Item) -> Result<Vec<u8>, String> {
         TABLES.layout(item.name)?.encode(&self.complete(item)?)
     }
 
@@ -135,7 +135,7 @@ impl Scope {
         Ok([self.encode(header.with("header.crc", header_crc))?, payload].concat())
     }
 
-    fn batch(&self, mut header: Item, payloads: &[Value]) -> Result<Vec<u8>, String> {
+    pub(crate) fn batch(&self, mut header: Item, payloads: &[Value]) -> Result<Vec<u8>, String> {
         let seed = header.take("seed").unwrap_or(self.get("seed")?.clone());
         let padding = header.take("padding").map_or(Ok(0), |byte| byte.number())?;
         let mut body = header.take("body").unwrap_or("".into()).bytes()?.to_vec();

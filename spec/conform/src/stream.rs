@@ -92,11 +92,20 @@ impl Stream {
             .then(|| frame.with("at", *at).with("range", buffer.drain(..size).as_slice()))
     }
 
+    /// Returns the total that gives the peer `window` bytes of credit, once it has less than half of that.
+    pub(crate) fn next_credit(&self, window: u64) -> Option<u64> {
+        let Direction { credit, total, .. } = self.incoming;
+        (credit < total + window / 2).then_some(total + window)
+    }
+
     pub(crate) fn on_sent(&mut self, frame: &Item) {
         self.incoming.raise_credit(frame);
         self.outgoing.advance(frame.bytes("range").unwrap_or_default());
         self.is_optional |= frame.name == "SEEK";
         self.is_over |= matches!(frame.name, "END" | "ERROR");
+        if frame.name == "APPEND_REPLY" {
+            self.next = None; // the peer uses the sequence numbers again (NC-APP-031)
+        }
     }
 
     /// Checks a frame of the peer, and returns the items that a case sees for it.

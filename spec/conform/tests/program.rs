@@ -7,7 +7,7 @@ use std::net::{Shutdown, TcpListener};
 use std::process::Command;
 use std::{fs, thread};
 
-use netchan_conform::{cases, statement};
+use netchan_conform::{cases, seeded_cases, statement};
 
 const PREFACE: &[u8] = b"\x89NCH\r\n\x1a\n";
 const PING: &str = "server/NC-FRM-023";
@@ -48,7 +48,7 @@ fn assert_ends((status, output): (i32, String), expected: i32, parts: &[&str]) {
 #[test]
 fn each_case_has_a_name_of_its_own_with_an_existing_statement() {
     let mut names = HashSet::new();
-    for case in cases() {
+    for case in cases().iter().chain(seeded_cases()) {
         assert!(statement(case.statement).is_some(), "{case} names no statement");
         assert!(names.insert(case.to_string()), "{case} exists twice");
     }
@@ -160,4 +160,24 @@ fn a_run_without_a_case_is_an_error() {
     assert_ends(kit(&["client", "--only", "no such case", "--", "true"]), 2, &["no case ran"]);
     let skipped = kit(&["client", "--only", "NC-HSK-021", "--without", "tokens", "--", "true"]);
     assert_ends(skipped, 2, &["3 skipped", "no case ran"]);
+}
+
+#[test]
+fn seeded_runs_need_a_seed_and_skip_the_verbs_that_a_driver_lacks() {
+    assert_ends(kit(&["client", "--only", "seeded", "--", "false"]), 2, &[" 0 skipped", "no case ran"]);
+    let skipped = kit(&["client", "--only", "seeded", "--seeds", "2", "--", "false"]);
+    assert_ends(skipped, 2, &["0 failed, 18 skipped", "lacks `append`"]);
+}
+
+#[test]
+fn a_seeded_run_names_the_loss_and_the_way_to_repeat_it() {
+    let driver = "echo verbs publish receive; [ $0 = publish ] || echo record 0 invented";
+    let ended =
+        kit(&["client", "--only", "seeded", "--seed", "7", "--timeout", "120", "--", "sh", "-c", driver]);
+    let again = "netchan-conform client --seed 7 --only 'publish with faults'";
+    assert_ends(
+        ended,
+        1,
+        &["2 failed, 7 skipped", "; lost: ", "records from \"p1", "seed 7: wrong: ", again],
+    );
 }
