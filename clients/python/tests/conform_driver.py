@@ -5,83 +5,167 @@ import os
 import sys
 import threading
 import traceback
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 import netchan
 from netchan import aio
 
-OPTIONS = {"token": os.environ.get("NETCHAN_TOKEN"), "open_timeout": None}
+SEEDED_VERBS = "receive watch consume collect publish append call work serve"
+# The kit has the only time limit, so that a busy machine changes no outcome.
+OPTIONS: dict[str, Any] = {
+    "token": os.environ.get("NETCHAN_TOKEN"),
+    "open_timeout": None,
+    "close_timeout": None,
+}
+COMMIT_EVERY = 5
+
+
+def say(*words: object) -> None:
+    print(*("none" if word is None else word for word in words), flush=True)
+
+
+def say_about(target: str, channel: str, *words: object) -> None:
+    say(*(["channel", channel] if "*" in target else []), *words)
 
 
 @contextmanager
-def printing_events():
+def printing_events(target: str) -> Iterator[None]:
     try:
         yield
     except netchan.Gap as gap:
-        print("gap", gap.start, gap.end, flush=True)
+        say_about(target, gap.channel, "gap", gap.start, gap.end)
     except netchan.Truncated as truncated:
-        print("truncated", truncated.end, flush=True)
+        say_about(target, truncated.channel, "truncated", truncated.end)
+    except netchan.Conflict as conflict:
+        say("conflict", conflict.next)
 
 
-def show(record):
-    print("record", record.offset, record.payload.decode(), flush=True)
+def show(target: str, record: netchan.Record) -> None:
+    say_about(target, record.channel, "record", record.offset, record.payload.decode())
 
 
-def handle(job):
-    print("job", job.offset, job.attempt, job.payload.decode(), flush=True)
+def handle(job: netchan.Job) -> None:
+    say("job", job.offset, job.attempt, job.payload.decode())
     if job.payload == b"fail":
         raise ValueError("the job asks for it")
 
 
-def hold(job):
+def hold(job: netchan.Job) -> None:
     handle(job)
     threading.Event().wait()
 
 
-HANDLERS = {"work": handle, "hold": hold}
+def echo(job: netchan.Job) -> bytes:
+    handle(job)
+    return job.payload
 
 
-def run_blocking(profile, target, argument=None):
-    if profile == "publish":
+HANDLERS: dict[str, Callable[[netchan.Job], bytes | None]] = {"work": handle, "hold": hold, "serve": echo}
+
+
+def lines() -> Iterator[bytes]:
+    return (line.removesuffix(b"\n") for line in sys.stdin.buffer)
+
+
+async def async_lines() -> AsyncIterator[bytes]:
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        yield line.removesuffix(b"\n")
+
+
+def command(verb: str, line: bytes) -> list[bytes]:
+    return line.split() if verb == "append" else [b"send", line]
+
+
+def condition(word: bytes) -> int | None:
+    return None if word == b"none" else int(word)
+
+
+def at_end_of_input(action: Callable[[], None]) -> None:
+    def wait() -> None:
+        os.read(sys.stdin.fileno(), 1)
+        action()
+
+    threading.Thread(target=wait, daemon=True).start()
+
+
+def run_blocking(verb: str, target: str, argument: Any = None, cursor: str | None = None) -> None:
+    if verb in ("publish", "append"):
         with netchan.Sender(target, **OPTIONS) as sender:
-            for line in sys.stdin.buffer:
-                sender.send(line.removesuffix(b"\n"))
-    elif profile in HANDLERS:
-        netchan.Worker(target, group=argument, retry_delay=0, **OPTIONS).run(HANDLERS[profile])
+            for line in lines():
+                match command(verb, line):
+                    case [b"send", payload]:
+                        sender.send(payload)
+                    case [b"append", offset, *payloads]:
+                        with printing_events(target):
+                            say("appended", sender.append(payloads, if_next=condition(offset)))
+                    case [b"flush"]:
+                        sender.flush()
+                        say("flushed")
+    elif verb == "call":
+        with netchan.Caller(target, **OPTIONS) as caller:
+            for line in lines():
+                say("answer", caller.call(line).decode())
+    elif verb in HANDLERS:
+        worker = netchan.Worker(target, group=argument, retry_delay=0, **OPTIONS)
+        if verb == "serve":
+            at_end_of_input(worker.stop)
+        worker.run(HANDLERS[verb])
     else:
-        with netchan.Receiver(target, start=argument, **OPTIONS) as receiver:
+        with netchan.Receiver(target, start=argument, cursor=cursor, **OPTIONS) as receiver:
             while True:
-                with printing_events():
+                with printing_events(target):
                     for record in receiver:
-                        show(record)
+                        show(target, record)
+                        if cursor and record.offset % COMMIT_EVERY == 0:
+                            receiver.commit()
+                            say("committed")
                     return
 
 
-async def run_asyncio(profile, target, argument=None):
-    if profile == "publish":
+async def run_asyncio(verb: str, target: str, argument: Any = None, cursor: str | None = None) -> None:
+    if verb in ("publish", "append"):
         async with aio.Sender(target, **OPTIONS) as sender:
-            while line := await asyncio.to_thread(sys.stdin.buffer.readline):
-                await sender.send(line.removesuffix(b"\n"))
-    elif profile in HANDLERS:
-        handler = HANDLERS[profile]
-        await aio.Worker(target, group=argument, retry_delay=0, **OPTIONS).run(
-            lambda job: asyncio.to_thread(handler, job)
-        )
+            async for line in async_lines():
+                match command(verb, line):
+                    case [b"send", payload]:
+                        await sender.send(payload)
+                    case [b"append", offset, *payloads]:
+                        with printing_events(target):
+                            say("appended", await sender.append(payloads, if_next=condition(offset)))
+                    case [b"flush"]:
+                        await sender.flush()
+                        say("flushed")
+    elif verb == "call":
+        async with aio.Caller(target, **OPTIONS) as caller:
+            async for line in async_lines():
+                say("answer", (await caller.call(line)).decode())
+    elif verb in HANDLERS:
+        worker = aio.Worker(target, group=argument, retry_delay=0, **OPTIONS)
+        if verb == "serve":
+            at_end_of_input(worker.stop)
+        await worker.run(lambda job: asyncio.to_thread(HANDLERS[verb], job))
     else:
-        async with aio.Receiver(target, start=argument, **OPTIONS) as receiver:
+        async with aio.Receiver(target, start=argument, cursor=cursor, **OPTIONS) as receiver:
             while True:
-                with printing_events():
+                with printing_events(target):
                     async for record in receiver:
-                        show(record)
+                        show(target, record)
+                        if cursor and record.offset % COMMIT_EVERY == 0:
+                            await receiver.commit()
+                            say("committed")
                     return
 
 
-def main(front_end, profile, address, channel, *rest):
+def main(front_end: str, verb: str, address: str, channel: str, *rest: str) -> None:
     try:
-        if front_end == "blocking":
-            run_blocking(profile, f"{address}/{channel}", *rest)
+        if verb == "verbs":
+            say("verbs", SEEDED_VERBS)
+        elif front_end == "blocking":
+            run_blocking(verb, f"{address}/{channel}", *rest)
         else:
-            asyncio.run(run_asyncio(profile, f"{address}/{channel}", *rest))
+            asyncio.run(run_asyncio(verb, f"{address}/{channel}", *rest))
     except Exception as error:
         traceback.print_exc()
         sys.exit(1 if isinstance(error, netchan.Error) else 70)  # the kit takes 1 for an orderly error

@@ -19,6 +19,17 @@ def test_the_conformance_kit_passes(front_end):
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.parametrize(("front_end", "first_seed"), [("blocking", "0"), ("asyncio", "2")])
+def test_seeded_runs_lose_and_double_nothing(front_end, first_seed):
+    driver = Path(__file__).with_name("conform_driver.py")
+    runs = ["--only", "seeded", "--seed", first_seed, "--seeds", "2", "--jobs", "6"]
+    kit = subprocess.run(
+        [*STRICT, *runs, "--", sys.executable, driver, front_end], capture_output=True, text=True
+    )
+    assert "18 passed, 0 failed, 0 skipped" in kit.stdout, kit.stdout
+
+
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("bug", "cases", "symptom"),
     [
