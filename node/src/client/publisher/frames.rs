@@ -89,6 +89,8 @@ impl PublisherCore {
             self.queue.mark_lost(lost);
         }
         self.queue.acknowledge_until(next_sequence);
+        // A node that has forgotten this producer reports 0, and sends no more acknowledgements for its earlier records.
+        self.queue.acknowledge_until(self.publication.durable());
     }
 
     fn on_reply(&mut self, id: StreamId, reply: Result<ReplyValue, Error>) {

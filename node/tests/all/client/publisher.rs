@@ -407,3 +407,42 @@ fn a_forgotten_publisher_without_records_in_doubt_continues_its_numbers() {
         assert_eq!((fate, published), (Ok(()), numbers(0..6)));
     }
 }
+
+/// NC-PUB-035
+#[test]
+fn a_partly_stored_batch_is_not_sent_again_to_a_node_that_forgot_the_producer() {
+    let (mut core, _handle, sender) = publisher(options());
+    let (mut peer, mut wire) = (ScriptedNode::new(), Wire { dials: usize::MAX, ..Wire::new() });
+    (peer.acknowledges, peer.known) = (false, known(0, 2000));
+    let sent = send(&sender, 0..5);
+    wire.run(&mut core, &mut peer);
+    peer.disconnect();
+    peer.producers.values_mut().for_each(|producer| producer.next = 3);
+    wire.run(&mut core, &mut peer);
+    let before = peer.published();
+
+    peer.disconnect();
+    peer.known = known(1000, 5000);
+    peer.producers.clear();
+    wire.run(&mut core, &mut peer);
+    assert_eq!(peer.published(), before);
+    assert_eq!(now(sent[4].durable()).unwrap().unwrap_err().kind(), ErrorKind::Forgotten);
+}
+
+/// NC-PUB-035
+#[test]
+fn a_forgotten_publisher_neither_awaits_its_written_records_nor_reports_them_as_lost() {
+    let (mut core, _handle, sender) = publisher(options());
+    let (mut peer, mut wire) = (ScriptedNode::new(), Wire { dials: usize::MAX, ..Wire::new() });
+    (peer.durability, peer.known) = (Durability::Os, known(0, 0));
+    send(&sender, 0..5);
+    wire.run(&mut core, &mut peer);
+    assert!(now(sender.flush()).is_none());
+    peer.known = known(1000, 5000);
+    for _ in 0..2 {
+        peer.disconnect();
+        peer.producers.clear();
+        wire.run(&mut core, &mut peer);
+        now(sender.flush()).unwrap().unwrap();
+    }
+}

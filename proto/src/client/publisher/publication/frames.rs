@@ -75,7 +75,11 @@ impl Publication {
         if splits_append || own_end.is_some_and(|end| reported > end) {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
-        let is_forgotten = self.is_forgotten(&opened);
+        let hides_unacked = self.may_hide_unacked(&opened);
+        let forgotten_before =
+            opened.known.map(|known| known.from).filter(|from| reported == 0 && from.0 > 0);
+        let acked_before = self.channel.and_then(|channel| channel.acked_before);
+        let is_forgotten = hides_unacked || (acked_before.is_some() && acked_before <= forgotten_before);
         self.requeue_written(&opened);
         let first_unacked = self.outgoing.iter().find_map(Outgoing::batch).map(|batch| batch.first);
         let first_kept = first_unacked.unwrap_or(self.written);
@@ -93,13 +97,20 @@ impl Publication {
             // The sequence numbers alone may look right, and the records of the other program would pass for those of this one.
             return Err(ClientError::ForeignNote);
         }
-        if is_forgotten && self.written < self.unsent {
+        // A batch is sent again as a whole, and only a node that knows this producer skips the part that it has.
+        let would_double = forgotten_before.is_some() && first_kept < self.written;
+        if (hides_unacked || would_double) && self.written < self.unsent {
             return Err(ClientError::Forgotten { in_doubt: self.written..=self.unsent - 1 });
         }
         self.channel = Some(OpenedChannel {
             log: opened.log,
             durability: opened.durability,
             unacked_from: opened.known.map_or(Offset::ZERO, |known| known.end),
+            acked_before: if reported > self.written {
+                opened.known.map(|known| known.end)
+            } else {
+                acked_before
+            },
         });
         self.needs_note &= reported == 0 && opened.note.bytes().is_empty();
         // The node acknowledged these as written, and lost them with its power. They are not kept here any more.
@@ -111,7 +122,8 @@ impl Publication {
             reconnect.mark_progress();
         }
         // PUBLISH_OPENED promises that all records in the log are durable.
-        (self.written, self.durable) = (self.written.max(reported), self.durable.max(reported));
+        let stored = if is_forgotten { self.written } else { reported };
+        (self.written, self.durable) = (self.written.max(stored), self.durable.max(stored));
         self.drop_acknowledged(reported, self.outgoing.len());
         Ok(PublisherEvent::Opened { opened, lost })
     }
@@ -129,8 +141,8 @@ impl Publication {
         }
     }
 
-    /// True if the log may have records of this producer although the node reports none.
-    fn is_forgotten(&self, opened: &PublishOpened) -> bool {
+    /// True if the log may have unacknowledged records of this producer although the node reports none.
+    fn may_hide_unacked(&self, opened: &PublishOpened) -> bool {
         let Some(channel) = self.channel.filter(|_| opened.next_sequence == 0) else { return false };
         match opened.known {
             Some(known) => known.from > channel.unacked_from,
@@ -150,6 +162,7 @@ impl Publication {
         }
         if let (Some(channel), Some(offset)) = (&mut self.channel, ack.first_offset) {
             channel.unacked_from = channel.unacked_from.max(offset.plus(ack.count));
+            channel.acked_before = Some(channel.unacked_from);
         }
         self.written = self.written.max(end);
         if ack.level == AckLevel::Durable {

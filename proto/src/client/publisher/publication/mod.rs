@@ -63,6 +63,8 @@ struct OpenedChannel {
     durability: Durability,
     /// If a record that was sent and is not acknowledged is in the log, then at or after this offset.
     unacked_from: Offset,
+    /// All acknowledged records are before this offset. It is `None` while there are none.
+    acked_before: Option<Offset>,
 }
 
 /// The half of a publisher that faces the connection.
