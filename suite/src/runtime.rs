@@ -87,6 +87,12 @@ pub trait TestRuntime:
     ) -> Result<Record, Error>;
     /// See the sender.
     fn send_batch(sender: &Self::Sender, records: Vec<NewRecord>) -> Result<Option<Self::Sent>, Error>;
+    /// Appends the records, and returns the offset of the first one if it is known.
+    fn append(
+        sender: &Self::Sender,
+        records: &[&str],
+        if_next: Option<Offset>,
+    ) -> Result<Option<Offset>, Error>;
     /// See what became of a record.
     fn written(sent: &Self::Sent) -> Result<(), Error>;
     /// See what became of a record.
@@ -211,6 +217,15 @@ macro_rules! async_handles {
 
         fn send_batch(sender: &Self::Sender, records: Vec<NewRecord>) -> Result<Option<Self::Sent>, Error> {
             $wait(sender.send_batch(records))
+        }
+
+        fn append(
+            sender: &Self::Sender,
+            records: &[&str],
+            if_next: Option<Offset>,
+        ) -> Result<Option<Offset>, Error> {
+            let append = sender.append(records.iter().copied());
+            Ok($wait(if let Some(offset) = if_next { append.if_next(offset) } else { append })?.first)
         }
 
         fn written(sent: &Self::Sent) -> Result<(), Error> {

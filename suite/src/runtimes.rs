@@ -216,6 +216,15 @@ impl TestRuntime for Std {
         sender.send_batch(records)
     }
 
+    fn append(
+        sender: &Self::Sender,
+        records: &[&str],
+        if_next: Option<Offset>,
+    ) -> Result<Option<Offset>, Error> {
+        let append = sender.append(records.iter().copied());
+        Ok(if let Some(offset) = if_next { append.if_next(offset) } else { append }.wait()?.first)
+    }
+
     fn written(sent: &Self::Sent) -> Result<(), Error> {
         sent.written()
     }

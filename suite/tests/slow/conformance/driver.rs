@@ -2,11 +2,11 @@
 //! library is not compiled into a further program for three runtimes.
 
 use std::time::Duration;
-use std::{env, future, io, process};
+use std::{env, future, io, process, thread};
 
 use netchan_conform::Peer;
 use netchan_node::Node;
-use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Start};
+use netchan_node::api::prelude::{Error, ErrorKind, NewRecord, Offset, Record, Start};
 use netchan_smol::Smol;
 use netchan_std::Std;
 use netchan_suite::TestRuntime;
@@ -17,6 +17,7 @@ use super::shim::{Shim, Side};
 
 /// Precedes the driver's arguments, all of which the test harness takes for names of tests.
 const MARKER: &str = "as-driver";
+const COMMIT_EVERY: u64 = 5;
 
 /// The client on a runtime, or behind a shim with one of the [`bugs`].
 pub(super) fn client(runtime_or_bug: &str) -> Peer {
@@ -40,6 +41,9 @@ pub(super) fn client(runtime_or_bug: &str) -> Peer {
 fn the_program_that_the_kit_starts() {
     let arguments: Vec<String> = env::args().skip_while(|argument| argument != MARKER).collect();
     let [_, runtime_or_bug, verb, address, rest @ ..] = &arguments[..] else { return };
+    if verb == "verbs" {
+        return println!("verbs receive watch consume collect publish append call work serve");
+    }
     let result = match runtime_or_bug.as_str() {
         "tokio" => drive::<Tokio>(verb, address, rest),
         "smol" => drive::<Smol>(verb, address, rest),
@@ -60,10 +64,12 @@ fn drive<Rt: TestRuntime>(verb: &str, address: &str, rest: &[String]) -> Result<
     let node = Rt::wait(|| builder.start())?;
     let target = format!("{address}/{}", rest[0]);
     let result = match verb {
-        "receive" => {
-            receive(&node, target, if rest[1] == "latest" { Start::Latest } else { Start::Earliest })
-        }
+        "receive" | "consume" => receive(&node, target, start(&rest[1]), rest.get(2)),
+        "watch" | "collect" => watch(&node, target, start(&rest[1]), rest.get(2)),
         "publish" => publish(&node, target),
+        "append" => append(&node, target),
+        "call" => call(&node, target),
+        "serve" => serve(&node, target, &rest[1]),
         "work" => work(&node, target, &rest[1]),
         "hold" => hold(&node, target, &rest[1]),
         _ => panic!("unknown verb {verb}"),
@@ -72,19 +78,73 @@ fn drive<Rt: TestRuntime>(verb: &str, address: &str, rest: &[String]) -> Result<
     result
 }
 
-fn receive<Rt: TestRuntime>(node: &Node<Rt>, target: String, start: Start) -> Result<(), Error> {
-    let mut receiver = Rt::wait(|| node.receiver(target).from(start).open())?;
+fn start(word: &str) -> Start {
+    if word == "latest" { Start::Latest } else { Start::Earliest }
+}
+
+fn record_line(record: &Record) -> String {
+    format!("record {} {}", record.offset, String::from_utf8_lossy(&record.payload))
+}
+
+/// Returns the error itself if it is final.
+fn event_line(error: Error) -> Result<String, Error> {
+    match error.kind() {
+        ErrorKind::Gap { from, to, .. } => Ok(format!("gap {from} {to}")),
+        ErrorKind::Truncated { end, .. } => Ok(format!("truncated {end}")),
+        ErrorKind::Conflict { next } => Ok(format!("conflict {next}")),
+        _ => Err(error),
+    }
+}
+
+fn receive<Rt: TestRuntime>(
+    node: &Node<Rt>,
+    target: String,
+    start: Start,
+    cursor: Option<&String>,
+) -> Result<(), Error> {
+    let builder = node.receiver(target).from(start);
+    let mut receiver =
+        Rt::wait(|| if let Some(name) = cursor { builder.cursor(name) } else { builder }.open())?;
     loop {
         match Rt::recv(&mut receiver) {
             Ok(Some(record)) => {
-                println!("record {} {}", record.offset, String::from_utf8_lossy(&record.payload))
+                println!("{}", record_line(&record));
+                if cursor.is_some() && record.offset.0.is_multiple_of(COMMIT_EVERY) {
+                    let position = Rt::position(&receiver).unwrap();
+                    Rt::commit(&mut receiver, position)?;
+                    println!("committed");
+                }
             }
             Ok(None) => return Ok(()),
-            Err(error) => match error.kind() {
-                ErrorKind::Gap { from, to, .. } => println!("gap {from} {to}"),
-                ErrorKind::Truncated { end, .. } => println!("truncated {end}"),
-                _ => return Err(error),
-            },
+            Err(error) => println!("{}", event_line(error)?),
+        }
+    }
+}
+
+fn watch<Rt: TestRuntime>(
+    node: &Node<Rt>,
+    target: String,
+    start: Start,
+    cursor: Option<&String>,
+) -> Result<(), Error> {
+    let builder = node.receiver_of(target).from(start);
+    let mut receiver =
+        Rt::wait(|| if let Some(name) = cursor { builder.cursor(name) } else { builder }.open())?;
+    loop {
+        match Rt::recv_of(&mut receiver) {
+            Ok(Some(received)) => {
+                println!("channel {} {}", received.channel, record_line(&received.record));
+                if cursor.is_some() && received.record.offset.0.is_multiple_of(COMMIT_EVERY) {
+                    Rt::commit_received_of(&mut receiver)?;
+                    println!("committed");
+                }
+            }
+            Ok(None) => return Ok(()),
+            Err(error) => {
+                // Only the text of an error names its channel.
+                let text = error.to_string();
+                println!("channel {} {}", text.split(": ").next().unwrap(), event_line(error)?);
+            }
         }
     }
 }
@@ -94,7 +154,40 @@ fn publish<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error
     for line in io::stdin().lines() {
         Rt::send(&sender, NewRecord::new(line.unwrap()))?;
     }
+    Rt::close(&sender)?;
+    // Only `flush` reports records that the server has acknowledged and then lost.
+    Rt::flush(&sender).or_else(|error| if error.kind() == ErrorKind::Poisoned { Err(error) } else { Ok(()) })
+}
+
+fn append<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error> {
+    let sender = Rt::wait(|| node.sender(target).resend_written().open())?;
+    for line in io::stdin().lines() {
+        match line.unwrap().split(' ').collect::<Vec<_>>()[..] {
+            ["send", payload] => drop(Rt::send(&sender, NewRecord::new(payload.to_owned()))?),
+            ["append", condition, ref payloads @ ..] => {
+                match Rt::append(&sender, payloads, condition.parse().ok().map(Offset)) {
+                    Ok(Some(first)) => println!("appended {first}"),
+                    Ok(None) => println!("appended none"),
+                    Err(error) => println!("{}", event_line(error)?),
+                }
+            }
+            ["flush"] => {
+                Rt::flush(&sender)?;
+                println!("flushed");
+            }
+            _ => panic!("unknown command"),
+        }
+    }
     Rt::close(&sender)
+}
+
+fn call<Rt: TestRuntime>(node: &Node<Rt>, target: String) -> Result<(), Error> {
+    let sender = Rt::wait(|| node.sender(target).open())?;
+    for line in io::stdin().lines() {
+        let result = Rt::call(&sender, NewRecord::new(line.unwrap()), Duration::from_secs(3600), true)?;
+        println!("answer {}", String::from_utf8_lossy(&result.payload));
+    }
+    Ok(())
 }
 
 fn work<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result<(), Error> {
@@ -108,8 +201,27 @@ fn work<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result
             Err(error) => return Err(error),
         };
         println!("job {} {} {}", job.offset, job.attempt(), String::from_utf8_lossy(&job.payload));
-        Rt::wait(|| if job.payload == "fail" { job.failed("as asked") } else { job.done() })?;
+        match Rt::wait(|| if job.payload == "fail" { job.failed("as asked") } else { job.done() }) {
+            Err(error) if error.kind() == ErrorKind::JobLost => {}
+            answered => answered?,
+        }
     }
+}
+
+fn serve<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result<(), Error> {
+    let worker = Rt::wait(|| node.worker(target).group(group).open())?;
+    let stopper = worker.stopper();
+    thread::spawn(move || {
+        io::stdin().lines().for_each(drop);
+        stopper.stop();
+    });
+    Rt::wait(|| {
+        worker.run(1, |job| {
+            let payload = String::from_utf8_lossy(&job.payload).into_owned();
+            println!("job {} {} {payload}", job.offset, job.attempt());
+            future::ready(if payload == "fail" { Err("as asked") } else { Ok(NewRecord::new(payload)) })
+        })
+    })
 }
 
 fn hold<Rt: TestRuntime>(node: &Node<Rt>, target: String, group: &str) -> Result<(), Error> {
