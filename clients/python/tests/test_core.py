@@ -81,6 +81,7 @@ def test_a_cut_between_opened_and_truncated_hides_no_rollback():
         (0, 0, [0, 1]),
         (1, 0, [1]),
         (2, 0, []),
+        (0, 10, [0, 1]),
         (0, 11, [1]),
         (0, 12, netchan.Uncertain),
         (3, 0, netchan.ProtocolError),

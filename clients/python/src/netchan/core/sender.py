@@ -55,6 +55,7 @@ class SenderSession(Session):
         self._level = _DURABLE  # the level that counts as an acknowledgement
         self._next_ack: dict[int, int] = {}  # for each level, on this stream
         self._floor = 0  # F of NC-PUB-035
+        self._origin = 0  # no record of this sender is before this offset
         self._closing = False
         self._appends: deque[_Batch] = deque()  # sent on any stream, and without an answer
         self._conditional: Append | None = None  # nothing may follow it until it is answered (NC-APP-030)
@@ -179,8 +180,10 @@ class SenderSession(Session):
         if stored > self._published:
             raise ProtocolError("the node claims to have records that were never sent")
         known_from, end = opened.known or (0, 0)
+        if not self._published:
+            self._origin = end
         # The node may have forgotten this producer, and would then store repeated records twice.
-        forgotten = stored == 0 and known_from > 0
+        forgotten = stored == 0 and known_from > self._origin
         if forgotten:
             stored = self.acknowledged
         self._sent += self._unsent
