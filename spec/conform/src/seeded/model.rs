@@ -9,7 +9,7 @@ use crate::value::{Item, Value};
 pub(super) const CHANNEL: &str = "conform/0";
 /// A payload of this size spans several frames, and blocks a driver that prints it while the kit does not read.
 const LARGE_PAYLOAD: usize = 140_000;
-/// All payloads of a run stay below the 1 MiB that a strict publisher keeps (NC-MIN-005).
+/// The payloads before the last power failure stay below the 1 MiB that a strict publisher keeps (NC-MIN-005).
 const MAX_LARGE_PAYLOADS: usize = 6;
 
 /// A server for one role, which also judges the client. An error is the reason for a failure.
@@ -26,6 +26,11 @@ pub(super) trait Model {
 
     /// Adds work for which the client needs a connection.
     fn feed(&mut self, world: &mut World<'_>);
+
+    /// Adds more work than fits the queues and windows of a usual client. Returns false if the role has none to fill.
+    fn flood(&mut self, _: &mut World<'_>) -> bool {
+        false
+    }
 
     /// Changes what can change while the server is down.
     fn restart(&mut self, _: &mut World<'_>) {}
@@ -106,8 +111,17 @@ impl World<'_> {
         let is_wanted = std::mem::take(&mut self.wants_large_payload) || self.one_in(150);
         let is_large = is_wanted && self.large_payloads < MAX_LARGE_PAYLOADS;
         self.large_payloads += usize::from(is_large);
-        self.payloads += 1;
         let padding = if is_large { LARGE_PAYLOAD } else { self.random.usize(..9) };
+        self.padded(padding)
+    }
+
+    /// Returns payloads that have about so many bytes together.
+    pub(super) fn bulk(&mut self, bytes: usize) -> Vec<String> {
+        (0..bytes / LARGE_PAYLOAD).map(|_| self.padded(LARGE_PAYLOAD)).collect()
+    }
+
+    fn padded(&mut self, padding: usize) -> String {
+        self.payloads += 1;
         format!("p{}{}", self.payloads, "x".repeat(padding))
     }
 

@@ -195,6 +195,14 @@ impl Model for Publishing {
         }
     }
 
+    fn flood(&mut self, world: &mut World<'_>) -> bool {
+        if !self.has_commands {
+            world.lines = world.bulk(10 << 20);
+            self.given.extend(world.lines.clone());
+        }
+        !self.has_commands
+    }
+
     fn restart(&mut self, world: &mut World<'_>) {
         if world.one_in(2) && (world.options.strict || self.durability == SYNC) {
             self.roll_back(world.random.usize(self.durable..=self.stored.len()), world);

@@ -194,6 +194,14 @@ impl Model for Receiving {
         }
     }
 
+    fn flood(&mut self, world: &mut World<'_>) -> bool {
+        let Some((log, _)) = self.logs.iter_mut().rfind(|(log, _)| !log.is_sealed && !log.is_deleted) else {
+            return false;
+        };
+        world.bulk(2 << 20).into_iter().for_each(|payload| log.append(vec![payload]));
+        true
+    }
+
     fn restart(&mut self, world: &mut World<'_>) {
         for (log, _) in self.logs.iter_mut().filter(|(log, _)| log.name != TRANSIENT) {
             if !self.has_cursor && world.one_in(2) {

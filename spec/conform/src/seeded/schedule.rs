@@ -20,7 +20,7 @@ const CUTS_DURING_INPUT: usize = 10;
 const CUTS_AFTER_INPUT: usize = 2;
 const MAX_STEPS_BETWEEN_CUTS: usize = 10;
 /// A client may send all of its input again after each cut.
-const MAX_INPUT: usize = 64 << 20;
+const MAX_INPUT: usize = 128 << 20;
 const EVENTS: &[&str] = &[
     "record ",
     "gap ",
@@ -53,7 +53,7 @@ pub(super) fn run(
     let input = Input::with_limit(MAX_INPUT);
     let driver = start(&input).map_err(|stop| (stop, String::new()))?;
     let mut run = Run { plan, model, start: &start, driver, input, world, has_ended_input: false };
-    run.all()
+    run.all(seed % 4 == 3)
         .map_err(|stop| (stop, format!("{}{}", run.world.network.context.transcript, run.driver.stderr())))
 }
 
@@ -70,7 +70,7 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn all(&mut self) -> Result<(), Stop> {
+    fn all(&mut self, floods: bool) -> Result<(), Stop> {
         self.wait("open its channels", |run| Ok(run.model.is_ready(&mut run.world)?))?;
         for _ in 0..CUTS_DURING_INPUT {
             self.connection()?;
@@ -84,6 +84,9 @@ impl<'a> Run<'a> {
         // A publisher may drop written records when its input ends, so it first has to replace the lost ones.
         self.act(Model::feed);
         self.wait("catch up", |run| Ok(run.model.missing().is_none()))?;
+        if floods && self.model.flood(&mut self.world) {
+            self.congest()?;
+        }
         self.connection()?;
         if self.plan.u8(..3) > 0 {
             self.cut()?;
@@ -131,8 +134,23 @@ impl<'a> Run<'a> {
         if !self.has_ended_input {
             self.world.random = self.plan.fork();
             action(&mut *self.model, &mut self.world);
-            self.world.lines.drain(..).for_each(|line| self.driver.write_line(line.as_bytes()));
+            self.write_input();
         }
+    }
+
+    fn write_input(&mut self) {
+        self.world.lines.drain(..).for_each(|line| self.driver.write_line(line.as_bytes()));
+    }
+
+    /// Lets a flood pile up in the client, and cuts the connection while its queues are full.
+    fn congest(&mut self) -> Result<(), Stop> {
+        self.write_input();
+        self.input.hold_stdout(true);
+        self.exchange([1.0, 1.0])?;
+        self.linger(self.world.options.quiet * 20, |_| Ok(false))?;
+        self.cut()?;
+        self.connection()?;
+        self.wait("catch up", |run| Ok(run.model.missing().is_none()))
     }
 
     fn cut(&mut self) -> Result<(), Stop> {

@@ -110,7 +110,7 @@ fn the_clients_of_each_adapter_are_strict() {
 #[test]
 fn the_clients_of_each_adapter_lose_and_double_nothing_in_seeded_runs() {
     thread::scope(|threads| {
-        for (runtime, seed) in ["tokio", "smol", "threads"].into_iter().zip(0..) {
+        for (runtime, seed) in ["tokio", "smol", "threads"].into_iter().zip(1..) {
             let mut options = patient();
             (options.strict, options.only, options.seeds) = (true, vec!["seeded".into()], seed..seed + 1);
             threads.spawn(move || assert_passes(&driver::client(runtime), &options));
