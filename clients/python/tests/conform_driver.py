@@ -23,7 +23,9 @@ COMMIT_EVERY = 5
 
 
 def say(*words: object) -> None:
-    print(*("none" if word is None else word for word in words), flush=True)
+    # With PYTHONUNBUFFERED, sys.stdout drops the rest of a long write that a signal has interrupted.
+    with open(sys.stdout.fileno(), "w", closefd=False) as buffered:
+        print(*("none" if word is None else word for word in words), file=buffered)
 
 
 def say_about(target: str, channel: str, *words: object) -> None:
