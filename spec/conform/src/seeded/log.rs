@@ -11,7 +11,7 @@ pub(super) struct Log {
     pub(super) id: [u8; 16],
     /// The offset before which retention has removed the records.
     pub(super) first: u64,
-    /// The offset before which the records are older than any time that a client asks for.
+    /// The offset before which the records are older than any time that a client asks for. No rollback takes them.
     pub(super) first_recent: u64,
     pub(super) is_sealed: bool,
     pub(super) is_deleted: bool,
@@ -64,7 +64,8 @@ impl Log {
     /// Loses the seal and some batches of the current epoch, and begins the next one.
     pub(super) fn roll_back(&mut self, random: &mut Rng) {
         let chosen = self.records.get(self.records.len().saturating_sub(random.usize(..12)));
-        let chosen = chosen.filter(|record| record.epoch == self.epoch() && record.base >= self.first);
+        let kept = self.first.max(self.first_recent);
+        let chosen = chosen.filter(|record| record.epoch == self.epoch() && record.base >= kept);
         let end = chosen.map_or(self.end(), |record| record.base);
         self.rolled_back.extend((end..).zip(self.records.drain(end as usize..).map(|record| record.payload)));
         self.epoch_ends.push(end);
