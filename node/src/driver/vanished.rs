@@ -72,6 +72,12 @@ impl PeerWatch {
         let connection = Arc::new(Connection::default());
         let mut peers = lock(&self.peers);
         let is_first = peers.is_empty();
+        // Only Linux has the checks that remove closed connections. The spare room keeps these sweeps rare.
+        if peers.len() == peers.capacity() {
+            peers.retain(|peer| peer.connection.strong_count() > 0);
+            let open = peers.len();
+            peers.reserve(open);
+        }
         let address = canonical(peer);
         peers.push(Peer { address, connection: Arc::downgrade(&connection), silent_since: None });
         let mut served = Box::pin(served);
@@ -193,6 +199,15 @@ mod tests {
             assert!(check(&silent, 4748, 56), "another port");
             assert!(check(&silent, 4747, 60) && !check(&silent, 4747, 85));
         }
+    }
+
+    #[test]
+    fn closed_connections_are_forgotten_without_checks() {
+        let (watch, peer) = (PeerWatch::default(), "10.0.0.2:40000".parse().unwrap());
+        let _open = watch.watch(peer, pending());
+        (0..10_000).for_each(|_| drop(watch.watch(peer, pending())));
+        let peers = lock(&watch.peers);
+        assert!(peers.len() < 16 && peers[0].connection.strong_count() == 1);
     }
 
     #[test]
