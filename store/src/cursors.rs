@@ -6,13 +6,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use netchan_proto::limits::{MAX_CHANNEL_CURSORS, MAX_NODE_CURSORS};
+use netchan_proto::limits::MAX_CHANNEL_CURSORS;
 use netchan_proto::wire::{CursorInfo, CursorKey};
 use netchan_proto::{ChannelName, LogId, Offset, Position, Positions, Start, Timestamp};
 
 use crate::cursor_entry::{PREFIX, StoredCursor, decode, encode, key_of, parse_key, prefix_of};
 use crate::log::Log;
 use crate::state_log::{Change, StateLog, Values};
+use crate::table_sizes::table_sizes;
 use crate::{LogError, StoreError};
 
 mod groups;
@@ -284,7 +285,7 @@ fn new_cursor(
 ) -> Result<StoredCursor, CursorError> {
     let limits = [
         ("the channel", prefix_of(&key.channel), MAX_CHANNEL_CURSORS),
-        ("the node", PREFIX.to_vec(), MAX_NODE_CURSORS),
+        ("the node", PREFIX.to_vec(), table_sizes().node_cursors),
     ];
     for (what, prefix, limit) in limits {
         if values.count(&prefix) >= limit {

@@ -60,6 +60,7 @@ mod standby;
 mod state_log;
 mod store;
 mod sync;
+mod table_sizes;
 
 pub use clock::{Clock, SystemClock};
 pub use cluster_file::ClusterFile;
@@ -82,3 +83,5 @@ pub use state_log::StateLog;
 pub use store::ahead::channels_ahead;
 pub use store::settings::channel_settings;
 pub use store::{CreatedChannels, CreationTicket, Store};
+#[doc(hidden)]
+pub use table_sizes::shrink_tables;

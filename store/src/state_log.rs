@@ -19,6 +19,7 @@ use crate::error::{log_unusable, store_error};
 use crate::log::{CloseNote, Env, Log};
 use crate::meta::Meta;
 use crate::sync::{Mutex, locked};
+use crate::table_sizes::table_sizes;
 use crate::{AppendError, LogError, StoreError};
 
 /// The first byte of a payload that removes its key.
@@ -27,9 +28,7 @@ const REMOVED: u8 = 0;
 const SET: u8 = 1;
 /// Bytes read at a time.
 const CHUNK: usize = 1 << 20;
-/// The log is compacted once more than this was written, in bytes,
-const MIN_COMPACTED: usize = 1 << 20;
-/// and more than this many times the size of the current values.
+/// The log is compacted once this many times the size of the current values was written.
 const COMPACT_FACTOR: usize = 4;
 
 /// Begins the key of all that is kept for producers. The id of their log follows.
@@ -255,7 +254,7 @@ impl StateLog {
     }
 
     fn compact_if_due(&self, table: &mut Table) -> Result<(), StoreError> {
-        let is_due = table.written > MIN_COMPACTED && table.written > table.live * COMPACT_FACTOR;
+        let is_due = table.written > table_sizes().state_log && table.written > table.live * COMPACT_FACTOR;
         if is_due { self.compact(table) } else { Ok(()) }
     }
 

@@ -181,7 +181,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             committer: Mutex::new(committer),
             tasks: Tasks::default(),
             node: RwLock::new(NodeCore::with(
-                settings.node.clone(),
+                Rt::adapt(settings.node.clone()),
                 Arc::clone(&tokens),
                 Arc::clone(&spare_port),
                 settings.keepalive.total(),
@@ -343,7 +343,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             return Ok((!self.take_for_bucket(dir, bucket)?).then(|| location::socket_path(dir)));
         }
         let standby = Standby::of(Some(dir));
-        let find = || location::find(dir, self.settings.store.clone());
+        let find = || Rt::open_directory(dir, self.settings.store.clone());
         let found = match find()? {
             Location::Owned(store) if !self.settings.standby && standby.is_waiting() => {
                 store.close();
@@ -369,7 +369,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
         NodeCore::with(
-            NodeConfig { store, ..self.settings.node.clone() },
+            Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
             Arc::clone(&self.tokens),
             Arc::clone(&self.spare_port),
             self.settings.keepalive.total(),
@@ -440,7 +440,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Some(peer) = peer else { return self.spawn(served) };
         let (served, is_first) = self.peers.watch(peer, served);
         self.spawn(served);
-        if is_first && cfg!(target_os = "linux") {
+        if is_first && Rt::HAS_TCP_TABLES {
             self.check_peers();
         }
     }

@@ -12,8 +12,11 @@ use std::{fmt, io};
 use bytes::BytesMut;
 use netchan_proto::conn::Outbound;
 use netchan_proto::{Instant, Side};
+use netchan_store::StoreOptions;
 use socket2::{SockRef, TcpKeepalive};
 
+use crate::core::config::NodeConfig;
+use crate::core::location::{self, Location};
 use crate::driver::client_driver::Replaced;
 use crate::driver::tls::Security;
 use crate::error::Error;
@@ -299,6 +302,22 @@ pub trait Runtime: fmt::Debug + Send + Sync + Sized + 'static {
 
     /// Ends the writing half. Called once; errors are ignored.
     fn poll_close(stream: &mut Self::Stream, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// True if the system lists this runtime's connections in `/proc`. A simulation has connections of its own.
+    #[doc(hidden)]
+    const HAS_TCP_TABLES: bool = cfg!(target_os = "linux");
+
+    /// Opens a data directory. A simulation has disks of its own.
+    #[doc(hidden)]
+    fn open_directory(dir: &Path, options: StoreOptions) -> Result<Location, Error> {
+        location::find(dir, options)
+    }
+
+    /// Lets a simulation set the clock, and a new seed at each call.
+    #[doc(hidden)]
+    fn adapt(config: NodeConfig) -> NodeConfig {
+        config
+    }
 
     #[doc(hidden)]
     #[deprecated(note = "use `run`")]

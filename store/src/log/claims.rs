@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{Offset, ProducerId};
 
 use super::producers::{Entry, Producers};
 use super::results::Claim;
+use crate::table_sizes::table_sizes;
 
 /// Producers that publish between two checkpoints. A producer outlasts three such rounds in the table: that of its record, one in which
 /// it turns out to be quiet, and one while its mark is synced.
-const MAX_UNSAVED: usize = MAX_PRODUCERS / 4;
+fn max_unsaved() -> usize {
+    table_sizes().producers / 4
+}
 
 /// Where a producer stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,7 +108,7 @@ impl Claims {
     }
 
     pub(super) fn needs_checkpoint(&self) -> bool {
-        self.unsaved >= MAX_UNSAVED
+        self.unsaved >= max_unsaved()
     }
 
     /// Notes the log's end at the last checkpoint. Returns false if the table has dropped a producer that has published since.

@@ -5,8 +5,7 @@
 
 use netchan_proto::{Epoch, Offset, Timestamp};
 
-/// The most epochs remembered. Positions of older, forgotten epochs are taken to be valid.
-pub(super) const MAX_EPOCHS: usize = 256;
+use crate::table_sizes::table_sizes;
 
 /// The bits of an epoch's number that hold the fraction of the log's age.
 const FRACTION_BITS: u32 = 26;
@@ -49,7 +48,7 @@ impl Epochs {
         while self.0.last().is_some_and(|&(_, offset)| offset >= first) {
             self.0.pop();
         }
-        if self.0.len() == MAX_EPOCHS {
+        if self.0.len() == table_sizes().epochs {
             self.0.remove(0);
         }
         self.0.push((epoch, first));
@@ -73,7 +72,7 @@ impl Epochs {
 
     /// Whether `epoch` is older than those remembered.
     pub(super) fn has_forgotten(&self, epoch: Epoch) -> bool {
-        self.0.len() == MAX_EPOCHS && self.0.first().is_some_and(|&(oldest, _)| epoch < oldest)
+        self.0.len() == table_sizes().epochs && self.0.first().is_some_and(|&(oldest, _)| epoch < oldest)
     }
 }
 
@@ -117,7 +116,7 @@ mod tests {
         for epoch in 1..=300 {
             epochs.note(Epoch(epoch), Offset(u64::from(epoch)));
         }
-        assert_eq!(epochs.pairs().len(), MAX_EPOCHS);
+        assert_eq!(epochs.pairs().len(), table_sizes().epochs);
         assert!(epochs.has_forgotten(Epoch(44)));
         assert!(!epochs.has_forgotten(Epoch(45)));
     }

@@ -6,7 +6,9 @@ use netchan_proto::batch::{BatchHeader, HEADER_LEN, PRODUCER_PREFIX};
 use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{Offset, ProducerId};
 
-/// Producers forgotten at once.
+use crate::table_sizes::table_sizes;
+
+/// Producers forgotten at once, in a table of the full size.
 const FORGET: usize = 256;
 /// Bytes of one producer in a segment's head.
 pub(super) const ENTRY_LEN: usize = 32;
@@ -59,9 +61,10 @@ impl Producers {
 
     /// Forgets the producers silent for longest if the table would not fit a segment's head.
     fn forget_if_too_many(&mut self) {
-        if self.entries.len() + usize::from(self.known_from > Offset::ZERO) > MAX_PRODUCERS {
+        let most = table_sizes().producers;
+        if self.entries.len() + usize::from(self.known_from > Offset::ZERO) > most {
             let mut lasts: Vec<Offset> = self.entries.values().map(|entry| entry.last).collect();
-            let (_, &mut keep_from, _) = lasts.select_nth_unstable(FORGET);
+            let (_, &mut keep_from, _) = lasts.select_nth_unstable(FORGET * most / MAX_PRODUCERS);
             self.entries.retain(|_, entry| entry.last >= keep_from);
             self.known_from = self.known_from.max(keep_from);
         }

@@ -7,13 +7,14 @@ use netchan_proto::crc::crc32c;
 use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{ChannelName, Digest, Epoch, LogId, Offset, Timestamp};
 
-use super::epochs::{Epochs, MAX_EPOCHS};
+use super::epochs::Epochs;
 use super::file::read_exactly;
 use super::index::Index;
 use super::producers::{ENTRY_LEN, Producers};
 use crate::disk::{Disk, DiskFile, Open};
 use crate::error::{is_short_of_files, is_shortage};
 use crate::sync::{Mutex, MutexGuard, locked};
+use crate::table_sizes::MAX_EPOCHS;
 
 /// Bytes of a head's fixed part. The first batch begins at a multiple of it.
 pub(crate) const HEAD_LEN: usize = 4096;

@@ -9,13 +9,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use netchan_proto::limits::MAX_PRODUCERS;
 use netchan_proto::{Epoch, Offset, ProducerId};
 
 use super::{Change, NOTE, StateLog, Values};
 use crate::error::store_error;
 use crate::log::claims::{Snapshot, Standing};
 use crate::log::{Claim, Log};
+use crate::table_sizes::table_sizes;
 use crate::{LogError, StoreError};
 
 /// Ends the key of a mark, and that of the horizon.
@@ -174,6 +174,6 @@ fn changed_marks(values: &Values<'_>, log: &Log, snapshot: &Snapshot, are_valid:
     }
     // A producer without a note may be between two connections, or gone for good.
     absent.sort_unstable();
-    changes.extend(absent.into_iter().skip(MAX_PRODUCERS).map(|(_, id)| (mark_key(log, id), None)));
+    changes.extend(absent.into_iter().skip(table_sizes().producers).map(|(_, id)| (mark_key(log, id), None)));
     changes
 }

@@ -61,7 +61,7 @@ impl SimFile {
     /// The length that the file can have, at most `len`.
     fn possible_len(&self, sim: &mut Sim, len: usize) -> io::Result<usize> {
         let had = sim.file(self.inode)?.now.len();
-        if sim.is_full {
+        if sim.is_full || len <= had {
             return Ok(len.min(had));
         }
         let free = usize::try_from(sim.capacity.saturating_sub(sim.used())).unwrap_or(usize::MAX);

@@ -1,0 +1,39 @@
+//! The sizes of the tables that fill with time. A simulation shrinks them, so that minutes fill what would take months.
+
+use std::cell::Cell;
+
+use netchan_proto::limits::{MAX_NODE_CURSORS, MAX_PRODUCERS};
+
+/// The most epochs remembered. Positions of older, forgotten epochs are taken to be valid.
+pub(crate) const MAX_EPOCHS: usize = 256;
+
+#[derive(Clone, Copy)]
+pub(crate) struct TableSizes {
+    pub(crate) producers: usize,
+    pub(crate) epochs: usize,
+    pub(crate) node_cursors: usize,
+    /// The bytes that are written to the state log before it may be compacted.
+    pub(crate) state_log: usize,
+}
+
+const REAL: TableSizes = TableSizes {
+    producers: MAX_PRODUCERS,
+    epochs: MAX_EPOCHS,
+    node_cursors: MAX_NODE_CURSORS,
+    state_log: 1 << 20,
+};
+const SHRUNK: TableSizes = TableSizes { producers: 32, epochs: 8, node_cursors: 48, state_log: 8 << 10 };
+
+thread_local! {
+    static IS_SHRUNK: Cell<bool> = const { Cell::new(false) };
+}
+
+pub(crate) fn table_sizes() -> TableSizes {
+    if IS_SHRUNK.get() { SHRUNK } else { REAL }
+}
+
+/// Sets whether the stores of this thread have small tables. It is for the simulator, whose stores use no other thread.
+#[doc(hidden)]
+pub fn shrink_tables(is_shrunk: bool) {
+    IS_SHRUNK.set(is_shrunk);
+}
