@@ -112,10 +112,15 @@ impl<E> Schedule<E> {
         self.at(self.now.plus(wait), event);
     }
 
+    /// Lets time pass without taking events, which are late then.
+    pub fn skip(&mut self, time: Duration) {
+        self.now = self.now.plus(time);
+    }
+
     /// Takes the next event and advances the time.
     pub fn next_event(&mut self) -> Option<E> {
         let due = self.heap.pop()?;
-        self.now = due.at;
+        self.now = self.now.max(due.at);
         Some(due.event)
     }
 }

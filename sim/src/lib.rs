@@ -24,6 +24,8 @@
 //! | `members` | another simulation: the members of a cluster |
 //! | `bucket` | another simulation: stores that share a bucket |
 //! | `appends` | another simulation on the same host and network: atomic appends |
+//! | `runtime` | a `Runtime` on which whole nodes run |
+//! | `life` | another simulation, on that runtime: a small system of programs that use the public API |
 #![forbid(unsafe_code)]
 
 pub mod appender;
@@ -35,6 +37,7 @@ pub mod clock;
 pub mod env;
 pub mod host;
 pub mod jobs;
+pub mod life;
 pub mod members;
 pub mod names;
 pub mod network;
@@ -48,6 +51,7 @@ pub mod process_disk;
 pub mod producing;
 pub mod reader;
 pub mod rng;
+pub mod runtime;
 pub mod tap;
 pub mod trace;
 pub mod turnover;

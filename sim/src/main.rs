@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use netchan_sim::{Counters, Outcome, appends, bucket, members, run, run_workers};
+use netchan_sim::{Counters, Outcome, appends, bucket, life, members, run, run_workers};
 
 const USAGE: &str = "\
 netchan-sim --seeds N [--from N] [--keep-going]   run N seeds, from the first or from --from on
@@ -13,6 +13,7 @@ netchan-sim --members --seeds N | --seed N ...    the same for members of a clus
 netchan-sim --collector --seeds N | --seed N ...  the same for a receiver of all members
 netchan-sim --bucket --seeds N | --seed N ...     the same for stores that share a bucket
 netchan-sim --appends --seeds N | --seed N ...    the same for atomic appends
+netchan-sim --life --seeds N | --seed N ...       the same for a small system of whole nodes
 netchan-sim --scale N                             print figures of a cluster of N members
 Ends with 1 at a violation.";
 
@@ -56,6 +57,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Options, String>
             "--collector" => options.cluster = Some(members::run_collector),
             "--bucket" => options.cluster = Some(bucket::run),
             "--appends" => options.cluster = Some(appends::run),
+            "--life" => options.cluster = Some(life::run),
             "--workers" => options.workers = true,
             "--scale" => options.scale = Some(number()?),
             other => return Err(format!("{other} is not an option")),

@@ -1,4 +1,4 @@
-//! A simulated network of byte streams, with latency, fragmentation, bounded buffers, stalls, silence and
+//! A simulated network of byte streams, with latency, bandwidth, fragmentation, bounded buffers, stalls, silence and
 //! interruptions.
 //!
 //! A `Link` is a connection with a `Pipe` in each direction. It transfers bytes without knowledge of frames;
@@ -12,6 +12,9 @@ use std::time::Duration;
 
 use crate::rng::Rng;
 use crate::tap::Tap;
+
+/// The bytes that arrive together on a line with a bandwidth.
+const PACKET: usize = 1400;
 
 /// The number of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,6 +68,8 @@ pub struct LinkConditions {
     pub capacity: usize,
     /// Whether reads return few bytes at a time.
     pub is_choppy: bool,
+    /// The line whose [bandwidth](Network::set_bandwidth) it shares with other connections.
+    pub line: Option<usize>,
 }
 
 impl LinkConditions {
@@ -75,6 +80,7 @@ impl LinkConditions {
             latency: rng.time(Duration::from_micros(10), Duration::from_millis(120)),
             capacity: usize::try_from(capacity).unwrap_or(usize::MAX),
             is_choppy: rng.percent(25),
+            line: None,
         }
     }
 }
@@ -133,6 +139,9 @@ struct Link {
 pub struct Network {
     links: BTreeMap<LinkId, Link>,
     made: u64,
+    /// The bytes a second of each line that is limited, in each direction.
+    bandwidths: BTreeMap<usize, u64>,
+    is_untapped: bool,
 }
 
 fn index(side: Side) -> usize {
@@ -143,6 +152,32 @@ fn index(side: Side) -> usize {
 }
 
 impl Network {
+    /// A network whose taps hear nothing.
+    pub fn untapped() -> Network {
+        Network { is_untapped: true, ..Network::default() }
+    }
+
+    /// Limits a line to so many bytes a second, or lifts its limit.
+    pub fn set_bandwidth(&mut self, line: usize, rate: Option<u64>) {
+        self.bandwidths.remove(&line);
+        self.bandwidths.extend(rate.map(|rate| (line, rate)));
+    }
+
+    /// The connections of a line.
+    pub fn links_of(&self, line: usize) -> Vec<LinkId> {
+        self.links.iter().filter(|(_, link)| link.conditions.line == Some(line)).map(|(id, _)| *id).collect()
+    }
+
+    /// The time that a byte takes on a limited line. Connections that are sending get equal shares, as with TCP.
+    fn time_per_byte(&self, socket: Socket, now: Instant) -> Option<Duration> {
+        let line = self.links.get(&socket.link)?.conditions.line?;
+        let rate = self.bandwidths.get(&line)?;
+        let is_sending =
+            |id: &LinkId| *id == socket.link || self.links[id].pipes[index(socket.side)].last > now;
+        let sending = self.links_of(line).into_iter().filter(is_sending).count() as u64;
+        Some(Duration::from_nanos(sending * 1_000_000_000 / rate))
+    }
+
     /// Opens a connection.
     pub fn connect(&mut self, conditions: LinkConditions, now: Instant) -> LinkId {
         self.made += 1;
@@ -201,6 +236,7 @@ impl Network {
         rng: &mut Rng,
         wakes: &mut Vec<Wake>,
     ) -> Result<usize, Ending> {
+        let time_per_byte = self.time_per_byte(socket, now);
         let link = self.links.get_mut(&socket.link).ok_or(Ending::Reset)?;
         let conditions = link.conditions;
         let pipe = &mut link.pipes[index(socket.side)];
@@ -213,9 +249,19 @@ impl Network {
             return Ok(0);
         }
         let mut bytes = from.copy_to_bytes(count);
-        pipe.tap.listen(&bytes);
+        if !self.is_untapped {
+            pipe.tap.listen(&bytes);
+        }
         pipe.held += count;
         if pipe.is_lost || pipe.unread_from.is_some() {
+            return Ok(count);
+        }
+        if let Some(time) = time_per_byte {
+            for packet in bytes.chunks(PACKET) {
+                pipe.last = pipe.last.max(now.plus(conditions.latency)).plus(time * packet.len() as u32);
+                pipe.chunks.push_back((pipe.last, bytes.slice_ref(packet)));
+                wakes.push((pipe.last, socket.peer()));
+            }
             return Ok(count);
         }
         let mut parts = if count > 1 && rng.percent(10) { 2 } else { 1 };
@@ -242,7 +288,7 @@ impl Network {
         wakes: &mut Vec<Wake>,
     ) -> Read {
         let Some(link) = self.links.get_mut(&socket.link) else { return Read::Ended(Ending::Reset) };
-        let LinkConditions { latency, capacity, is_choppy } = link.conditions;
+        let LinkConditions { latency, capacity, is_choppy, .. } = link.conditions;
         let pipe = &mut link.pipes[index(socket.side.other())];
         let spare = into.capacity() - into.len();
         let mut room = if is_choppy && rng.percent(50) { spare.min(rng.index(700) + 1) } else { spare };
@@ -273,8 +319,8 @@ impl Network {
         }
     }
 
-    /// Closes one side, also when its process ends.
-    pub fn close(&mut self, socket: Socket, ending: Ending, now: Instant, wakes: &mut Vec<Wake>) {
+    /// Ends the output of one side, which can still read.
+    pub fn finish(&mut self, socket: Socket, ending: Ending, now: Instant, wakes: &mut Vec<Wake>) {
         let Some(link) = self.links.get_mut(&socket.link) else { return };
         let known = now.plus(link.conditions.latency);
         let out = &mut link.pipes[index(socket.side)];
@@ -283,6 +329,13 @@ impl Network {
             out.ending = Some((out.last, ending));
             wakes.push((out.last, socket.peer()));
         }
+    }
+
+    /// Closes one side, also when its process ends.
+    pub fn close(&mut self, socket: Socket, ending: Ending, now: Instant, wakes: &mut Vec<Wake>) {
+        self.finish(socket, ending, now, wakes);
+        let Some(link) = self.links.get_mut(&socket.link) else { return };
+        let known = now.plus(link.conditions.latency);
         let back = &mut link.pipes[index(socket.side.other())];
         if !back.is_lost {
             back.unread_from.get_or_insert(known);

@@ -91,6 +91,11 @@ impl ProcessDisk {
         Some(self.life.seen_early.load(Relaxed)).filter(|end| *end > 0)
     }
 
+    /// Returns true once the process has ended.
+    pub fn is_dead(&self) -> bool {
+        self.life.left.load(Relaxed) == 0
+    }
+
     /// Ends the process after this number of operations that change the disk.
     pub fn die_after(&self, operations: u64) {
         self.life.left.store(operations, Relaxed);

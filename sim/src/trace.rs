@@ -18,7 +18,7 @@ impl Trace {
     }
 
     /// Records an event. Each `{}` in `what` stands for one of the numbers.
-    pub fn note(&mut self, now: Instant, what: &'static str, numbers: &[u64]) {
+    pub fn note(&mut self, now: Instant, what: &str, numbers: &[u64]) {
         self.mix(now.0);
         for eight in what.as_bytes().chunks(8) {
             let mut word = [0; 8];
@@ -50,7 +50,8 @@ impl Trace {
         self.hash
     }
 
-    fn mix(&mut self, word: u64) {
+    /// Adds a number to the hash.
+    pub fn mix(&mut self, word: u64) {
         // The mixing function of wyhash.
         let wide = u128::from(self.hash ^ 0x9e37_79b9_7f4a_7c15) * u128::from(word ^ 0xe703_7ed1_a0b4_28db);
         self.hash = (wide as u64) ^ ((wide >> 64) as u64) ^ word.rotate_left(17);
@@ -58,7 +59,7 @@ impl Trace {
 }
 
 struct Filled<'a> {
-    what: &'static str,
+    what: &'a str,
     numbers: &'a [u64],
 }
 

@@ -30,7 +30,7 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn count(&mut self, what: &'static str) {
+    pub(crate) fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }
 }

@@ -1,0 +1,77 @@
+//! Checks that nothing keeps growing under a steady load, by comparing a short run of all programs with a long one.
+//!
+//! The memory of a program is what its kill frees. So every table counts, also one that nobody has thought of.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netchan_store::disk::{Disk, SimDisk};
+use netchan_store::{Commit, Store, StoreOptions};
+
+use super::Life;
+use super::faults::Fault;
+use super::ledger::Cause;
+use super::plan::{DEVICE, HUB, Program};
+use crate::runtime::{lock, note, sleep};
+
+/// The first run is long enough to fill the shrunk tables, and to begin retention.
+const RUNS: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(3_000)];
+
+/// A measured value, and the amount by which it varies at the same load.
+struct Size {
+    value: u64,
+    slack: u64,
+}
+
+impl Life {
+    pub(super) async fn check_growth(self: &Arc<Self>) {
+        self.measure_after(Duration::ZERO).await;
+        let short = self.measure_after(RUNS[0]).await;
+        for (what, long) in self.measure_after(RUNS[1]).await {
+            let before = short.get(&what).map_or(0, |size| size.value);
+            let text = format!("{what} grow from {before} to {}", long.value);
+            note(&text);
+            if long.value > before + long.slack {
+                self.ledger().violate(text);
+            }
+        }
+        self.ledger().report.count("steady runs");
+    }
+
+    async fn measure_after(self: &Arc<Self>, time: Duration) -> BTreeMap<String, Size> {
+        sleep(time).await;
+        let span = self.ledger().begin_span(Cause::Fault(Fault::Kill, HUB));
+        let mut sizes = BTreeMap::new();
+        // Either program of the hub may hold its directory, so they count together.
+        for (program, process) in std::mem::take(&mut *lock(&self.running)) {
+            let freed = -allocation_counter::measure(|| process.kill()).bytes_current;
+            let what = format!("the bytes in the memory of {:?}", program.machine());
+            sizes.entry(what).or_insert(Size { value: 0, slack: 256 << 10 }).value +=
+                freed.max(0).cast_unsigned();
+        }
+        for machine in [HUB, DEVICE] {
+            let disk = machine.disk().fork(0);
+            let mut add = |what, value, slack| {
+                sizes.insert(format!("the {what} of {machine:?}"), Size { value, slack })
+            };
+            add("bytes on the disk", disk.used(), 512 << 10);
+            add("files", count_files(&disk, ""), 40);
+            let options = StoreOptions { commit: Commit::Manual, ..StoreOptions::default() };
+            let store = Store::open(Arc::new(disk), options).expect("a store opens after a kill");
+            add("keys in the state log", store.state().scan(b"").len() as u64, 40);
+        }
+        Program::ALL.into_iter().for_each(|program| self.start(program));
+        self.ledger().end_span(span);
+        sizes
+    }
+}
+
+fn count_files(disk: &SimDisk, path: &str) -> u64 {
+    1 + disk
+        .list(path)
+        .unwrap_or_default()
+        .iter()
+        .map(|name| count_files(disk, &format!("{path}/{name}")))
+        .sum::<u64>()
+}

@@ -1,0 +1,176 @@
+//! Machines, each with an address and one data directory, and their processes.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::task::{Poll, Waker, ready};
+use std::time::Duration;
+
+use netchan_node::Error;
+use netchan_node::core::location::Location;
+use netchan_node::driver::Timer;
+use netchan_store::disk::SimDisk;
+use netchan_store::{Commit, Store, StoreError, StoreOptions};
+
+use super::executor::{SimTimer, drop_tasks, now, sleep, spawn, spawn_in, with};
+use crate::process_disk::ProcessDisk;
+
+/// The data directory of every machine. No real file can be there, so a node finds none of those that it keeps beside its store.
+pub const DATA_DIR: &str = "/dev/null/netchan";
+
+/// A machine. It exists from its first use on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Machine(pub u8);
+
+/// A process, which may have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Process {
+    pub(super) machine: Machine,
+    number: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Machines {
+    disks: BTreeMap<Machine, SimDisk>,
+    /// The process that has opened each directory last.
+    holders: BTreeMap<Machine, Process>,
+    running: BTreeMap<Process, Running>,
+    started: u64,
+}
+
+struct Running {
+    disk: ProcessDisk,
+    is_terminated: bool,
+    on_termination: Option<Waker>,
+}
+
+impl Machine {
+    /// The address on which a node of this machine listens.
+    pub fn address(self) -> SocketAddr {
+        ([10, 0, 0, self.0], 4747).into()
+    }
+
+    /// The machine's disk.
+    pub fn disk(self) -> SimDisk {
+        with(|world| {
+            world.machines.disks.entry(self).or_insert_with(|| SimDisk::new(world.rng.number())).clone()
+        })
+    }
+
+    /// Starts a process, which ends with `main`.
+    pub fn start(self, main: impl Future<Output = ()> + Send + 'static) -> Process {
+        let disk = ProcessDisk::new(&self.disk());
+        let process = with(|world| {
+            world.machines.started += 1;
+            let process = Process { machine: self, number: world.machines.started };
+            world
+                .machines
+                .running
+                .insert(process, Running { disk, is_terminated: false, on_termination: None });
+            process
+        });
+        let main = async move {
+            main.await;
+            process.die_after(0);
+        };
+        drop(spawn_in(process, Box::pin(main)).detached());
+        process
+    }
+
+    /// Ends all processes without a word to their peers. The machine goes on with `disk`, which loses some of what was not synced.
+    pub fn reboot_with(self, disk: SimDisk) {
+        self.silence_connections();
+        let all: Vec<Process> = with(|world| world.machines.running.keys().copied().collect());
+        all.into_iter().filter(|process| process.machine == self).for_each(Process::kill);
+        disk.crash();
+        with(|world| world.machines.disks.insert(self, disk));
+    }
+}
+
+impl Process {
+    /// The owner of the first task, which cannot be killed.
+    pub(super) const OUTSIDE: Process = Process { machine: Machine(0), number: 0 };
+
+    pub(super) fn current() -> Process {
+        with(|world| world.current)
+    }
+
+    fn running<T>(self, act: impl FnOnce(&mut Running) -> T) -> Option<T> {
+        with(|world| world.machines.running.get_mut(&self).map(act))
+    }
+
+    /// Returns true if the process has ended within the current step.
+    pub(super) fn is_dying(self) -> bool {
+        self.running(|running| running.disk.is_dead()) == Some(true)
+    }
+
+    /// Asks the process to stop, as SIGTERM does.
+    pub fn terminate(self) {
+        let waker = self.running(|running| {
+            running.is_terminated = true;
+            running.on_termination.take()
+        });
+        waker.flatten().into_iter().for_each(Waker::wake);
+    }
+
+    /// Kills the process after this number of changes to its disk.
+    pub fn die_after(self, operations: u64) {
+        self.running(|running| running.disk.die_after(operations));
+    }
+
+    /// Kills another process now.
+    pub fn kill(self) {
+        self.die_after(0);
+        drop_tasks(|process| process == self);
+        let was_holder = with(|world| {
+            world.machines.running.remove(&self).is_some()
+                && world.machines.holders.get(&self.machine) == Some(&self)
+        });
+        if was_holder {
+            self.machine.disk().kill();
+        }
+        self.close_sockets();
+    }
+
+    /// Waits until the process has ended.
+    pub async fn ended(self) {
+        while self.running(|_| ()).is_some() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+}
+
+/// Waits until this process is [asked to stop](Process::terminate).
+pub async fn terminated() {
+    poll_fn(|cx| {
+        let is_terminated = Process::current().running(|running| {
+            running.on_termination = Some(cx.waker().clone());
+            running.is_terminated
+        });
+        if is_terminated == Some(true) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
+/// Opens the store of this machine, with a task in place of its threads.
+pub(super) fn open_directory(options: StoreOptions) -> Result<Location, Error> {
+    let process = Process::current();
+    let disk = process.running(|running| running.disk.clone()).expect("only a process has a disk");
+    let (clock, seed) = with(|world| (Arc::clone(&world.clock), Some(world.rng.number())));
+    let store =
+        match Store::open(Arc::new(disk), StoreOptions { commit: Commit::Manual, clock, seed, ..options }) {
+            Err(StoreError::Locked { .. }) => return Ok(Location::Socket(DATA_DIR.into())),
+            opened => opened?,
+        };
+    with(|world| world.machines.holders.insert(process.machine, process));
+    let (committed, mut timer) = (store.clone(), SimTimer::since(now()));
+    let committer = poll_fn(move |cx| {
+        loop {
+            let due = committed.poll_commits(cx.waker()).map(|wait| timer.now().plus(wait));
+            ready!(timer.poll(due, cx));
+        }
+    });
+    drop(spawn(committer).detached());
+    Ok(Location::Owned(store))
+}

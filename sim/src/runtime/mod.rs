@@ -1,0 +1,147 @@
+//! A [`Runtime`] in one thread, on which unchanged nodes run. A seed decides the order of tasks, and time jumps to the next event.
+//!
+//! Blocking work is one step, so races between threads are left to loom. TLS, datagrams, buckets and standbys are not simulated.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `executor` | the state of a run, its tasks and timers |
+//! | `machine` | machines with their disks, and processes |
+//! | `sockets` | listeners and streams, and the faults of a machine's line |
+
+mod executor;
+mod machine;
+mod sockets;
+
+use std::future::ready;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use netchan_node::api::{Handles, Receiver};
+use netchan_node::core::location::Location;
+use netchan_node::driver::{Accepted, BoxFuture, Keepalive};
+use netchan_node::{Error, ErrorKind, NodeConfig, Remote, Runtime, Sender};
+use netchan_proto::Instant;
+use netchan_proto::conn::Outbound;
+use netchan_store::StoreOptions;
+
+use self::executor::{SimTimer, with};
+pub use self::executor::{Task, block_on, freeze, note, now, random, sleep, spawn, timeout};
+pub use self::machine::{DATA_DIR, Machine, Process, terminated};
+use self::sockets::{Listener, Port, Stream};
+
+/// Locks a mutex. Only `Send` needs one here, since all tasks have the same thread.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The runtime of a simulated node. It works only within [`block_on`].
+#[derive(Debug)]
+pub struct Sim {
+    began: Instant,
+}
+
+impl Handles for Sim {
+    type Sender = Sender;
+    type Receiver = Receiver<Sim>;
+}
+
+impl Runtime for Sim {
+    type Output<T: Send + 'static> = BoxFuture<T>;
+    type Stream = Stream;
+    type Listener = Listener;
+    type TcpListener = Listener;
+    type Timer = SimTimer;
+    type TaskHandle = Task;
+
+    const WRITES_ON_ANY_THREAD: bool = true;
+    const HAS_TCP_TABLES: bool = false;
+
+    fn new() -> Sim {
+        Sim { began: now() }
+    }
+
+    fn run<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> BoxFuture<T> {
+        Box::pin(work)
+    }
+
+    fn timer(&self) -> SimTimer {
+        SimTimer::since(self.began)
+    }
+
+    fn spawn(task: BoxFuture<()>) -> Task {
+        spawn(task)
+    }
+
+    fn spawn_blocking<T: Send + 'static>(
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> BoxFuture<Result<T, Error>> {
+        let result = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&result);
+        let task = spawn(async move {
+            sleep(random(|rng| rng.time(Duration::from_micros(10), Duration::from_millis(10)))).await;
+            *lock(&slot) = Some(work());
+        })
+        .detached();
+        Box::pin(async move {
+            task.await;
+            lock(&result).take().ok_or_else(|| Error::new(ErrorKind::Closed, "the process has ended"))
+        })
+    }
+
+    fn resolve(_: Remote) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+        Box::pin(ready(Err(io::ErrorKind::Unsupported.into())))
+    }
+
+    fn connect(address: SocketAddr, _: Keepalive) -> BoxFuture<io::Result<Stream>> {
+        Box::pin(sockets::connect(Port::Tcp(address)))
+    }
+
+    fn connect_unix(_: &Path) -> BoxFuture<io::Result<Stream>> {
+        Box::pin(sockets::connect(Port::Unix(Process::current().machine)))
+    }
+
+    fn pair() -> io::Result<(Stream, Stream)> {
+        Ok(sockets::pair(None))
+    }
+
+    fn listen(addresses: &[SocketAddr]) -> io::Result<(Listener, SocketAddr)> {
+        let address = *addresses.first().ok_or(io::ErrorKind::InvalidInput)?;
+        Ok((Listener::bind(Port::Tcp(address))?, address))
+    }
+
+    fn listen_unix(_: &Path) -> io::Result<Option<Listener>> {
+        Listener::bind(Port::Unix(Process::current().machine)).map(Some)
+    }
+
+    fn accept(listener: &Arc<Listener>, _: Keepalive) -> BoxFuture<io::Result<Accepted<Stream>>> {
+        let listener = Arc::clone(listener);
+        Box::pin(std::future::poll_fn(move |cx| listener.poll_accept(cx).map(Ok)))
+    }
+
+    fn poll_read(stream: &mut Stream, into: &mut BytesMut, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        stream.poll_read(into, cx)
+    }
+
+    fn poll_write(stream: &mut Stream, from: &mut Outbound, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        stream.poll_write(from, cx)
+    }
+
+    fn poll_close(stream: &mut Stream, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        stream.finish();
+        Poll::Ready(Ok(()))
+    }
+
+    fn open_directory(_: &Path, options: StoreOptions) -> Result<Location, Error> {
+        machine::open_directory(options)
+    }
+
+    fn adapt(config: NodeConfig) -> NodeConfig {
+        let (clock, seed) = with(|world| (Arc::clone(&world.clock), world.rng.number()));
+        NodeConfig { clock, seed: Some(seed), ..config }
+    }
+}

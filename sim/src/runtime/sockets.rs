@@ -1,0 +1,241 @@
+//! Listeners and streams on the simulated [network](crate::network). A connection between machines uses the line of the one that dials.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use netchan_node::driver::Accepted;
+use netchan_proto::conn::Outbound;
+use netchan_proto::{Instant, Side};
+
+use super::executor::{Event, now, random, sleep, with};
+use super::{Machine, Process, lock};
+use crate::network::{Ending, LinkConditions, LinkId, Network, Read, Socket, Wake};
+use crate::rng::Rng;
+
+/// The time after which the system gives up a silent connection.
+const KEEPALIVE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Port {
+    Tcp(SocketAddr),
+    Unix(Machine),
+}
+
+pub(super) struct Sockets {
+    network: Network,
+    listeners: BTreeMap<Port, (Process, Weak<Mutex<Backlog>>)>,
+    /// The ends of connections, by their link and whether they have dialled.
+    open: BTreeMap<(LinkId, bool), Open>,
+    offline_until: BTreeMap<Machine, Instant>,
+}
+
+impl Default for Sockets {
+    fn default() -> Sockets {
+        let (listeners, open, offline_until) = Default::default();
+        Sockets { network: Network::untapped(), listeners, open, offline_until }
+    }
+}
+
+struct Open {
+    socket: Socket,
+    owner: Process,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+fn key(socket: Socket) -> (LinkId, bool) {
+    (socket.link, socket.side == Side::Dialler)
+}
+
+fn open<T>(socket: Socket, act: impl FnOnce(&mut Open) -> T) -> Option<T> {
+    with(|world| world.sockets.open.get_mut(&key(socket)).map(act))
+}
+
+fn sockets_of(is_meant: impl Fn(Process) -> bool) -> Vec<Socket> {
+    with(|world| {
+        world.sockets.open.values().filter(|open| is_meant(open.owner)).map(|open| open.socket).collect()
+    })
+}
+
+/// Acts on the network, and schedules the wake-ups that follow from it.
+fn network<T>(act: impl FnOnce(&mut Network, Instant, &mut Rng, &mut Vec<Wake>) -> T) -> T {
+    with(|world| {
+        let mut wakes = Vec::new();
+        let result = act(&mut world.sockets.network, world.schedule.now(), &mut world.rng, &mut wakes);
+        wakes.into_iter().for_each(|(at, socket)| world.schedule.at(at, Event::Wire(socket)));
+        result
+    })
+}
+
+pub(super) fn wake(socket: Socket) {
+    let wakers = open(socket, |open| [open.reader.take(), open.writer.take()]);
+    wakers.into_iter().flatten().flatten().for_each(Waker::wake);
+}
+
+pub(super) fn cut(link: LinkId) {
+    network(|network, now, rng, wakes| network.cut(link, now, rng, wakes));
+}
+
+fn close(socket: Socket) {
+    if with(|world| world.sockets.open.remove(&key(socket))).is_some() {
+        network(|network, now, _, wakes| network.close(socket, Ending::Eof, now, wakes));
+    }
+}
+
+/// One end of a connection.
+#[derive(Debug)]
+pub struct Stream(Socket);
+
+impl Stream {
+    pub(super) fn poll_read(&self, into: &mut BytesMut, cx: &Context<'_>) -> Poll<io::Result<usize>> {
+        match network(|network, now, rng, wakes| network.read(self.0, into, now, rng, wakes)) {
+            Read::Bytes(count) => Poll::Ready(Ok(count)),
+            Read::Ended(Ending::Eof) => Poll::Ready(Ok(0)),
+            Read::Ended(Ending::Reset) => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            Read::Nothing => {
+                open(self.0, |open| open.reader.replace(cx.waker().clone()));
+                Poll::Pending
+            }
+        }
+    }
+
+    pub(super) fn poll_write(&self, from: &mut Outbound, cx: &Context<'_>) -> Poll<io::Result<usize>> {
+        // A killed process finishes its step and runs destructors, of which no peer may learn.
+        if open(self.0, |open| open.owner).is_none_or(Process::is_dying) {
+            return Poll::Pending;
+        }
+        match network(|network, now, rng, wakes| network.write(self.0, from, now, rng, wakes)) {
+            Ok(0) => {
+                open(self.0, |open| open.writer.replace(cx.waker().clone()));
+                Poll::Pending
+            }
+            written => Poll::Ready(written.map_err(|_| io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    pub(super) fn finish(&self) {
+        network(|network, now, _, wakes| network.finish(self.0, Ending::Eof, now, wakes));
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        close(self.0);
+    }
+}
+
+/// Two connected streams of the current process, on a line or within the machine.
+pub(super) fn pair(line: Option<usize>) -> (Stream, Stream) {
+    let link = network(|network, now, rng, _| {
+        let any = LinkConditions::any(rng);
+        let latency = line.map_or(Duration::from_micros(10), |_| any.latency);
+        network.connect(LinkConditions { latency, line, ..any }, now)
+    });
+    let stream = |side| {
+        let (socket, owner) = (Socket { link, side }, Process::current());
+        with(|world| {
+            world.sockets.open.insert(key(socket), Open { socket, owner, reader: None, writer: None })
+        });
+        Stream(socket)
+    };
+    (stream(Side::Dialler), stream(Side::Listener))
+}
+
+pub(super) async fn connect(port: Port) -> io::Result<Stream> {
+    let from = matches!(port, Port::Tcp(_)).then_some(Process::current().machine);
+    if let Some(machine) = from {
+        let offline_until =
+            with(|world| world.sockets.offline_until.get(&machine).copied()).unwrap_or_default();
+        let round_trip = random(|rng| rng.time(Duration::from_micros(50), Duration::from_millis(50)));
+        sleep(offline_until.max(now()).since(now()) + round_trip).await;
+    }
+    let (owner, backlog) = listener_on(port).ok_or(io::ErrorKind::ConnectionRefused)?;
+    let (near, far) = pair(from.map(Machine::line));
+    open(far.0, |open| open.owner = owner);
+    let address = from.map(|machine| SocketAddr::new(machine.address().ip(), near.0.link.0 as u16));
+    lock(&backlog).waiting.push_back(Accepted { stream: far, address });
+    let waker = lock(&backlog).waker.take();
+    waker.into_iter().for_each(Waker::wake);
+    Ok(near)
+}
+
+fn listener_on(port: Port) -> Option<(Process, Arc<Mutex<Backlog>>)> {
+    with(|world| {
+        world.sockets.listeners.get(&port).and_then(|(owner, backlog)| Some((*owner, backlog.upgrade()?)))
+    })
+}
+
+/// Accepts connections until it is dropped.
+#[derive(Debug)]
+pub struct Listener(Arc<Mutex<Backlog>>);
+
+#[derive(Debug, Default)]
+struct Backlog {
+    waiting: VecDeque<Accepted<Stream>>,
+    waker: Option<Waker>,
+}
+
+impl Listener {
+    pub(super) fn bind(port: Port) -> io::Result<Listener> {
+        // The file of a Unix socket is replaced.
+        if matches!(port, Port::Tcp(_)) && listener_on(port).is_some() {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let backlog = Arc::default();
+        with(|world| world.sockets.listeners.insert(port, (world.current, Arc::downgrade(&backlog))));
+        Ok(Listener(backlog))
+    }
+
+    pub(super) fn poll_accept(&self, cx: &Context<'_>) -> Poll<Accepted<Stream>> {
+        let mut backlog = lock(&self.0);
+        backlog.waker = Some(cx.waker().clone());
+        backlog.waiting.pop_front().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+impl Process {
+    /// Closes the sockets that a cycle of references has kept.
+    pub(super) fn close_sockets(self) {
+        with(|world| world.sockets.listeners.retain(|_, (owner, _)| *owner != self));
+        sockets_of(|owner| owner == self).into_iter().for_each(close);
+    }
+}
+
+impl Machine {
+    fn line(self) -> usize {
+        self.0.into()
+    }
+
+    /// Limits the machine's line to so many bytes a second, or lifts the limit.
+    pub fn set_bandwidth(self, rate: Option<u64>) {
+        network(|network, _, _, _| network.set_bandwidth(self.line(), rate));
+    }
+
+    /// Interrupts the connections of the machine's line. Both ends get an error.
+    pub fn cut_line(self) {
+        network(|network, _, _, _| network.links_of(self.line())).into_iter().for_each(cut);
+    }
+
+    /// Takes the machine's line away for some time. Nobody gets an error.
+    pub fn go_offline(self, time: Duration) {
+        with(|world| {
+            world.sockets.offline_until.insert(self, world.schedule.now().plus(time));
+            for link in world.sockets.network.links_of(self.line()) {
+                world.sockets.network.silence(link, &mut world.rng);
+                world.schedule.after(KEEPALIVE, Event::Keepalive(link));
+            }
+        });
+    }
+
+    pub(super) fn silence_connections(self) {
+        for socket in sockets_of(|owner| owner.machine == self) {
+            network(|network, now, _, wakes| network.vanish(socket, now.plus(Duration::from_secs(1)), wakes));
+            with(|world| world.schedule.after(KEEPALIVE, Event::Keepalive(socket.link)));
+        }
+    }
+}
