@@ -15,4 +15,5 @@ mod random;
 pub(crate) mod receivers;
 pub(crate) mod spare_port;
 pub(crate) mod stats;
+pub(crate) mod tally;
 pub(crate) mod tokens;

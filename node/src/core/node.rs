@@ -28,6 +28,7 @@ use crate::core::random::Random;
 use crate::core::receivers::ReceiverRegistry;
 use crate::core::spare_port::SparePort;
 use crate::core::stats::Stats;
+use crate::core::tally::Tally;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens, Tokens};
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
@@ -51,6 +52,8 @@ struct Inner {
     budget: Budget,
     shutdown: Mutex<Shutdown>,
     is_stopping: AtomicBool,
+    dismisses_workers: AtomicBool,
+    remote_workers: Tally,
     /// Its listener passes connections on to the program that holds the data directory.
     passes_on: AtomicBool,
     registries: Mutex<ReceiverRegistries>,
@@ -127,6 +130,8 @@ impl NodeCore {
             budget: Budget::new(config.limits),
             shutdown: Mutex::default(),
             is_stopping: AtomicBool::new(false),
+            dismisses_workers: AtomicBool::new(false),
+            remote_workers: Tally::default(),
             passes_on: AtomicBool::new(false),
             registries: Mutex::default(),
             cluster: Mutex::default(),
@@ -338,6 +343,21 @@ impl NodeCore {
     #[must_use]
     pub fn all_readers(&self, channel: Option<&ChannelName>, limit: usize) -> ReadersReply {
         self.0.stats.readers(&Readers { after: 0, channel: channel.cloned() }, limit, self.clock())
+    }
+
+    /// Gives no more jobs to the workers that have come through its port.
+    pub(crate) fn dismiss_workers(&self) {
+        self.0.dismisses_workers.store(true, Ordering::Release);
+        self.wake_connections();
+    }
+
+    pub(crate) fn dismisses_workers(&self) -> bool {
+        self.0.dismisses_workers.load(Ordering::Acquire)
+    }
+
+    /// The connections of those workers. Once they are dismissed, only those count that still have jobs.
+    pub(crate) fn remote_workers(&self) -> &Tally {
+        &self.0.remote_workers
     }
 
     /// Stops serving. Every connection tells its peer, refuses new streams, and closes once all records that are in the logs

@@ -53,6 +53,9 @@ use crate::wake::lock;
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSING_PAUSE: Duration = Duration::from_millis(2);
 
+/// The pause between two looks at something that wakes nobody.
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+
 /// The settings of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Settings {
@@ -251,6 +254,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
 
     pub(crate) async fn pause(&self, time: Duration) {
         pause(self.runtime.timer(), time).await;
+    }
+
+    /// Waits for a condition that is checked from time to time. Returns false if it is not met by `deadline`.
+    async fn poll_until(&self, deadline: Instant, is_met: impl Fn() -> bool) -> bool {
+        while !is_met() {
+            if self.now() >= deadline {
+                return false;
+            }
+            self.pause(POLL_PAUSE).await;
+        }
+        true
     }
 
     /// The async runtime.

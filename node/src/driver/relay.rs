@@ -19,13 +19,14 @@ use netchan_proto::limits::{
     CLOSE_TIMEOUT, HANDSHAKE_TIMEOUT, MAX_CARRIED, MAX_MEMBER_DATAGRAM, SERVED_TIMEOUT,
 };
 use netchan_proto::wire::{
-    FRAME_HEADER_LEN, FrameHeader, FrameType, Message, PREFACE, Relayed, Request, Serves, StreamId,
+    FRAME_HEADER_LEN, FrameHeader, FrameType, GoAway, Message, PREFACE, Relayed, Request, Serves, StreamId,
     TokenRights,
 };
 use netchan_proto::{ErrorCode, Instant, Permissions, Rights, Side};
 
 use crate::core::budget::ConnectionPermit;
 use crate::core::node::NodeCore;
+use crate::core::tally::Counted;
 use crate::driver::node_runtime::drive_served;
 use crate::driver::stream_driver::{StreamDriver, work};
 use crate::driver::tls::{Security, TlsStream};
@@ -158,7 +159,18 @@ async fn relay<Rt: Runtime>(
         inwards.unread = connection.take_unparsed();
         connection.stop_when_ready(false);
     }
-    let mut relay = Relay { runtime, node, served, peer, holder, inwards, outwards, own: None };
+    let mut relay = Relay {
+        runtime,
+        node,
+        served,
+        peer,
+        holder,
+        inwards,
+        outwards,
+        own: None,
+        worker: None,
+        has_said_goodbye: false,
+    };
     let mut until = None;
     let ended = poll_fn(|cx| relay.poll(&mut timer, &mut until, cx)).await;
     let Relay { mut served, peer, .. } = relay;
@@ -242,6 +254,8 @@ struct Relay<Rt: Runtime> {
     outwards: Direction,
     /// A frame for this node, and what it has to find out before it can answer, until that is done.
     own: Option<(Option<BoxFuture<()>>, BytesMut)>,
+    worker: Option<Counted>,
+    has_said_goodbye: bool,
 }
 
 impl<Rt: Runtime> Relay<Rt> {
@@ -254,7 +268,7 @@ impl<Rt: Runtime> Relay<Rt> {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
         let now = timer.now();
-        // A node that stops lets the peer and the holder go on until its time is up.
+        // A node that stops lets the peer and the holder go on until they are done, or its time is up.
         if !self.node.is_stopping() {
             work::<Rt>(&mut self.served, now, cx);
         }
@@ -269,12 +283,27 @@ impl<Rt: Runtime> Relay<Rt> {
         timer.poll(Some(until), cx).map(Ok)
     }
 
+    /// Tells the holder between two frames that this node stops. Only the holder knows when the peer is done (NC-HSK-036).
+    fn announce_stop(&mut self) {
+        let dismissal = (self.worker.is_some() && self.node.dismisses_workers()).then_some(CLOSE_TIMEOUT);
+        if let Some(drain) = self.node.shutdown_drain().or(dismissal)
+            && self.inwards.missing == 0
+            && !std::mem::replace(&mut self.has_said_goodbye, true)
+        {
+            let mut frame = Vec::new();
+            Message::GoAway(GoAway { code: ErrorCode::GOING_AWAY, drain })
+                .encode(StreamId::CONNECTION, &mut frame);
+            self.inwards.unwritten.queue(frame.into());
+        }
+    }
+
     /// Ready when the peer has ended and everything is written, or this node has closed the connection.
     fn poll_inwards(&mut self, now: Instant, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         for _ in 0..TURNS {
             if self.served.is_over() || self.inwards.is_closed {
                 return Poll::Ready(Ok(()));
             }
+            self.announce_stop();
             ready!(poll_write_all(&mut self.holder, &mut self.inwards.unwritten, cx))?;
             if let Some((look_up, frame)) = &mut self.own {
                 if let Some(running) = look_up {
@@ -292,7 +321,13 @@ impl<Rt: Runtime> Relay<Rt> {
                 work::<Rt>(&mut self.served, now, cx);
                 continue;
             }
-            match self.inwards.next(|header| is_own(&self.node, header)) {
+            let piece = self.inwards.next(|header| {
+                if header.kind == FrameType::WORK {
+                    self.worker = Some(self.node.remote_workers().add());
+                }
+                is_own(&self.node, header)
+            });
+            match piece {
                 Some(Piece::Passed(bytes)) => self.inwards.unwritten.queue(bytes.freeze()),
                 Some(Piece::Own(header, frame)) => {
                     let rights = self.served.connection().map(|connection| connection.rights().clone());
@@ -416,7 +451,7 @@ pub(super) enum Piece {
 
 impl Direction {
     /// Takes what has arrived up to the next frame that `is_own`, or that frame once it is complete.
-    pub(super) fn next(&mut self, is_own: impl Fn(&FrameHeader) -> bool) -> Option<Piece> {
+    pub(super) fn next(&mut self, mut is_own: impl FnMut(&FrameHeader) -> bool) -> Option<Piece> {
         let mut passed = 0;
         loop {
             let part = self.missing.min(self.unread.len() - passed);

@@ -85,6 +85,11 @@ impl JobStreams {
         })
     }
 
+    /// Returns true if one of its workers has a job whose answer is not settled.
+    pub(super) fn holds_jobs(&self) -> bool {
+        self.0.iter().any(|stream| matches!(stream, JobStream::Work(stream) if stream.holds_jobs()))
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         let deadlines = self.0.iter().filter_map(|stream| match stream {
             JobStream::Work(stream) => stream.deadline(),

@@ -25,6 +25,7 @@ use super::work_stream::WorkStream;
 use super::{log, requests};
 use crate::core::budget::{ConnectionPermit, Rejected, TOO_MANY_HANDSHAKES};
 use crate::core::node::NodeCore;
+use crate::core::tally::Counted;
 use crate::job::Job;
 use crate::machine::{DisconnectReason, Machine};
 use crate::wake::DriverWaker;
@@ -51,6 +52,11 @@ pub struct Served {
     tokens_version: u64,
     /// The peer has asked for something that only the owner of a bucket serves.
     uses_store: bool,
+    /// Another program of this machine passes the connection on.
+    is_relayed: bool,
+    /// That program has said that it stops within this time.
+    relay_drain: Option<Duration>,
+    remote_worker: Option<Counted>,
 }
 
 /// Why the connection has ended, and until when its last frames may be written.
@@ -88,6 +94,7 @@ impl Served {
             large_batch: None,
             readers: 0,
             has_queued_readers: false,
+            is_dismissed: false,
             now,
             stats: node.stats().connection(),
             traffic: Traffic::default(),
@@ -105,6 +112,9 @@ impl Served {
             is_trusted: trusted,
             tokens_version,
             uses_store: false,
+            is_relayed: false,
+            relay_drain: None,
+            remote_worker: None,
         }
     }
 
@@ -179,8 +189,22 @@ impl Served {
             && self.readers.send_newest(&mut self.shared).is_some()
     }
 
+    /// Has its workers finish their jobs if their port is about to close (NC-WRK-091).
+    fn check_dismissal(&mut self) {
+        let is_due = self.relay_drain.is_some() || (!self.is_trusted && self.shared.node.dismisses_workers());
+        if is_due && !std::mem::replace(&mut self.shared.is_dismissed, true) {
+            self.job_streams.wake();
+        }
+    }
+
     /// If the node stops: ends the connection once it has nothing more to do, or its time is up.
     fn drain(&mut self) {
+        if self.shared.is_dismissed && !self.job_streams.holds_jobs() {
+            self.remote_worker = None;
+            if let Some(drain) = self.relay_drain {
+                self.go_away(drain);
+            }
+        }
         if let Some(drain) = self.shared.node.shutdown_drain() {
             self.go_away(drain);
         }
@@ -291,7 +315,7 @@ impl Served {
 
     fn on_event(&mut self, event: Event) {
         if let Some(address) = self.shared.connection.take_relayed_address() {
-            self.shared.peer = address.into();
+            (self.shared.peer, self.is_relayed) = (address.into(), true);
         }
         log::event(&self.shared.peer, &event);
         if let Event::Ready(_) = event {
@@ -333,7 +357,9 @@ impl Served {
                 shared.budget.add_watcher(watcher.bytes());
                 return self.watchers.push(watcher);
             }
+            Event::GoAway(go_away) if self.is_relayed => return self.relay_drain = Some(go_away.drain),
             Event::WorkRequest(id, work) => {
+                self.remote_worker = (!self.is_trusted).then(|| shared.node.remote_workers().add());
                 return self.job_streams.push(JobStream::Work(WorkStream::new(id, work, shared)));
             }
             Event::CallRequest(id, call) => {
@@ -564,6 +590,7 @@ impl Machine for Served {
             self.shared.budget.observe(&mut self.shared.connection, unappended, now);
             self.shared.read_memory.set_rate(self.shared.budget.rate());
             self.take_events();
+            self.check_dismissal();
             let large_batch = self.shared.large_batch;
             self.serve_publishers();
             self.job_streams.turn(&mut self.shared);

@@ -41,6 +41,8 @@ pub(super) struct Shared {
     pub(super) readers: usize,
     /// Some of them wait for a place in the round.
     pub(super) has_queued_readers: bool,
+    /// Its workers get no more jobs, because their port is about to close.
+    pub(super) is_dismissed: bool,
     pub(super) now: Instant,
     pub(super) stats: ConnectionStats,
     /// The connection's traffic that is counted already.

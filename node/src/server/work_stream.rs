@@ -114,6 +114,8 @@ struct Working {
     /// The time of its last turn.
     now: Instant,
     is_draining: bool,
+    /// It gets no more jobs either. But its stream does not end, since it is to come back.
+    is_dismissed: bool,
     /// The attempts of one of its jobs have changed without an answer.
     must_save: bool,
     /// So much is queued for it that it gets no more jobs.
@@ -183,6 +185,11 @@ impl WorkStream {
             State::Absent => true,
             State::Working(working) => working.settled == working.answers && self.flow.queued() == 0,
         }
+    }
+
+    pub(super) fn holds_jobs(&self) -> bool {
+        let State::Working(working) = &self.state else { return false };
+        working.settling.is_some() || working.group.holds_any(working.worker) || !self.is_drained()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -267,6 +274,7 @@ impl WorkStream {
             round_trip: Duration::ZERO,
             now: shared.now,
             is_draining: false,
+            is_dismissed: false,
             must_save: false,
             is_busy: false,
             waits_for_output: false,
@@ -328,6 +336,9 @@ impl WorkStream {
         }
         working.group.handle_timeout(working.worker, working.begun_until(shared.now));
         working.take_in(&mut self.flow, &self.ready, shared.now)?;
+        if shared.is_dismissed && !std::mem::replace(&mut working.is_dismissed, true) {
+            working.group.drain(working.worker);
+        }
         let mut calls = Vec::new();
         let room = MAX_QUEUED.saturating_sub(self.flow.queued());
         working.group.take_calls(working.worker, shared.now, room, &mut calls);
@@ -475,7 +486,8 @@ impl Working {
         let is_stopping = shared.node.is_stopping();
         let must_save = std::mem::take(&mut self.must_save) | (is_stopping && self.group.stop());
         self.waits_for_output = shared.connection.is_output_full();
-        let wants_more = !self.is_draining && !is_busy && !is_stopping && !self.waits_for_output;
+        let is_leaving = self.is_draining || self.is_dismissed || is_stopping;
+        let wants_more = !is_leaving && !is_busy && !self.waits_for_output;
         let has_jobs = wants_more && self.group.has_room(self.worker) && self.has_more_jobs()?;
         let is_finished = self.group.is_done() && !self.is_finished;
         let has_dead = self.group.has_dead(shared.now);

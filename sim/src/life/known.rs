@@ -20,11 +20,6 @@ pub const KNOWN: &[Known] = &[
         seed: 16,
         words: &["Push of Device gets Config", "a backup was restored"],
     },
-    Known {
-        name: "a job that outlasts the stop of its queue's node runs again",
-        seed: 26,
-        words: &["the unfinished job", "its queue's node"],
-    },
 ];
 
 impl Known {

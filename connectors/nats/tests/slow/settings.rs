@@ -78,7 +78,6 @@ async fn a_mapping_into_or_out_of_the_stream_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "the bridge waits twice for an answer, which takes 20 s"]
 async fn a_mapping_into_another_stream_is_refused() {
     let config = format!("{JETSTREAM}\nmappings {{ s.a: t }}");
     let Some(site) = Site::with_config(&config, json!({})).await else { return };

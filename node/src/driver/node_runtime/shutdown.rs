@@ -1,8 +1,8 @@
 //! The order in which a node stops.
 //!
 //! Its workers finish first, while all else works: a job may still send, call and receive. Its publishers follow, while it still serves:
-//! they may publish to this very node, need the cluster to find their channel, or have to take over the data directory. Then it tells its
-//! peers, ends its tasks, and closes the directory.
+//! they may publish to this very node, need the cluster to find their channel, or have to take over the data directory. With a shared
+//! directory, the workers of other machines finish next. Then it tells its peers, ends its tasks, and closes the directory.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -201,6 +201,13 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let deliveries = self.close_clients();
         for tasks in [workers, publishers] {
             tasks.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
+        }
+        // Another program may go on with the queues at once, where these workers cannot reach it to keep their jobs.
+        if self.settings.shared {
+            let node = self.node();
+            node.dismiss_workers();
+            self.poll_until(began.plus(deadline - deadline / PEERS_PART), || node.remote_workers().is_zero())
+                .await;
         }
         self.correct_retirement().await;
 
