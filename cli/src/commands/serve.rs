@@ -34,6 +34,8 @@ use crate::terminal::stdout::print;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the program that has the data directory open is asked, and how long its answer may take.
 const HOLDER_TIME: Duration = Duration::from_secs(3);
+/// With `--supervised`, how long another program may take to return the data directory or the port.
+const SUPERVISED_TIME: Duration = Duration::from_secs(10);
 /// With `--stdio`, how often to try a directory whose owner is just starting or stopping.
 const MAX_TRIES: u32 = 50;
 /// Channels whose limits are looked at on start. That opens their logs.
@@ -74,6 +76,10 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
     let is_holder = node.hold().await.map_err(node::listen_error)?;
     if args.supervised {
+        if let Err(error) = require_port_and_bucket(&node, &args, &dir).await {
+            node.shutdown(SHUTDOWN).await?;
+            return Err(error);
+        }
         // If the parent is gone, the end of stdin stops the node in order.
         let _ = print(&[json!({"address": node.local_addr()}).to_string()]);
     }
@@ -121,6 +127,31 @@ pub(crate) async fn run(args: args::Serve, status: Status) -> Result<Exit> {
     }
 }
 
+/// A parent takes the announcement to mean that its options are in effect, and may show no warning to anybody.
+async fn require_port_and_bucket(node: &Node, args: &args::Serve, dir: &Path) -> Result<()> {
+    let until = Instant::now() + SUPERVISED_TIME;
+    loop {
+        let is_holder = node.hold().await.map_err(node::listen_error)?;
+        let missing = match args.listen.address() {
+            _ if args.bucket.is_given() && !is_holder => {
+                format!(
+                    "cannot use the bucket: {} keeps {} open; stop that program",
+                    holder::name(dir),
+                    dir.display()
+                )
+            }
+            Some(address) if node.local_addr().is_none() => {
+                format!("cannot listen on {address}: another program has that address")
+            }
+            _ => return Ok(()),
+        };
+        if Instant::now() >= until {
+            bail!(missing);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
 /// Waits for `work`, and says what it does if that takes long.
 async fn mention_if_slow<T>(work: impl Future<Output = T>, what: Option<&str>, status: Status) -> T {
     let mut work = pin!(work);
@@ -150,7 +181,7 @@ async fn start(args: &args::Serve, bucket: Option<&BucketOptions>) -> Result<Nod
 /// Says what this command can do while another program has the data directory open.
 fn mention_holder(node: &Node, args: &args::Serve, dir: &Path, status: Status) {
     let (holder, dir) = (holder::name(dir), dir.display());
-    let waits = format!("{holder} has {dir} open, and serve takes over when that ends");
+    let waits = format!("{holder} has {dir} open, and serve takes over when that program returns it or ends");
     match node.local_addr() {
         Some(addr) => status.tell(format_args!(
             "{holder} has the data directory open: serving {dir} on {addr} through it for now. No action is needed"

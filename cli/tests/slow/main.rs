@@ -6,6 +6,7 @@ mod advice;
 mod all_holders;
 mod batches;
 mod bench;
+mod borrowers;
 mod bridge;
 mod bucket_commands;
 mod bucket_s3;

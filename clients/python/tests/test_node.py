@@ -64,6 +64,13 @@ def test_it_joins_a_cluster_and_has_uploaded_all_at_its_end(tmp_path, node):
         assert payloads(read("a", node=restored)) == [b"last"]
 
 
+def test_a_node_fails_without_the_bucket_or_the_address_that_it_was_given(tmp_path, node):
+    with pytest.raises(netchan.Error, match="cannot use the bucket"):
+        Node(node.data, bucket=(tmp_path / "bucket").as_uri())
+    with pytest.raises(netchan.Error, match="cannot listen on"):
+        Node(node.data, listen=node.address)
+
+
 def test_nodes_of_one_directory_take_turns_and_a_killed_child_is_replaced(tmp_path, node, caplog):
     node.kill()  # its port stays reserved
     starting = [background(Node, tmp_path / "own", listen=node.address) for _ in range(4)]
@@ -78,8 +85,11 @@ def test_nodes_of_one_directory_take_turns_and_a_killed_child_is_replaced(tmp_pa
                 sender.flush()
         assert payloads(read(f"{node.address}/a")) == numbers(6)
         assert "other options" not in caplog.text
-        Node(tmp_path / "own", listen="127.0.0.1:0").close()
+        Node(tmp_path / "own", listen=node.address, flags=["--keep-age", "1d"]).close()
         assert "other options" in caplog.text
+        for options in {"listen": "127.0.0.1:0"}, {"bucket": (tmp_path / "bucket").as_uri()}:
+            with pytest.raises(netchan.Error, match="other options"):
+                Node(tmp_path / "own", **options)
 
 
 @pytest.mark.parametrize(

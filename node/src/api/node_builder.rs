@@ -73,6 +73,10 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     /// through it; when it ends, one of them takes over. By default, [`start`](Self::start) fails while
     /// another program holds the directory.
     ///
+    /// A node that is no [standby](Self::standby) and has no bucket only borrows the directory. It returns it by itself when a standby
+    /// such as `netchan serve` waits, and its handles and its port go on through that program. It keeps the directory during
+    /// [`Node::dial`] and `serve_stream`, and while a sender lives that has asked about its [receivers](crate::Sender::receivers).
+    ///
     /// On Windows, `start` refuses this setting, [`guest`](Self::guest) and [`standby`](Self::standby) with [`ErrorKind::Config`].
     pub fn shared(mut self, shared: bool) -> NodeBuilder<Rt> {
         self.settings.shared = shared;
@@ -88,7 +92,7 @@ impl<Rt: Runtime> NodeBuilder<Rt> {
     }
 
     /// Whether a [shared](Self::shared) node is the successor of the program that holds the data directory, once it has called
-    /// [`Node::hold`]. Other programs then leave the directory to it when the holder ends. Until then the holder gives new channels the
+    /// [`Node::hold`]. Other programs then leave the directory to it, and it returns it to nobody. Until then the holder gives new channels the
     /// [settings](Self::created) of this node, and if this node has a token, closes a port that it has only because it was free.
     pub fn standby(mut self, standby: bool) -> NodeBuilder<Rt> {
         self.settings.standby = standby;

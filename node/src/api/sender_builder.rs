@@ -13,11 +13,11 @@ use crate::api::handles::Handles;
 use crate::api::sender::{Callers, Sender};
 use crate::api::time_limit::RunInTime;
 use crate::client::GiveUp;
-use crate::client::publisher::{PublisherCore, PublisherOptions};
+use crate::client::publisher::{Publisher, PublisherCore, PublisherOptions};
 use crate::client::receiver::Wanted;
 use crate::core::node::agree;
 use crate::driver::route::{Destination, Route, SharedConnector, Wish};
-use crate::driver::{ConnectWith, NodeRuntime, Runtime};
+use crate::driver::{ConnectWith, Connector, NodeRuntime, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::job::Job;
 use crate::target::Target;
@@ -220,7 +220,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
     }
 
     pub(crate) async fn opened_on(self, route: Route<Rt>) -> Result<Sender, Error> {
-        let (options, name, route) = (self.options(), self.target?.name, Arc::new(route));
+        let (options, name, route) = (self.options(), self.target.clone()?.name, Arc::new(route));
         let callers = {
             let (runtime, route, name) = (Arc::clone(&self.runtime), Arc::clone(&route), name.clone());
             let (chosen, content) = (route.follows().then(|| route.chosen.clone()), self.content.clone());
@@ -232,6 +232,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             let text = format!("this program was built without {} compression", options.compression);
             return Err(Error::new(ErrorKind::Config, text).about(name));
         }
+        let _kept = route.is_here().then(|| self.runtime.loan.keep());
         if route.is_here() && self.runtime.holds().await? {
             let (node, name) = (self.runtime.node(), name.clone());
             let (content, settings) = (self.content.clone(), self.settings.clone());
@@ -255,17 +256,30 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
                 let sender = Sender::local(log)
                     .running_jobs_on(Arc::new(elsewhere))
                     .served_by(&self.runtime.node())
-                    .holding(self.runtime);
-                return Ok(sender.calling(callers(None)));
+                    .holding(Arc::clone(&self.runtime) as _)
+                    .calling(callers(None));
+                if !self.runtime.settings.borrows() {
+                    return Ok(sender);
+                }
+                let (loan, name, connector) =
+                    (Arc::clone(&self.runtime.loan), sender.name().clone(), route.connector()?);
+                // Like the log, it creates no channel that was deleted, and has no time limit.
+                let later = SenderBuilder { create: false, give_up: None, ..self };
+                return Ok(sender.borrowing(&loan, Box::new(move || later.publish(name, &route, connector))));
             }
         }
-        let connector = route.connector()?;
+        let publisher = self.publish(name, &route, route.connector()?);
+        Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
+    }
+
+    /// Starts a publisher in the background.
+    fn publish(self, name: ChannelName, route: &Route<Rt>, connector: Connector<Rt::Stream>) -> Publisher {
         let node = self.runtime.node();
         let producer = self.producer.unwrap_or_else(|| ProducerId(node.nonce()));
         let has_durability = self.settings.get(Setting::DURABILITY).is_some();
         let publishing = PublisherOptions {
             create: self.create,
-            durability: has_durability.then_some(options.durability),
+            durability: has_durability.then(|| self.options().durability),
             settings: self.settings,
             resume: self.producer.is_some(),
             partitions: self.partitions,
@@ -278,7 +292,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
             core.resend_written();
         }
         self.runtime.publish(core.keeping_to(route.chosen.clone()), connector);
-        Ok(Sender::remote(publisher.clone()).calling(callers(Some(publisher))))
+        publisher
     }
 }
 

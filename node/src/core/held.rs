@@ -34,6 +34,12 @@ pub(crate) fn hold(dir: &Path) -> Arc<()> {
     alive
 }
 
+/// Notes that this program gives `dir` to another one. Blocks.
+pub(crate) fn release(dir: &Path) {
+    let dir = canonical(dir);
+    HELD.lock().unwrap_or_else(PoisonError::into_inner).remove(&dir);
+}
+
 /// Who has locked `dir`, which is locked. Blocks.
 pub(crate) fn holder(dir: &Path) -> Holder {
     let dir = canonical(dir);

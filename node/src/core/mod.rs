@@ -9,6 +9,7 @@ pub mod config;
 pub(crate) mod groups;
 pub(crate) mod held;
 pub(crate) mod job_records;
+pub(crate) mod loan;
 pub mod location;
 pub mod node;
 mod random;

@@ -54,6 +54,7 @@ struct Inner {
     is_stopping: AtomicBool,
     dismisses_workers: AtomicBool,
     remote_workers: Tally,
+    connections: Tally,
     /// Its listener passes connections on to the program that holds the data directory.
     passes_on: AtomicBool,
     registries: Mutex<ReceiverRegistries>,
@@ -132,6 +133,7 @@ impl NodeCore {
             is_stopping: AtomicBool::new(false),
             dismisses_workers: AtomicBool::new(false),
             remote_workers: Tally::default(),
+            connections: Tally::default(),
             passes_on: AtomicBool::new(false),
             registries: Mutex::default(),
             cluster: Mutex::default(),
@@ -343,6 +345,11 @@ impl NodeCore {
     #[must_use]
     pub fn all_readers(&self, channel: Option<&ChannelName>, limit: usize) -> ReadersReply {
         self.0.stats.readers(&Readers { after: 0, channel: channel.cloned() }, limit, self.clock())
+    }
+
+    /// The connections that it serves.
+    pub(crate) fn connections(&self) -> &Tally {
+        &self.0.connections
     }
 
     /// Gives no more jobs to the workers that have come through its port.

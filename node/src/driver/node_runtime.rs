@@ -1,10 +1,11 @@
 //! The shared state of a node: its data directory, its listeners, and its connections to other nodes.
 //!
-//! Each attempt to reach the data directory decides anew whether this program holds it, see [`location`]; listening starts
+//! Each attempt to reach the data directory decides anew whether this program holds it, see [`directory`]; listening starts
 //! once it does, or on request, and connections are then [passed on](relay). [`listening`] has the listeners, [`bucket`] the roles
 //! of a node with a bucket, [`memory`] the store of a node without a disk, and [`shutdown`] the order in which a node stops.
 
 mod bucket;
+mod directory;
 mod listening;
 mod memory;
 mod shutdown;
@@ -26,12 +27,10 @@ use netchan_store::{Standby, StandbyLock, Store, StoreOptions};
 use self::shutdown::{Shutdown, Stage};
 use crate::core::budget::Rejected;
 use crate::core::config::NodeConfig;
-use crate::core::held::Holder;
-use crate::core::location::Location;
+use crate::core::loan::Loan;
 use crate::core::node::NodeCore;
 use crate::core::spare_port::SparePort;
 use crate::core::tokens::{AcceptedTokens, CurrentTokens};
-use crate::core::{held, location};
 use crate::driver::cluster::{Joining, LateDatagrams};
 use crate::driver::dial::LookUps;
 use crate::driver::member_list::Named;
@@ -48,10 +47,6 @@ use crate::server::Served;
 use crate::sync::{AtomicBool, Mutex};
 use crate::target::Remote;
 use crate::wake::lock;
-
-/// How long a new node waits for a dropped one of this program to close the same data directory, and how often it looks.
-const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);
-const CLOSING_PAUSE: Duration = Duration::from_millis(2);
 
 /// The pause between two looks at something that wakes nobody.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
@@ -128,7 +123,13 @@ pub struct NodeRuntime<Rt: Runtime> {
     node: RwLock<NodeCore>,
     pub(super) tokens: Arc<CurrentTokens>,
     /// Set once this program has held the data directory.
-    holding: OnceLock<Arc<()>>,
+    holding: Mutex<Option<Arc<()>>>,
+    pub(crate) loan: Arc<Loan>,
+    offers: Mutex<directory::Offers>,
+    /// The failure to close the store of a directory that it has returned, which the shutdown reports.
+    lost_at_return: OnceLock<Error>,
+    /// The task that accepts on the socket in the data directory. It ends with a return.
+    socket_task: Tasks<Rt::TaskHandle>,
     /// Locked while a thread looks for the holder of the data directory.
     finding: Arc<Mutex<()>>,
     bucket: bucket::Progress,
@@ -193,7 +194,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             tokens,
             seeds: Arc::new(Mutex::new(settings.joining.seeds.clone())),
             settings,
-            holding: OnceLock::new(),
+            holding: Mutex::default(),
+            loan: Arc::default(),
+            offers: Mutex::default(),
+            lost_at_return: OnceLock::new(),
+            socket_task: Tasks::default(),
             finding: Arc::default(),
             bucket: bucket::Progress::default(),
             local_addr: OnceLock::new(),
@@ -228,28 +233,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             runtime.join_cluster(&runtime.node())?;
         }
         Ok(runtime)
-    }
-
-    /// Holds the data directory, or finds that another program does and may. Waits for a node of this program that
-    /// was dropped and is still writing.
-    async fn open_directory(self: &Arc<Self>, dir: &Path) -> Result<(), Error> {
-        let until = self.now().plus(CLOSING_TIMEOUT);
-        while self.find().await?.is_some() && !self.settings.shared {
-            let path = dir.to_owned();
-            let what = match Rt::spawn_blocking(move || held::holder(&path)).await? {
-                Holder::Closing if self.now() < until => {
-                    self.pause(CLOSING_PAUSE).await;
-                    continue;
-                }
-                Holder::OtherProgram => "another program holds this data directory",
-                Holder::ThisProgram | Holder::Closing => {
-                    "this program still holds this data directory: drop the earlier Node and all its senders and \
-                     receivers, or call its shutdown(), which closes the directory for all of them"
-                }
-            };
-            return Err(Error::new(ErrorKind::Locked, what).about(dir.display()));
-        }
-        Ok(())
     }
 
     pub(crate) async fn pause(&self, time: Duration) {
@@ -329,58 +312,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if self.has_storage() && !self.is_closing() { self.find().await } else { Ok(None) }
     }
 
-    /// The socket of the program that holds the data directory, or `None` if this one does.
-    pub(super) async fn find(self: &Arc<Self>) -> Result<Option<PathBuf>, Error> {
-        if self.is_closing() {
-            return Err(was_shut_down());
-        }
-        if self.node().has_directory() {
-            return Ok(None);
-        }
-        let (runtime, dir) = (Arc::clone(self), self.data_dir()?.to_path_buf());
-        Rt::spawn_blocking(move || runtime.take_directory(&dir)).await?
-    }
-
-    /// Tries to hold the data directory, one thread at a time; see [`find`](Self::find). Blocks.
-    fn take_directory(self: &Arc<Self>, dir: &Path) -> Result<Option<PathBuf>, Error> {
-        let _turn = lock(&self.finding);
-        if self.is_closing() {
-            return Err(was_shut_down());
-        }
-        if self.node().has_directory() {
-            return Ok(None);
-        }
-        if self.settings.guest {
-            return Ok(Some(location::socket_path(dir)));
-        }
-        if let Some(bucket) = &self.settings.bucket {
-            return Ok((!self.take_for_bucket(dir, bucket)?).then(|| location::socket_path(dir)));
-        }
-        let standby = Standby::of(Some(dir));
-        let find = || Rt::open_directory(dir, self.settings.store.clone());
-        let found = match find()? {
-            Location::Owned(store) if !self.settings.standby && standby.is_waiting() => {
-                store.close();
-                drop(store);
-                standby.give_way();
-                find()?
-            }
-            found => found,
-        };
-        let store = match found {
-            Location::Owned(store) => store,
-            Location::Socket(socket) => return Ok(Some(socket)),
-        };
-        let prepared = self.new_node(Some(store.clone())).and_then(|node| Ok((node, self.listeners(dir)?)));
-        let (node, listeners) = prepared.inspect_err(|_| store.close())?;
-        self.replace_node(&node);
-        self.begin_holding(dir, listeners);
-        if self.stage() == Stage::Running {
-            self.join_cluster(&node)?;
-        }
-        Ok(None)
-    }
-
     fn new_node(&self, store: Option<Store>) -> Result<NodeCore, Error> {
         NodeCore::with(
             Rt::adapt(NodeConfig { store, ..self.settings.node.clone() }),
@@ -401,12 +332,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         drop(before);
     }
 
-    fn begin_holding(self: &Arc<Self>, dir: &Path, listeners: Vec<listening::TrustedListener<Rt>>) {
-        let _ = self.holding.set(held::hold(dir));
-        lock(&self.standing_by).take();
-        listeners.into_iter().for_each(|listener| self.accept(listener));
-    }
-
     /// Serves an accepted connection if the limits permit; otherwise sends the reason and closes it.
     fn serve_accepted(self: &Arc<Self>, Accepted { stream, address }: Accepted<Rt::Stream>, trusted: bool) {
         let node = self.node();
@@ -418,10 +343,11 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             // The key was read before listening.
             Err(_) => return,
         };
+        let is_passed_on = !trusted
+            && self.settings.data_dir.is_some()
+            && (self.loan.is_returning() || !node.has_directory());
         match node.budget().admit(address.map(|at| at.ip().to_canonical()), trusted) {
-            Ok(permit) if !node.has_directory() && self.settings.data_dir.is_some() => {
-                self.pass_on(stream, address, permit)
-            }
+            Ok(permit) if is_passed_on => self.pass_on(stream, address, permit),
             Ok(permit) => {
                 let driver = StreamDriver::<Rt>::new(stream, self.runtime.timer());
                 self.spawn_served(address, direct_send::serve(served().with_permit(permit), driver));

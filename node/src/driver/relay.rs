@@ -67,9 +67,12 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         side: Side,
     ) -> Result<DisconnectReason, Error> {
         let (stream, peer) = (TlsStream::new(stream, Security::Plain), "a stream");
+        // The peer may have no way to connect again.
+        let kept = self.loan.keep();
         let Some(socket) = self.other_holder().await? else {
             return Ok(self.serve(stream, side, false, peer).await);
         };
+        drop(kept);
         // The holder expects the stream numbers of a dialling peer, and would acknowledge records without the bucket.
         if side == Side::Dialler || self.settings.bucket.is_some() {
             let with = if side == Side::Dialler { "Side::Dialler" } else { "a bucket" };

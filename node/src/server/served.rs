@@ -57,6 +57,7 @@ pub struct Served {
     /// That program has said that it stops within this time.
     relay_drain: Option<Duration>,
     remote_worker: Option<Counted>,
+    _connection: Counted,
 }
 
 /// Why the connection has ended, and until when its last frames may be written.
@@ -115,6 +116,7 @@ impl Served {
             is_relayed: false,
             relay_drain: None,
             remote_worker: None,
+            _connection: node.connections().add(),
         }
     }
 

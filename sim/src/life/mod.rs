@@ -41,6 +41,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 
 struct Life {
     plan: Plan,
+    /// The hub's store is on a simulated disk, but its standby locks a real file here.
+    hub_dir: tempfile::TempDir,
     ledger: Mutex<Ledger>,
     /// The programs that run, and that no fault is stopping.
     running: Mutex<BTreeMap<Program, Process>>,
@@ -58,7 +60,8 @@ pub fn run(seed: u64, prints: bool) -> Report {
 /// Like [`run`], and also returns the hash of all steps and events.
 pub fn run_with_hash(seed: u64, prints: bool) -> (Report, u64) {
     let (ledger, running, is_silent) = Default::default();
-    let life = Arc::new(Life { plan: Plan::new(seed), ledger, running, is_silent });
+    let hub_dir = tempfile::tempdir().expect("there is a directory for temporary files");
+    let life = Arc::new(Life { plan: Plan::new(seed), hub_dir, ledger, running, is_silent });
     netchan_store::shrink_tables(true);
     let hash = catch_unwind(AssertUnwindSafe(|| block_on(seed, prints, Arc::clone(&life).live())));
     netchan_store::shrink_tables(false);

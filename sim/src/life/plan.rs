@@ -83,6 +83,8 @@ pub(super) struct Plan {
     pub(super) stage_takes: usize,
     pub(super) reuses_names: bool,
     pub(super) works_by_key: bool,
+    /// The server gets its data directory back from the programs that borrow it.
+    pub(super) has_standby: bool,
     pub(super) checks_growth: bool,
 }
 
@@ -126,6 +128,7 @@ impl Plan {
             stage_takes: rng.pick(&[1, 3, 100]),
             reuses_names: rng.percent(90),
             works_by_key: rng.percent(30),
+            has_standby: rng.percent(60),
             checks_growth,
         }
     }

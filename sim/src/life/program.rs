@@ -69,8 +69,12 @@ impl Run {
             .limits(limits)
             .created(life.plan.created);
         let builder = match program {
-            Program::Server => builder.data_dir(DATA_DIR).shared(true).listen(HUB.address().to_string()),
-            Program::Neighbour => builder.data_dir(DATA_DIR).shared(true),
+            Program::Server => builder
+                .data_dir(life.hub_dir.path())
+                .shared(true)
+                .standby(life.plan.has_standby)
+                .listen(HUB.address().to_string()),
+            Program::Neighbour => builder.data_dir(life.hub_dir.path()).shared(true),
             Program::Device => builder.data_dir(DATA_DIR),
             Program::App(_) => builder,
         };

@@ -1,6 +1,6 @@
 //! A [`Runtime`] in one thread, on which unchanged nodes run. A seed decides the order of tasks, and time jumps to the next event.
 //!
-//! Blocking work is one step, so races between threads are left to loom. TLS, datagrams, buckets and standbys are not simulated.
+//! Blocking work is one step, so races between threads are left to loom. TLS, datagrams and buckets are not simulated.
 //!
 //! | file | contents |
 //! |---|---|

@@ -109,10 +109,17 @@ impl LogCore {
         wake_all(wake);
     }
 
+    /// Refuses appends. Those who wait for queued records go on waiting, since [`close`](Self::close) follows.
+    pub(crate) fn begin_close(&self) {
+        locked(&self.state).is_closing = true;
+        self.stop_appends();
+    }
+
     /// Refuses appends, makes the queue durable, and returns what to note of the log's end.
     pub(crate) fn close(&self) -> CloseNote {
         self.stop_appends();
         locked(&self.writer).close(self, self.now());
+        locked(&self.state).is_closing = false;
         // Waiters whose watermark was reached are awake. The others learn that it will not be.
         let mut wake = Vec::new();
         locked(&self.state).waiters.take_all(&mut wake);

@@ -29,7 +29,8 @@ impl Log {
         if at >= offset {
             return Poll::Ready(Ok(()));
         }
-        if let Some(failure) = state.failure() {
+        let may_be_reached = state.is_closing && offset <= state.queued;
+        if let Some(failure) = state.failure().filter(|_| !may_be_reached) {
             return Poll::Ready(Err(failure));
         }
         if let Some(at) = state.sealed_at.filter(|&at| offset > at) {

@@ -85,6 +85,8 @@ pub(super) struct State {
     /// Whether the log is in the committer's queue, or being committed.
     pub(super) is_scheduled: bool,
     pub(super) refusal: Option<Refusal>,
+    /// The store is being closed, which will still make the queue durable.
+    pub(super) is_closing: bool,
     pub(super) epochs: Epochs,
     /// Whether an epoch began since the log was opened.
     has_own_epoch: bool,
@@ -147,6 +149,7 @@ impl State {
             queue: BatchQueue::new(backlog, options.max_queued, opened.times, opened.is_partition),
             is_scheduled: false,
             refusal: sealed_at.map(Refusal::Sealed),
+            is_closing: false,
             epochs: opened.epochs,
             has_own_epoch: false,
             created_before: opened.created_before,

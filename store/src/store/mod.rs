@@ -229,7 +229,7 @@ impl Store {
         for channel in &channels {
             // The threads end when nothing is queued, which appends could delay forever.
             if let Some(log) = &locked(&channel.slot).log {
-                log.0.stop_appends();
+                log.0.begin_close();
             }
         }
         self.0.env.committer.stop();
@@ -265,6 +265,16 @@ impl Store {
         channels.iter().find_map(|channel| {
             let log = locked(&channel.slot).log.clone()?;
             log.0.lost().map(|(from, cause)| (log.name().clone(), from, cause))
+        })
+    }
+
+    /// Returns true if a log cannot write its queue for now, so that [`close`](Self::close) would lose records. May wait for the disk.
+    #[doc(hidden)]
+    pub fn is_stalled(&self) -> bool {
+        let channels: Vec<Arc<Channel>> = locked(&self.0.channels).by_name.values().cloned().collect();
+        channels.iter().any(|channel| {
+            let log = locked(&channel.slot).log.clone();
+            matches!(log.and_then(|log| log.0.lost()), Some((_, LogError::Stalled { .. })))
         })
     }
 

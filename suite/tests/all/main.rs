@@ -1,6 +1,8 @@
 //! Tests of netchan in programs: on each runtime and between two of them, over real sockets.
 #![allow(clippy::unwrap_used, reason = "a panic here is a failed test")]
 
+#[cfg(unix)]
+mod borrowing;
 mod builders;
 mod clean_stops;
 mod in_memory;

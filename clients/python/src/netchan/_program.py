@@ -18,6 +18,7 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
+from itertools import pairwise
 from pathlib import Path
 from typing import BinaryIO
 
@@ -59,6 +60,11 @@ class Launch:
         """A digest of the options, if there are any."""
         options = self.flags, self.environment.get("NETCHAN_TOKEN"), self.environment.get("NETCHAN_BUCKET")
         return sha256(repr(options).encode()).hexdigest() if self.flags or options[2] else None
+
+    def setting(self, name: str) -> str | None:
+        """Return the value of a flag, or else of its variable."""
+        words = [word for flag in self.flags for word in flag.split("=", 1)]
+        return dict(pairwise(words)).get(f"--{name}") or self.environment.get(f"NETCHAN_{name.upper()}")
 
 
 class Supervisor:
@@ -140,9 +146,10 @@ class Supervisor:
                 turn.truncate(0)
                 return
             if self._launch.options not in (None, options) and not self.is_served:
-                text = (
-                    "%s is served with other options; this node's port and bucket are unused until that ends"
-                )
+                setting = self._launch.setting
+                if setting("bucket") or setting("listen") not in (None, "none", address):
+                    raise Error("another Node serves it with other options; give both the same")
+                text = "%s is served with other options; those of this node are unused until that ends"
                 logger.warning(text, self._launch.directory)
             self.address, self.is_served = address, True
 

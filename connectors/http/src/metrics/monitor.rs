@@ -78,6 +78,9 @@ pub(crate) fn ready(node: Option<&Node>, listens: bool) -> Response {
         None => "the node is starting".to_owned(),
         Some((false, Some(bucket))) => format!("the node's role in its bucket is: {}", bucket.role),
         Some((false, None)) if !listens => "the node neither has its data directory nor listens".to_owned(),
+        Some(_) if node.is_some_and(Node::bucket_waits) => {
+            "another program has the data directory, so nothing is uploaded".to_owned()
+        }
         Some(_) => return plain(StatusCode::OK, "ready\n"),
     };
     plain(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"))

@@ -20,6 +20,12 @@ impl<Rt: Runtime> Node<Rt> {
         tokens.rights_of_bearer(&Token::new(token?).ok()?)
     }
 
+    /// Returns true if the node has a bucket, which it cannot use while another program holds the data directory.
+    #[doc(hidden)]
+    pub fn bucket_waits(&self) -> bool {
+        self.0.settings.bucket.is_some() && !self.0.node().has_directory()
+    }
+
     /// Lists the channels of this node's own data directory in which a producer has a note. If that producer's last append had a
     /// note, this may be the one before, or an empty one. [`Sender::producer`](crate::Sender::producer) is exact.
     ///

@@ -121,7 +121,7 @@ impl Sender {
 
     async fn store(
         self,
-        batch: AtomicBatch,
+        mut batch: AtomicBatch,
         if_next: Option<Offset>,
         note: Option<Note>,
     ) -> Result<Appended, Error> {
@@ -133,22 +133,32 @@ impl Sender {
             return Err(no_producer(self.name()));
         }
         let count = batch.len() as u64;
-        let first = match &self.to {
-            Destination::Local { log, .. } => Some(append_to_log(log, batch, if_next).await?),
-            Destination::Remote(publisher) => {
-                publisher.queue().append(batch, if_next, note).await?.or(if_next)
+        let first = loop {
+            match self.destination() {
+                Destination::Local { log, .. } => match append_to_log(log, &mut batch, if_next).await? {
+                    Ok(first) => break Some(first),
+                    Err(AppendError::Closed) if self.moved().is_some() => {}
+                    Err(error) => return Err(Error::from(error).about(log.name())),
+                },
+                Destination::Remote(publisher) => {
+                    break publisher.queue().append(batch, if_next, note).await?.or(if_next);
+                }
             }
         };
         Ok(Appended { first, next: first.map(|first| first.plus(count)) })
     }
 }
 
-/// Returns the offset of the first record.
-async fn append_to_log(log: &Log, mut batch: AtomicBatch, if_next: Option<Offset>) -> Result<Offset, Error> {
+/// Returns the offset of the first record, or the reason why the log has taken none.
+async fn append_to_log(
+    log: &Log,
+    batch: &mut AtomicBatch,
+    if_next: Option<Offset>,
+) -> Result<Result<Offset, AppendError>, Error> {
     let count = batch.len() as u64;
     let queued = poll_fn(|cx| {
         loop {
-            match log.append_atomic(&mut batch, if_next) {
+            match log.append_atomic(batch, if_next) {
                 Err(AppendError::Full) => ready!(log.poll_capacity(cx)),
                 queued => return Poll::Ready(queued),
             }
@@ -161,5 +171,5 @@ async fn append_to_log(log: &Log, mut batch: AtomicBatch, if_next: Option<Offset
         Err(AppendError::Conflict { next }) => AckFuture::local(log, Watermark::Durable, next).await?,
         Err(_) => {}
     }
-    queued.map_err(|error| Error::from(error).about(log.name()))
+    Ok(queued)
 }

@@ -2,6 +2,7 @@
 //! [publisher](crate::client::publisher). The futures work on any runtime.
 
 mod append;
+mod borrowed;
 mod calls;
 mod jobs;
 mod partitions;
@@ -42,7 +43,9 @@ use crate::typed::not_encrypted;
 /// once [`Sent::written`], [`flush`](Self::flush) or [`close`](Self::close) has succeeded.
 #[derive(Clone)]
 pub struct Sender {
+    /// The destination that it was opened with.
     to: Destination,
+    borrowed: Option<Arc<borrowed::Borrowed>>,
     /// The node that serves the log, which lives as long as this.
     _node: Option<Arc<dyn Any + Send + Sync>>,
     /// How to call the channel's workers.
@@ -73,7 +76,7 @@ impl Sender {
     }
 
     fn new(to: Destination) -> Sender {
-        Sender { to, _node: None, callers: None, refuses_bytes: false }
+        Sender { to, borrowed: None, _node: None, callers: None, refuses_bytes: false }
     }
 
     /// A clone that stores no payloads.
@@ -123,7 +126,7 @@ impl Sender {
         }
     }
 
-    /// The publisher it sends through, or `None` if it appends to the log directly.
+    /// The publisher that it was opened with, or `None` if it began with appending to the log directly.
     #[doc(hidden)]
     #[must_use]
     pub fn publisher(&self) -> Option<&Publisher> {
@@ -179,19 +182,22 @@ impl Sender {
     ) -> Result<Sent, Error> {
         self.accept_bytes()?;
         let record = record.as_record();
-        match &self.to {
-            Destination::Local { log, .. } => match append(log, &record) {
-                Ok(offset) => Ok(Sent::local(log.clone(), offset)),
-                Err(error) => Err(Error::from(error).about(log.name())),
-            },
-            Destination::Remote(publisher) => match publisher.queue().push(&record, None) {
-                Ok(sequence) => Ok(Sent::remote(Arc::clone(publisher.queue()), sequence)),
-                Err(Refused::Never(error)) => Err(error),
-                Err(Refused::Full) => {
-                    let text = "the send queue is full; the record was not sent";
-                    Err(Error::new(ErrorKind::Full, text).about(publisher.name()))
-                }
-            },
+        loop {
+            return match self.destination() {
+                Destination::Local { log, .. } => match append(log, &record) {
+                    Ok(offset) => Ok(Sent::local(log.clone(), offset)),
+                    Err(AppendError::Closed) if self.moved().is_some() => continue,
+                    Err(error) => Err(Error::from(error).about(log.name())),
+                },
+                Destination::Remote(publisher) => match publisher.queue().push(&record, None) {
+                    Ok(sequence) => Ok(Sent::remote(Arc::clone(publisher.queue()), sequence)),
+                    Err(Refused::Never(error)) => Err(error),
+                    Err(Refused::Full) => {
+                        let text = "the send queue is full; the record was not sent";
+                        Err(Error::new(ErrorKind::Full, text).about(publisher.name()))
+                    }
+                },
+            };
         }
     }
 
@@ -228,7 +234,7 @@ impl Sender {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Sent, Error>> {
         self.accept_bytes()?;
-        match &self.to {
+        match self.destination() {
             Destination::Remote(publisher) => {
                 match publisher.queue().push(record, Some((ticket, cx.waker()))) {
                     Ok(sequence) => Poll::Ready(Ok(Sent::remote(Arc::clone(publisher.queue()), sequence))),
@@ -240,6 +246,10 @@ impl Sender {
                 match log.append(record) {
                     Ok(offset) => return Poll::Ready(Ok(Sent::local(log.clone(), offset))),
                     Err(AppendError::Full) => ready!(log.poll_capacity(cx)),
+                    Err(AppendError::Closed) if self.moved().is_some() => {
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
+                    }
                     Err(error) => return Poll::Ready(Err(Error::from(error).about(log.name()))),
                 }
             },
@@ -249,7 +259,7 @@ impl Sender {
     /// Who held this ticket waits no more.
     #[inline]
     fn leave(&self, ticket: Option<Ticket>) {
-        if let (Some(ticket), Destination::Remote(publisher)) = (ticket, &self.to) {
+        if let (Some(ticket), Destination::Remote(publisher)) = (ticket, self.destination()) {
             publisher.queue().leave_room(ticket);
         }
     }
@@ -265,7 +275,7 @@ impl Sender {
     /// Cancel safe.
     pub fn flush(&self) -> AckFuture {
         match &self.to {
-            Destination::Local { log, .. } => AckFuture::flush(log),
+            Destination::Local { log, .. } => self.and_published(AckFuture::flush(log)),
             Destination::Remote(publisher) => AckFuture::remote(publisher.flush()),
         }
     }
@@ -275,7 +285,7 @@ impl Sender {
     /// wait.
     #[must_use]
     pub fn shortage(&self) -> Option<Arc<str>> {
-        match &self.to {
+        match self.destination() {
             Destination::Local { log, .. } => log.shortage(),
             Destination::Remote(_) => None,
         }
@@ -285,7 +295,7 @@ impl Sender {
     /// deleted. [`send`](Self::send) returns which.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        match &self.to {
+        match self.destination() {
             Destination::Local { log, .. } => waiting::has_ended(log),
             Destination::Remote(publisher) => publisher.queue().is_refusing(),
         }
@@ -300,10 +310,15 @@ impl Sender {
     /// # Cancel safety
     /// The channel is sealed even if the future is dropped after its first poll.
     pub async fn seal(&self) -> Result<Offset, Error> {
-        match &self.to {
+        let stays = self.stay();
+        match self.destination() {
             Destination::Local { log, jobs, .. } => {
                 let log = log.clone();
-                jobs.run(move || log.seal().map_err(|error| Error::from(error).about(log.name()))).await
+                jobs.run(move || {
+                    let _stays = stays;
+                    log.seal().map_err(|error| Error::from(error).about(log.name()))
+                })
+                .await
             }
             Destination::Remote(publisher) => publisher.seal().await,
         }
@@ -317,7 +332,7 @@ impl Sender {
     /// # Cancel safety
     /// Cancel safe.
     pub async fn info(&self) -> Result<LogInfo, Error> {
-        match &self.to {
+        match self.destination() {
             Destination::Local { log, jobs, .. } => {
                 let log = log.clone();
                 jobs.run(move || Ok(log.info())).await
@@ -369,7 +384,7 @@ impl Sender {
     /// The sender is closed even if the future is dropped after its first poll.
     pub async fn close(&self) -> Result<(), Error> {
         match &self.to {
-            Destination::Local { log, .. } => AckFuture::visible(log).await,
+            Destination::Local { log, .. } => self.and_published(AckFuture::visible(log)).await,
             Destination::Remote(publisher) => publisher.close().await,
         }
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use netchan_proto::Offset;
 use netchan_proto::wire::AckLevel;
@@ -95,11 +95,17 @@ pub struct AckFuture(Wait);
 enum Wait {
     Local { log: Log, mark: Watermark, end: Offset },
     Remote(publisher::Reached),
+    Both(Box<[AckFuture; 2]>),
 }
 
 impl AckFuture {
     pub(super) fn local(log: &Log, mark: Watermark, end: Offset) -> AckFuture {
         AckFuture(Wait::Local { log: log.clone(), mark, end })
+    }
+
+    /// Waits for this log, and then for `later`.
+    pub(super) fn and(self, later: AckFuture) -> AckFuture {
+        AckFuture(Wait::Both(Box::new([self, later])))
     }
 
     pub(crate) fn flush(log: &Log) -> AckFuture {
@@ -124,6 +130,10 @@ impl Future for AckFuture {
                 log.poll_reached(*mark, *end, cx).map_err(|error| Error::from(error).about(log.name()))
             }
             Wait::Remote(reached) => Pin::new(reached).poll(cx),
+            Wait::Both(both) => {
+                ready!(Pin::new(&mut both[0]).poll(cx))?;
+                Pin::new(&mut both[1]).poll(cx)
+            }
         }
     }
 }

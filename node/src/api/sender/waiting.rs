@@ -118,7 +118,9 @@ impl Sender {
 
     /// The log, and who receives from it.
     fn attended(&self) -> Result<(&Log, &Arc<ReceiverRegistry>), Error> {
-        let text = match &self.to {
+        // Only the holder knows them, and a program that asks once will ask again.
+        self.stay_for_good();
+        let text = match self.destination() {
             Destination::Local { log, receivers: Some(receivers), .. } => return Ok((log, receivers)),
             Destination::Local { .. } => "no node serves this log",
             Destination::Remote(_) => {

@@ -31,7 +31,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const PORT_ASK_INTERVAL: Duration = Duration::from_secs(10);
 const PORT_ASK_TIME: Duration = Duration::from_secs(1);
 const PORT_PAUSE: Duration = Duration::from_millis(20);
-/// How often a node that has given its port up looks whether that is free again.
+/// How often a node that lacks its port looks whether that is free.
 const PORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A listener, and whether its connections prove the peer's identity.
@@ -43,9 +43,8 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         if self.holds().await? || self.node().has_directory() {
             return self.wait_for_role().await.map(|()| true);
         }
-        if self.settings.standby && self.becomes_standby().await? && !self.tokens.get().0.is_empty() {
-            self.ask_holder(ANY_PORT).await;
-            self.pause(PORT_PAUSE).await;
+        if self.settings.standby {
+            self.stand_by().await?;
         }
         // The holder would acknowledge records without the bucket.
         let may_relay = !self.settings.guest && self.settings.bucket.is_none();
@@ -56,14 +55,22 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Ok(false)
     }
 
-    /// Returns whether this node has become the standby of its data directory with this call.
-    async fn becomes_standby(self: &Arc<Self>) -> Result<bool, Error> {
+    /// Becomes the standby of the data directory, unless there is one.
+    async fn stand_by(self: &Arc<Self>) -> Result<(), Error> {
+        let standby = self.node().standby().clone();
+        if Rt::spawn_blocking(move || standby.is_waiting()).await? {
+            return Ok(());
+        }
+        // This comes first: a borrower that has returned the directory cannot be asked, and would keep a port that needs no token.
+        if !self.tokens.get().0.is_empty() && self.ask_holder(ANY_PORT).await {
+            self.pause(PORT_PAUSE).await;
+        }
         let runtime = Arc::clone(self);
         Rt::spawn_blocking(move || {
             let (_turn, node) = (lock(&runtime.finding), runtime.node());
             let mut standing_by = lock(&runtime.standing_by);
             if standing_by.is_some() || node.has_directory() {
-                return false;
+                return;
             }
             let own = Some(node.created_options()).filter(|own| **own != LogOptions::default());
             // On a full disk it serves all the same, and tries again with the next call.
@@ -72,7 +79,6 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 .inspect_err(|error| tracing::debug!(%error, "cannot become the standby"))
                 .ok()
                 .flatten();
-            standing_by.is_some()
         })
         .await
     }
@@ -155,7 +161,20 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let Some(address) = self.settings.listen.as_ref().filter(|_| is_needed) else {
             return Ok(None);
         };
-        match self.listen(address) {
+        let bound = self.bind(address);
+        if matches!(&bound, Ok(Err(error)) if error.kind() == io::ErrorKind::AddrInUse)
+            && lock(&self.standing_by).is_some()
+        {
+            // The program that has returned the directory may have the port, and passes its connections on to this node.
+            if self.settings.must_listen {
+                tracing::warn!(
+                    address,
+                    "another program has the port; this node listens there once it is free"
+                );
+            }
+            return Ok(None);
+        }
+        match bound.and_then(|bound| bound.map_err(|error| cannot_listen(address, &error))) {
             Ok(listener) => Ok(Some((listener, false))),
             Err(error) if self.settings.must_listen || error.kind() == ErrorKind::Config => Err(error),
             Err(error) => {
@@ -165,12 +184,24 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         }
     }
 
-    /// Listens on `HOST:PORT`, if the settings allow it. Blocks.
-    fn listen(&self, address: &str) -> Result<Rt::Listener, Error> {
-        self.bind(address)?.map_err(|error| cannot_listen(address, &error))
+    /// Listens on the configured address as soon as that is free, if this node does not listen yet.
+    pub(super) fn listen_when_free(self: &Arc<Self>) {
+        let Some(address) = self.settings.listen.clone().filter(|_| self.local_addr().is_none()) else {
+            return;
+        };
+        self.spawn_until_shutdown(retry(Arc::downgrade(self), move |runtime| {
+            let Ok(Ok(listener)) = runtime.bind(&address) else { return false };
+            runtime.accept((listener, false));
+            let node = runtime.node();
+            // A node with a bucket joins by itself once it has its role.
+            if let Some(Err(error)) = node.cluster().map(|_| runtime.join_cluster(&node)) {
+                tracing::warn!(%error, "the cluster does not learn of this node's port");
+            }
+            true
+        }));
     }
 
-    /// As [`listen`](Self::listen), with the system's error apart from those of the settings.
+    /// Listens on `HOST:PORT`, if the settings allow it. The inner error is that of the system. Blocks.
     fn bind(&self, address: &str) -> Result<io::Result<Rt::Listener>, Error> {
         let (tokens, _) = self.tokens.get();
         let knows_peers = self.knows_its_peers(&tokens);
@@ -216,7 +247,9 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             self.spare_port.set(address.port());
             (Arc::clone(&self.spare_port), address)
         });
-        self.spawn_until_shutdown(async move {
+        let open = is_spare.then(|| self.spare_port.listeners.add());
+        let tasks = if trusted { &self.socket_task } else { &self.tasks };
+        tasks.add_listener(Rt::spawn(Box::pin(async move {
             loop {
                 let mut accepting = Rt::accept(&listener, keepalive);
                 let accepted = poll_fn(|cx| match &spare {
@@ -226,10 +259,10 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 let accepted = match accepted.await {
                     Ok(accepted) => accepted,
                     Err(address) => {
-                        drop((accepting, listener));
+                        drop((accepting, listener, open));
                         // They come back through the program that has the port now, whose tokens and limits then apply.
                         runtime.upgrade().inspect(|runtime| runtime.peers.end_all());
-                        return listen_again(runtime, address).await;
+                        return retry(runtime, move |runtime| runtime.listen_again(address)).await;
                     }
                 };
                 let Some(runtime) = runtime.upgrade() else { return };
@@ -244,21 +277,33 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                     }
                 }
             }
-        });
+        })));
+    }
+
+    /// Tries to listen on a spare port that was given up. Blocks.
+    fn listen_again(self: &Arc<Self>, address: SocketAddr) -> bool {
+        if self.node().standby().is_waiting() {
+            return false;
+        }
+        // Without the directory it tries only once. A holder that has taken the port must find it free after a restart.
+        let may_listen = self.spare_port.take_lent() || self.keeps_directory();
+        may_listen && Rt::listen(&[address]).map(|(listener, _)| self.accept((listener, false))).is_ok()
     }
 }
 
-/// Waits until a port that was given up is free and there is no standby, and listens there again.
-async fn listen_again<Rt: Runtime>(runtime: Weak<NodeRuntime<Rt>>, address: SocketAddr) {
-    while let Some(node) = runtime.upgrade() {
-        let (timer, standby) = (node.runtime.timer(), node.node().standby().clone());
-        drop(node);
+/// Calls `listen` from time to time until it returns true. It may block, and `finding` is locked for it.
+async fn retry<Rt: Runtime>(
+    runtime: Weak<NodeRuntime<Rt>>,
+    listen: impl FnOnce(&Arc<NodeRuntime<Rt>>) -> bool + Clone + Send + 'static,
+) {
+    while let Some(timer) = runtime.upgrade().map(|runtime| runtime.runtime.timer()) {
         pause(timer, PORT_RETRY_INTERVAL).await;
-        let listen = move || (!standby.is_waiting()).then(|| Rt::listen(&[address]));
-        if let Ok(Some(Ok((listener, _)))) = Rt::spawn_blocking(listen).await {
-            if let Some(node) = runtime.upgrade() {
-                node.accept((listener, false));
-            }
+        let (Some(runtime), listen) = (runtime.upgrade(), listen.clone()) else { return };
+        let attempt = move || {
+            let _turn = lock(&runtime.finding);
+            runtime.stage() != Stage::Running || listen(&runtime)
+        };
+        if Rt::spawn_blocking(attempt).await.unwrap_or(true) {
             return;
         }
     }

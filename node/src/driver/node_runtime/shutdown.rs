@@ -218,6 +218,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         Rt::spawn_blocking(move || drop(lock(&finding))).await?;
         self.stop_serving(until, deadline);
         self.forget_seeds();
+        self.socket_task.end(until, self.runtime.timer()).await;
         let connections = self.tasks.end(until, self.runtime.timer()).await
             + workers.end(until, self.runtime.timer()).await
             + publishers.end(until, self.runtime.timer()).await;
@@ -233,7 +234,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
             Rt::spawn_blocking(move || node.close()).await??;
         }
         lock(&self.committer).take();
-        Ok(ShutdownReport { connections, records, jobs })
+        self.lost_at_return.get().cloned().map_or(Ok(ShutdownReport { connections, records, jobs }), Err)
     }
 
     fn stop_serving(&self, until: Instant, deadline: Duration) {
