@@ -32,7 +32,7 @@ fn serve_has_its_port_back_each_time_and_each_record_is_in_the_bucket_once() {
         "work asked -- cat",
         "send followed --follow in.log",
         "work piped -- cat",
-        "load piped db.sqlite --follow",
+        "load piped db.sqlite --key-field n --follow",
         "copy piped copied --follow",
         &format!("copy piped {hub}/pushed/ --follow --append"),
     ]
