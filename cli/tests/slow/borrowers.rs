@@ -104,3 +104,16 @@ fn serve_is_not_ready_while_another_program_keeps_the_directory_from_its_bucket(
     let answer = std::io::read_to_string(stream).unwrap();
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("nothing is uploaded"), "{answer}");
 }
+
+#[test]
+fn a_sender_that_has_returned_the_directory_still_fails_at_a_full_channel() {
+    let dir = TestDir::new();
+    let (sender, mut stdin) = dir.spawn_piped("send x --acks --ceiling 1M");
+    stdin.write_all(b"one\n").unwrap();
+    sender.wait_for_stdout(2);
+    let mut serve = dir.spawn("serve");
+    serve.wait_for_line("serving");
+    let _ = stdin.write_all(format!("{}\n", "x".repeat(999)).repeat(4_000).as_bytes());
+    let said = sender.wait().code(1).stderr;
+    assert!(said.contains("nothing more can be written"), "{said}");
+}

@@ -294,7 +294,7 @@ fn a_data_directory_open_in_a_hanging_program_is_reported() {
         assert_message(&done, &["another program, ", "(process ", "data open"]);
     }
     let mut node = dir.spawn("serve --listen none");
-    node.wait_for_line("serve takes over when that ends");
+    node.wait_for_line("serve takes over when that program returns it or ends");
     drop(lock);
     // The waiting node takes over.
     node.wait_for_line("serving");

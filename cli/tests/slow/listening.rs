@@ -3,7 +3,6 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::process::ChildStdin;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -18,14 +17,20 @@ fn address(process: &mut Process, line: &str) -> String {
     line.split([' ', ';']).find(|word| word.starts_with("127.0.0.1:")).unwrap().to_owned()
 }
 
+/// A program that keeps the data directory, in which `channel` has this line. Any other command would return it to `serve`.
+pub(crate) fn keeper(dir: &TestDir, channel: &str, line: &[u8]) -> Process {
+    let mut keeper = dir.spawn("serve --listen none");
+    keeper.wait_for_line("serving");
+    dir.run_with_stdin(&format!("send {channel}"), line).success();
+    keeper
+}
+
 /// A program that holds the data directory, and a node beside it that listens at the address.
-fn beside(dir: &TestDir, options: &str) -> ((Process, ChildStdin), Process, String) {
-    let (holder, mut stdin) = dir.spawn_piped("send app --listen none --acks");
-    stdin.write_all(b"one\n").unwrap();
-    holder.wait_for_stdout(2);
+fn beside(dir: &TestDir, options: &str) -> (Process, Process, String) {
+    let holder = keeper(dir, "app", b"one\n");
     let mut node = dir.spawn(&format!("-v serve --listen 127.0.0.1:0 {options}"));
     let address = address(&mut node, "through it");
-    ((holder, stdin), node, address)
+    (holder, node, address)
 }
 
 /// The sender runs already when `serve` starts.
@@ -308,9 +313,7 @@ fn a_sender_gives_the_data_directory_back_to_serve_and_loses_nothing() {
 #[test]
 fn a_serve_that_waits_and_is_suspended_holds_up_no_sender() {
     let dir = TestDir::new();
-    let (first, mut stdin) = dir.spawn_piped("send first --acks --listen none");
-    std::io::Write::write_all(&mut stdin, b"1\n").unwrap();
-    first.wait_for_stdout(2);
+    let first = keeper(&dir, "first", b"1\n");
     let mut node = dir.spawn("serve --listen none");
     node.wait_for_line("serve takes over");
     let (mut sender, mut lines) = dir.spawn_piped("send x --acks --listen none -v");

@@ -169,9 +169,7 @@ fn a_new_channel_is_found_once_though_a_program_runs_beside_its_holder() {
 fn a_member_beside_the_holder_of_its_directory_answers_for_the_cluster() {
     let [first, second, away] = [TestDir::new(), TestDir::new(), TestDir::new()];
     let (_first, seed) = serve(&first, "");
-    let (holder, mut input) = second.spawn_piped("send my_log --listen none --acks");
-    input.write_all(b"hello\n").unwrap();
-    holder.wait_for_stdout(2);
+    let _holder = crate::listening::keeper(&second, "my_log", b"hello\n");
     let mut beside = second.spawn(&format!("serve --listen 127.0.0.1:0 --token secret --join {seed}"));
     let line = beside.wait_for_line("through it");
     let address = line.split([' ', ';']).find(|word| word.starts_with("127.0.0.1:")).unwrap();
@@ -330,7 +328,7 @@ fn a_program_beside_the_first_node_of_a_cluster_finds_the_channels_of_later_ones
     let mut joined = second.spawn(&format!("serve --listen 127.0.0.1:0 --join {seed} {token}"));
     joined.wait_for_line("serving");
     wait_until("both members", || {
-        // After a second the receiver hands the directory over, and the node's earlier ID is listed as one that has left.
+        // The receiver hands the directory over, and the node's earlier ID is listed as one that has left.
         let listed = first.run(&format!("members --json {token}")).lines();
         (listed.iter().filter(|member| !member.contains(r#""state":"left""#)).count() == 2).then_some(())
     });

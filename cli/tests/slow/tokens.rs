@@ -157,9 +157,7 @@ fn a_token_on_the_command_line_is_hidden_from_other_users() {
 fn rights_hold_at_a_node_beside_a_sender() {
     let dir = with_channels();
     fs::write(dir.path("reader"), "the token of a reader").unwrap();
-    let (sender, mut stdin) = dir.spawn_piped("send app --listen none --acks");
-    stdin.write_all(b"one\n").unwrap();
-    sender.wait_for_stdout(2);
+    let _holder = crate::listening::keeper(&dir, "app", b"one\n");
     let mut node = dir.spawn("serve --listen 127.0.0.1:0 --token owner --grant read=logs/*=reader");
     let line = node.wait_for_line("through it");
     let at = line.split([' ', ';']).find(|word| word.starts_with("127.0.0.1:")).unwrap();

@@ -14,7 +14,7 @@ pub(super) const DEVICE: Machine = Machine(2);
 pub(super) const APPS: [Machine; 2] = [Machine(3), Machine(4)];
 
 /// One of so many seeds goes on with a steady load, which takes far longer than the rest.
-const GROWTH_EVERY: u64 = 100;
+const GROWTH_EVERY: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Program {
@@ -91,7 +91,7 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn new(seed: u64) -> Plan {
         let mut rng = Rng::new(!seed);
-        let checks_growth = seed % GROWTH_EVERY == GROWTH_EVERY - 1;
+        let checks_growth = seed % GROWTH_EVERY == 99; // the first hundred seeds run in CI
         let busy = |channel| Role::Sender(channel, 4 * SECOND);
         let optional: [&[Role]; 5] = [
             &[Role::OneOffs("events"), Role::Sender("events", 60 * SECOND)],

@@ -166,9 +166,9 @@ fn serve_names_a_program_before_it_that_is_suspended() {
     dir.run_with_stdin("send x", b"a\n").success();
     let first = dir.spawn("recv x --from earliest");
     first.wait_for_stdout(2);
+    first.signal("STOP");
     let mut serve = dir.spawn("serve --listen 127.0.0.1:0");
     serve.wait_for_line("through it");
-    first.signal("STOP");
     assert_says(&serve.wait_for_line("does not answer"), &["netchan recv (process "]);
 }
 

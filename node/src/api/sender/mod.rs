@@ -287,7 +287,7 @@ impl Sender {
     pub fn shortage(&self) -> Option<Arc<str>> {
         match self.destination() {
             Destination::Local { log, .. } => log.shortage(),
-            Destination::Remote(_) => None,
+            Destination::Remote(publisher) => self.moved().and_then(|_| publisher.queue().shortage()),
         }
     }
 

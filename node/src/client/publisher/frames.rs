@@ -116,6 +116,9 @@ impl PublisherCore {
 
     pub(super) fn on_error(&mut self, error: &ClientError, now: Instant) {
         let why = client_error(error, &self.queue.name);
+        if let (ClientError::Refused(error), ErrorKind::DiskFull) = (error, why.kind()) {
+            self.queue.set_shortage(&error.text);
+        }
         match error {
             ClientError::Connection(error) => self.on_failure(error, now),
             ClientError::Refused(error) if error.code == ErrorCode::SEALED && self.is_drained() => {

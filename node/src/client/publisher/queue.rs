@@ -92,6 +92,8 @@ struct State {
     unsent: u64,
     acked: VecDeque<AckedRange>,
     lost: VecDeque<Range<u64>>,
+    /// The last refusal for lack of space, and `written` at that time.
+    shortage: Option<(Arc<str>, u64)>,
     /// From the first PUBLISH_OPENED.
     producer: Option<Producer>,
     /// The node of the last connection supports atomic appends.
@@ -406,6 +408,17 @@ impl SendQueue {
 
     pub(super) fn is_closing(&self) -> bool {
         lock(&self.state).is_closing
+    }
+
+    pub(super) fn set_shortage(&self, why: &str) {
+        let mut state = lock(&self.state);
+        state.shortage = Some((why.into(), state.written));
+    }
+
+    /// The node's reason, if it has refused records for lack of space and has written none since.
+    pub(crate) fn shortage(&self) -> Option<Arc<str>> {
+        let state = lock(&self.state);
+        state.shortage.clone().filter(|(_, written)| *written == state.written).map(|(why, _)| why)
     }
 
     pub(super) fn next_sequence(&self) -> Option<u64> {
