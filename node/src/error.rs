@@ -2,6 +2,8 @@
 //!
 //! Owns the mapping from errors of the store and of peers to an [`ErrorKind`].
 
+mod facts;
+
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::{fmt, io};
@@ -13,6 +15,10 @@ use netchan_proto::wire::GapReason;
 use netchan_proto::{Content, Epoch, ErrorCode, FilterError, Offset, Partitions};
 use netchan_store::bucket::BucketError;
 use netchan_store::{AppendError, CursorError, LogError, StoreError};
+
+pub use self::facts::ErrorCause;
+use self::facts::Facts;
+pub(crate) use self::facts::Subject;
 
 /// The kind of an error, for code to match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,6 +146,12 @@ pub enum ErrorKind {
 }
 
 impl ErrorKind {
+    /// Returns true for [`Gap`](Self::Gap) and [`Truncated`](Self::Truncated): a log has lost records, and receiving continues in it.
+    #[must_use]
+    pub fn is_loss(self) -> bool {
+        matches!(self, ErrorKind::Gap { .. } | ErrorKind::Truncated { .. })
+    }
+
     /// Whether the same call may succeed later without any change by the caller.
     #[must_use]
     pub fn is_retryable(self) -> bool {
@@ -209,7 +221,8 @@ impl ErrorKind {
 }
 
 /// What went wrong, and with what. The text is one line for people, and complete: it includes the text of the
-/// [source](std::error::Error::source), if there is one. [`kind`](Error::kind) is for code.
+/// [source](std::error::Error::source), if there is one. Code uses [`kind`](Error::kind), [`why`](Error::why),
+/// [`channel`](Error::channel), [`log`](Error::log) and [`peer`](Error::peer).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error(Box<Failure>);
 
@@ -224,6 +237,7 @@ struct Failure {
     /// See [`Error::content`].
     content: Option<Content>,
     source: Source,
+    facts: Facts,
 }
 
 /// What caused an error. It does not count when errors are compared: their kinds and texts do.
@@ -252,6 +266,7 @@ impl Error {
             is_about_holder: false,
             content: None,
             source: Source::default(),
+            facts: Facts::default(),
         }))
     }
 
@@ -291,9 +306,13 @@ impl Error {
     #[doc(hidden)]
     /// The error for a peer's ERROR frame. `about` is the channel or the peer's address.
     pub fn of_code(code: ErrorCode, at: Option<Offset>, text: &str, about: impl fmt::Display) -> Error {
+        Error::refusal(code, at, text, about.to_string())
+    }
+
+    /// The error for a peer's ERROR frame.
+    pub(crate) fn refusal(code: ErrorCode, at: Option<Offset>, text: &str, about: impl Subject) -> Error {
         // The name of this one tells people nothing.
-        let name = if code == ErrorCode::CALM { "busy".to_owned() } else { code.to_string() };
-        let mut what = format!("{about}: {name}");
+        let mut what = if code == ErrorCode::CALM { "busy".to_owned() } else { code.to_string() };
         if !text.is_empty() {
             what.push_str(": ");
             // A peer must not control the terminal.
@@ -309,22 +328,22 @@ impl Error {
             }
             (kind, _) => kind,
         };
-        let mut error = Error::new(kind, what);
+        let mut error = Error::new(kind, what).of(about).with_cause(ErrorCause::of_code(code, text));
         error.0.retryable |= code.is_retryable();
         error
     }
 
     /// Puts `about`, a channel or an address, before the text.
     #[must_use]
-    pub fn about(mut self, about: impl fmt::Display) -> Error {
-        self.0.what = format!("{about}: {}", self.0.what);
-        self
+    pub fn about(self, about: impl fmt::Display) -> Error {
+        let text = format!("{about}: {}", self.0.what);
+        self.with_text(text)
     }
 
     /// The same error with another text.
     #[must_use]
     pub fn with_text(mut self, text: impl Into<String>) -> Error {
-        self.0.what = text.into();
+        (self.0.what, self.0.facts.begins_with_name) = (text.into(), false);
         self
     }
 
@@ -409,6 +428,9 @@ impl From<StoreError> for Error {
                 error.0.retryable = matches!(source, BucketError::Unavailable(_));
                 error.caused_by(Arc::new(source))
             }
+            StoreError::NoChannel { name }
+            | StoreError::Partitioned { name, .. }
+            | StoreError::Exists { name } => Error::new(kind, text).with_channel(Some(&name)),
             StoreError::Io { source, .. } => Error::new(kind, text).caused_by(source),
             _ => Error::new(kind, text),
         }
@@ -457,7 +479,13 @@ impl From<LogError> for Error {
         };
         let text = error.to_string();
         match error {
-            LogError::Io { source, .. } => Error::new(kind, text).caused_by(source),
+            LogError::Io { source, .. } => {
+                let is_object = kind == ErrorKind::Damaged
+                    && source.get_ref().is_some_and(|inner| inner.is::<BucketError>());
+                Error::new(kind, text)
+                    .with_cause(is_object.then_some(ErrorCause::DamagedObject))
+                    .caused_by(source)
+            }
             _ => Error::new(kind, text),
         }
     }
@@ -516,6 +544,14 @@ mod tests {
             error.to_string(),
             "host:4747: AUTH_FAILED: no\u{fffd}way; use the token that the peer expects"
         );
+    }
+
+    #[test]
+    fn facts_change_neither_the_text_nor_equality() {
+        let name = netchan_proto::ChannelName::new("a").unwrap();
+        let error = Error::refusal(ErrorCode::DAMAGED, None, "cannot read: the object 7 is damaged", &name);
+        assert_eq!((error.channel(), error.why()), (Some(&name), Some(ErrorCause::DamagedObject)));
+        assert_eq!(error, Error::new(ErrorKind::Damaged, "a: DAMAGED: cannot read: the object 7 is damaged"));
     }
 
     #[test]

@@ -51,7 +51,7 @@ pub use core::node::NodeCore;
 pub use core::tokens::Tokens;
 pub use deprecated::*;
 pub use driver::Runtime;
-pub use error::{Error, ErrorKind};
+pub use error::{Error, ErrorCause, ErrorKind};
 pub use event::{Event, Events};
 pub use job::Job;
 pub use machine::{ConnectingMachine, DisconnectReason, Machine};

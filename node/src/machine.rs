@@ -23,7 +23,7 @@ pub(crate) use netchan_proto::client::parts::is_final;
 use netchan_proto::conn::{Connection, ConnectionError};
 use netchan_proto::{Instant, Side};
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Subject};
 use crate::job::Job;
 
 /// A side of the protocol on a byte stream.
@@ -125,25 +125,25 @@ impl DisconnectReason {
     }
 
     /// The error to report. `about` is the channel or the peer.
-    pub(crate) fn to_error(&self, about: impl fmt::Display) -> Error {
+    pub(crate) fn to_error(&self, about: impl Subject) -> Error {
         match self {
             DisconnectReason::Connection(error) => connection_error(error, about),
             DisconnectReason::Failed(error) => error.clone(),
             DisconnectReason::Holder(_) => {
-                Error::new(ErrorKind::Unreachable, self.to_string()).about(about).of_holder()
+                Error::new(ErrorKind::Unreachable, self.to_string()).of(about).of_holder()
             }
-            lost => Error::new(ErrorKind::Unreachable, lost.to_string()).about(about),
+            lost => Error::new(ErrorKind::Unreachable, lost.to_string()).of(about),
         }
     }
 }
 
 /// The error to report for a failed connection. `about` is the channel or the peer.
-pub(crate) fn connection_error(error: &ConnectionError, about: impl fmt::Display) -> Error {
+pub(crate) fn connection_error(error: &ConnectionError, about: impl Subject) -> Error {
     match error {
         ConnectionError::Ours { code, text } | ConnectionError::Theirs { code, text } => {
-            Error::of_code(*code, None, text, about)
+            Error::refusal(*code, None, text, about)
         }
-        closed => Error::new(ErrorKind::Unreachable, closed.to_string()).about(about),
+        closed => Error::new(ErrorKind::Unreachable, closed.to_string()).of(about),
     }
 }
 

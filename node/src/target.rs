@@ -13,10 +13,12 @@ use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use netchan_proto::pattern::PatternProblem;
+use netchan_proto::types::InvalidName;
 use netchan_proto::wire::NamePrefix;
 use netchan_proto::{ChannelName, Pattern};
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorCause, ErrorKind};
 
 /// The port of a node that is given without one.
 pub const DEFAULT_PORT: u16 = 4747;
@@ -130,7 +132,7 @@ impl Target {
     pub fn parse(text: &str) -> Result<Target, Error> {
         let (remote, name) = split(text)?;
         let name = name.ok_or_else(|| refuse(text, "the channel name is missing, as in HOST:PORT/NAME"))?;
-        let name = ChannelName::new(name).map_err(|error| refuse(text, &error.to_string()))?;
+        let name = channel_name(text, name)?;
         Ok(Target { remote, name })
     }
 }
@@ -265,8 +267,23 @@ pub(crate) fn meant_by(pattern: &Pattern) -> impl Fn(&ChannelName) -> bool + Sen
 }
 
 fn pattern(text: &str) -> Result<Pattern, Error> {
-    Pattern::new(text)
-        .map_err(|error| Error::new(ErrorKind::Target, format!("{text:?} is not a pattern: {error}")))
+    Pattern::new(text).map_err(|error| {
+        Error::new(ErrorKind::Target, format!("{text:?} is not a pattern: {error}"))
+            .with_cause(absolute_path(text))
+            .with_cause((error.problem == PatternProblem::Segment).then_some(ErrorCause::InvalidSegment))
+    })
+}
+
+/// Parses `name`, which is the end of `text`.
+fn channel_name(text: &str, name: &str) -> Result<ChannelName, Error> {
+    ChannelName::new(name).map_err(|error| {
+        refuse(text, &error.to_string())
+            .with_cause((error == InvalidName::Segment).then_some(ErrorCause::InvalidSegment))
+    })
+}
+
+fn absolute_path(text: &str) -> Option<ErrorCause> {
+    text.starts_with('/').then_some(ErrorCause::AbsolutePath)
 }
 
 /// Parses one channel or a whole node: an empty text, `NAME`, `HOST:PORT` or `HOST:PORT/NAME`.
@@ -278,7 +295,7 @@ pub fn parse_channels(text: &str) -> Result<(Option<Remote>, Option<ChannelName>
     if name.as_str().is_empty() {
         return Ok((remote, None));
     }
-    let name = ChannelName::new(name.as_str()).map_err(|error| refuse(text, &error.to_string()))?;
+    let name = channel_name(text, name.as_str())?;
     Ok((remote, Some(name)))
 }
 
@@ -292,7 +309,8 @@ pub fn parse_node(text: &str) -> Result<Option<Remote>, Error> {
         _ => Err(Error::new(
             ErrorKind::Target,
             format!("{text:?} is not a node: expected HOST:PORT, or nothing for this machine"),
-        )),
+        )
+        .with_cause(absolute_path(text))),
     }
 }
 
@@ -316,6 +334,7 @@ impl fmt::Display for Target {
 
 fn refuse(text: &str, why: &str) -> Error {
     Error::new(ErrorKind::Target, format!("{text:?} is not a valid address: {why}"))
+        .with_cause(absolute_path(text))
 }
 
 #[doc(hidden)]

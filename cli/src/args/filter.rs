@@ -56,7 +56,7 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
             marked(text, &error, &format!("{error}; the event time is header.event-time"))
         }
         _ if text.get(..error.at).is_some_and(|before| before.contains("contains"))
-            && error.to_string().contains(r"\xHH") =>
+            && error.problem.expects_escape() =>
         {
             marked(text, &error, &format!("{error}; for a regular expression, write `matches` or `imatches`"))
         }
@@ -77,7 +77,7 @@ fn parse_at(text: &str, now: &Zoned) -> Result<Filter, String> {
         {
             marked(text, &error, &format!("{error}; write and, or and not in lower case"))
         }
-        _ if error.to_string().contains("a text in quotes") && text.get(error.at..).is_some_and(is_word) => {
+        _ if error.problem.expects_text() && text.get(error.at..).is_some_and(is_word) => {
             marked(text, &error, &format!("{error}; for this text, write '{}'", text[error.at..].trim_end()))
         }
         _ if error.at == 0 && is_plain_text(text) => marked(
@@ -122,7 +122,7 @@ fn without_quotes_of_times(text: &str) -> Cow<'_, str> {
 
 /// The word that stands where a field was expected, if it is compared with something.
 fn compared_name<'a>(text: &'a str, error: &FilterError) -> Option<&'a str> {
-    let rest = text.get(error.at..).filter(|_| error.to_string().contains("expected a field"))?;
+    let rest = text.get(error.at..).filter(|_| error.problem.expects_field())?;
     let (name, after) = rest.split_at(rest.find(|c: char| !c.is_alphanumeric() && !"_.".contains(c))?);
     (name.starts_with(char::is_alphabetic) && after.trim_start().starts_with(['<', '>', '=', '!']))
         .then_some(name)

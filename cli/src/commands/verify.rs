@@ -191,7 +191,7 @@ async fn verify_remote(node: &Node, target: &Target, args: &args::Verify, status
             }
             Err(error) => match error.kind() {
                 ErrorKind::Gap { from, to, why: GapReason::Damaged } => damage.push((from, to)),
-                ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
+                kind if kind.is_loss() => {}
                 _ => return Err(error.into()),
             },
         }

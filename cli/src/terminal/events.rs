@@ -5,7 +5,7 @@ use std::sync::Once;
 use netchan::{Durability, Error, ErrorKind, Event};
 
 use crate::exit::Exit;
-use crate::terminal::hints::at_node;
+use crate::terminal::hints::with_node;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
 
@@ -95,12 +95,12 @@ pub(crate) fn warn_of_holders(name: &str, choices: &str, status: Status) {
 
 /// The library's message without the node's address and the channel's name at its beginning: the caller prints `target` there.
 pub(crate) fn reason(why: &Error, target: &str) -> String {
-    let text = why.to_string().replace(": timed out", ": the node does not answer (timed out)");
-    let without = |text: &str, part: &str| text.strip_prefix(&format!("{part}: ")).unwrap_or(text).to_owned();
-    match target.split_once('/') {
-        Some((node, name)) if node.contains(':') => without(&without(&text, node), name),
-        _ => without(&text, target),
-    }
+    let why = match target.split_once('/') {
+        Some((node, name)) if node.contains(':') => why.clone().without(node).without(name),
+        _ => why.clone().without(target),
+    };
+    // The operating system's words do not say what has timed out.
+    why.to_string().replace(": timed out", ": the node does not answer (timed out)")
 }
 
 /// Prints a gap or a roll-back, and returns its exit code.
@@ -118,6 +118,6 @@ pub(crate) fn print_missing(error: Error, target: &str, status: Status) -> Resul
         ErrorKind::Truncated { .. } => ("truncated", Exit::Truncated),
         _ => return Err(error),
     };
-    status.warn_often(kind, at_node(error.to_string(), target));
+    status.warn_often(kind, with_node(error, target));
     Ok(exit)
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue};
-use netchan::{Error, ErrorKind, host_without_port, missing_port, parse_names};
+use netchan::{Error, ErrorCause, ErrorKind, Remote, host_without_port, missing_port, parse_names};
 
 use crate::args;
 
@@ -44,11 +44,14 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         let text = if has_hint { with_hint(error, target, with_place) } else { one_line(error) };
         return format!("{text}. {outcome}");
     }
-    let text = one_line(error);
-    // The library names a deleted channel without its node.
-    let text = match target.zip(text.split_once(": DELETED: ")) {
-        Some((target, (name, _))) if target.ends_with(&format!("/{name}")) => at_node(text, target),
-        _ => text,
+    let text = match (error.chain().next().and_then(|first| first.downcast_ref::<Error>()), target) {
+        (Some(error), Some(target))
+            if error.kind() == ErrorKind::Auth
+                || error.channel().is_none_or(|name| target.ends_with(&format!("/{name}"))) =>
+        {
+            one_line(&with_node(error.clone(), target).into())
+        }
+        _ => one_line(error),
     };
     let Some(error) = error.downcast_ref::<Error>() else { return text };
     match (error.kind(), target) {
@@ -88,7 +91,7 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
             format!("{text}; stop that program, or use another --data-dir")
         }
         (ErrorKind::Sealed, _) => format!("{text}; {SEALED}"),
-        (ErrorKind::Damaged, _) if text.contains(": the object ") => {
+        (ErrorKind::Damaged, _) if error.why() == Some(ErrorCause::DamagedObject) => {
             format!(
                 "{text}; only the node's bucket has these records: put an intact copy of that object there"
             )
@@ -99,30 +102,26 @@ pub(crate) fn with_hint(error: &anyhow::Error, target: Option<&str>, with_place:
         (ErrorKind::OtherLog, _) => format!(
             "{text}; the channel was created again, or the position is of another one: choose where to start with --from"
         ),
-        // The error begins with the quoted address.
-        (ErrorKind::Target, _) if text.starts_with("\"/") => format!(
+        (ErrorKind::Target, _) if error.why() == Some(ErrorCause::AbsolutePath) => format!(
             "{text}; to name a channel of another data directory, use --data-dir DIR, and for the TO of `copy` --to-data-dir DIR"
         ),
-        (ErrorKind::Target, Some(target)) if target.ends_with('/') && text.contains("segment") => {
+        (ErrorKind::Target, Some(target))
+            if target.ends_with('/') && error.why() == Some(ErrorCause::InvalidSegment) =>
+        {
             format!("{text}; a pattern for all channels below a name ends with /**")
         }
         (ErrorKind::Auth, _) => {
             let place = with_place.map(|target| format!(", or write {target} for the token of that place"));
-            let how = match text.contains("wrong token") {
+            let how = match error.why() == Some(ErrorCause::WrongToken) {
                 true => {
                     "copy its token file to this machine, and check --token-file, the NETCHAN_TOKEN variables and the configuration file"
                 }
                 false => "give it with --token-file FILE",
             };
-            format!("{}: {how}{}", at_node(text, target.unwrap_or_default()), place.unwrap_or_default())
+            format!("{text}: {how}{}", place.unwrap_or_default())
         }
         (ErrorKind::NoAccess, _) => {
             format!("{text}; give this user access to the data directory, or use another --data-dir")
-        }
-        (_, Some(target))
-            if target.ends_with(&format!("/{}", text.split(": ").next().unwrap_or_default())) =>
-        {
-            at_node(text, target)
         }
         _ => text,
     }
@@ -133,14 +132,14 @@ pub(crate) fn leaves_out_deeper_names(target: &str) -> bool {
     target.rsplit('/').next() == Some("*") && !target.contains("**")
 }
 
-/// A message of the library that begins with a channel's name, with the node of `target` before that.
-pub(crate) fn at_node(text: String, target: &str) -> String {
-    match parse_names(target) {
-        Ok((Some(node), _)) if target.contains('/') && !text.contains(&node.to_string()) => {
-            format!("{node}/{text}")
-        }
-        _ => text,
-    }
+/// The node that `target` names before a channel or a pattern.
+pub(crate) fn node_of(target: &str) -> Option<Remote> {
+    parse_names(target).ok()?.0.filter(|_| target.contains('/'))
+}
+
+/// Names the channel of an error as the user has: the library names it without its node.
+pub(crate) fn with_node(error: Error, target: &str) -> Error {
+    node_of(target).into_iter().fold(error, Error::at_address)
 }
 
 /// Replaces clap's tip if the command line `words` gives `recv` an option of kcat or journalctl, or asks for current values of the past.

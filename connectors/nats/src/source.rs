@@ -107,7 +107,7 @@ impl<'a> Source<'a> {
                     return Poll::Ready(Ok(Some(Outgoing { message, offset, end })));
                 }
                 Ok(None) => return Poll::Ready(Ok(None)),
-                Err(error) if matches!(error.kind(), ErrorKind::Gap { .. } | ErrorKind::Truncated { .. }) => {
+                Err(error) if error.kind().is_loss() => {
                     self.bridge.report(Event::Missing(error));
                 }
                 Err(error) => return Poll::Ready(Err(error.into())),

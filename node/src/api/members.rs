@@ -116,7 +116,7 @@ impl<Rt: Runtime> Members<Rt> {
     /// If dropped before it is ready, the message may or may not arrive.
     pub fn send(&self, to: NodeId, message: impl Into<Bytes>) -> Rt::Output<Result<(), Error>> {
         let sent = cluster(&self.runtime).and_then(|cluster| cluster.send(to, message.into()));
-        Rt::try_run(async move { sent?.await?.map_err(|error| error.about(to)) })
+        Rt::try_run(async move { sent?.await?.map_err(|error| error.of(to)) })
     }
 
     /// Sends a message to each member, and returns those that did not get it, with the reason.
@@ -140,7 +140,7 @@ impl<Rt: Runtime> Members<Rt> {
                     Ok(delivered) => delivered.await.flatten(),
                     Err(error) => Err(error),
                 };
-                failed.extend(delivered.err().map(|error| (node, error.about(node))));
+                failed.extend(delivered.err().map(|error| (node, error.of(node))));
             }
             failed
         })

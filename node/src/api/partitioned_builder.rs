@@ -58,12 +58,12 @@ impl<Rt: Handles> PartitionedBuilder<Rt> {
         let (name, count) = (builder.target.clone()?.name, count?);
         let route = builder.route().await?;
         let count = if count.is_some() { count } else { route.partitions(&name).await? };
-        let count = count
-            .ok_or_else(|| Error::new(ErrorKind::Config, "the channel has no partitions").about(&name))?;
+        let count =
+            count.ok_or_else(|| Error::new(ErrorKind::Config, "the channel has no partitions").of(&name))?;
         let first = builder.runtime.node().seed();
         let mut senders = Vec::with_capacity(count.get().into());
         for number in count.all() {
-            let partition = name.with_partition(number).map_err(|error| Error::from(error).about(&name))?;
+            let partition = name.with_partition(number).map_err(|error| Error::from(error).of(&name))?;
             let route = route.to_partition(partition.clone()).await?;
             senders.push(builder.of_partition(partition, count).opened_on(route).await?);
         }

@@ -212,7 +212,7 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
         let Some(channel) = driver.channel_of(position) else {
             let text =
                 "the position is in none of the channels that are received; the channel may be deleted";
-            return Err(Error::new(ErrorKind::OtherLog, text).about(driver.pattern()));
+            return Err(Error::new(ErrorKind::OtherLog, text).of(driver.pattern()));
         };
         Ok([(channel, position)].into_iter().collect())
     }

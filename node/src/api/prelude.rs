@@ -42,7 +42,7 @@ pub use crate::core::tokens::Tokens;
 #[allow(deprecated)]
 pub use crate::driver::Left;
 pub use crate::driver::{Located, ShutdownReport, TlsMode};
-pub use crate::error::{Error, ErrorKind};
+pub use crate::error::{Error, ErrorCause, ErrorKind};
 pub use crate::event::Event;
 #[doc(hidden)]
 pub use crate::target::{DEFAULT_PORT, Names, host_without_port, missing_port, parse_names};

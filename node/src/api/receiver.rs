@@ -220,7 +220,7 @@ impl<Rt: Runtime> Receiver<Rt> {
         match driver.machine.next(driver.now) {
             Next::Record(record) => Some(Ok(Some(record))),
             Next::Error(error) => match error.kind() {
-                ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => Some(Err(error)),
+                kind if kind.is_loss() => Some(Err(error)),
                 _ => Some(Err(self.failure.set(error))),
             },
             Next::Over => {

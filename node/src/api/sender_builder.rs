@@ -230,7 +230,7 @@ impl<Rt: Runtime> SenderBuilder<Rt> {
         };
         if !options.compression.is_known() {
             let text = format!("this program was built without {} compression", options.compression);
-            return Err(Error::new(ErrorKind::Config, text).about(name));
+            return Err(Error::new(ErrorKind::Config, text).of(name));
         }
         let _kept = route.is_here().then(|| self.runtime.loan.keep());
         if route.is_here() && self.runtime.holds().await? {

@@ -1,12 +1,11 @@
 //! The log that a client keeps to. Neither a name nor an address identifies one: several nodes can have a channel of the same name,
 //! and they can come back at each other's address.
 
-use std::fmt;
 use std::sync::Arc;
 
 use netchan_proto::{LogId, NodeId};
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Subject};
 use crate::sync::Mutex;
 use crate::wake::lock;
 
@@ -53,10 +52,10 @@ impl ChosenLog {
     ///
     /// # Errors
     /// It is not the expected node. Connect again.
-    pub(crate) fn check_peer(&self, peer: NodeId, about: impl fmt::Display) -> Result<(), Error> {
+    pub(crate) fn check_peer(&self, peer: NodeId, about: impl Subject) -> Result<(), Error> {
         match lock(&self.0).expected {
             // Earlier releases do not tell their id if they require a token. The connector has just asked for it.
-            Expected::Node(node) if node != peer && peer != NodeId::NONE => Err(address_taken().about(about)),
+            Expected::Node(node) if node != peer && peer != NodeId::NONE => Err(address_taken().of(about)),
             _ => Ok(()),
         }
     }
@@ -65,7 +64,7 @@ impl ChosenLog {
     ///
     /// # Errors
     /// It is another log on another node. The earlier one remains chosen.
-    pub(crate) fn set(&self, mut opened: ServedLog, about: impl fmt::Display) -> Result<(), Error> {
+    pub(crate) fn set(&self, mut opened: ServedLog, about: impl Subject) -> Result<(), Error> {
         let mut state = lock(&self.0);
         if let Expected::Node(node) = state.expected {
             opened.node = node;
@@ -73,7 +72,7 @@ impl ChosenLog {
         let is_other = |before: ServedLog| before.node != opened.node && before.log != opened.log;
         if state.expected == Expected::Unknown && state.opened.is_some_and(is_other) {
             let text = "another node has this address now, with another channel of the same name; start again to use that one";
-            return Err(Error::new(ErrorKind::OtherLog, text).about(about));
+            return Err(Error::new(ErrorKind::OtherLog, text).of(about));
         }
         state.opened = Some(opened);
         Ok(())

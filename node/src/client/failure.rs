@@ -11,10 +11,10 @@ use crate::machine::connection_error;
 pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
     let kind = match error {
         ClientError::Connection(error) => return connection_error(error, name),
-        ClientError::Refused(error) => return Error::of_code(error.code, error.at, &error.text, name),
-        ClientError::Content { found, wanted } => return content_error(found.as_ref(), wanted).about(name),
+        ClientError::Refused(error) => return Error::refusal(error.code, error.at, &error.text, name),
+        ClientError::Content { found, wanted } => return content_error(found.as_ref(), wanted).of(name),
         ClientError::Recreated | ClientError::Subscription(SubscriptionError::OtherLog) => {
-            return Error::of_code(ErrorCode::OTHER_LOG, None, &error.to_string(), name);
+            return Error::refusal(ErrorCode::OTHER_LOG, None, &error.to_string(), name);
         }
         ClientError::Unreachable | ClientError::StreamClosed => ErrorKind::Unreachable,
         ClientError::Subscription(SubscriptionError::Digest { .. }) => ErrorKind::Damaged,
@@ -24,5 +24,5 @@ pub(super) fn client_error(error: &ClientError, name: &ChannelName) -> Error {
         ClientError::NoAppends => ErrorKind::Unsupported,
         _ => ErrorKind::Protocol,
     };
-    Error::new(kind, error.to_string()).about(name)
+    Error::new(kind, error.to_string()).of(name)
 }

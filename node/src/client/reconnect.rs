@@ -2,18 +2,17 @@
 //!
 //! The driver makes the byte stream; see [`crate::Machine`].
 
-use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use netchan_proto::client::parts::Passed;
 use netchan_proto::conn::{ConnectionConfig, ConnectionError, Event as Frame};
-use netchan_proto::{ErrorCode, Instant, Roles, Side, client};
+use netchan_proto::{ErrorCode, Instant, NodeId, Roles, Side, client};
 
 use crate::core::node::NodeCore;
 use crate::core::tokens::ClientToken;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Subject};
 use crate::machine::DisconnectReason;
 
 /// When to stop trying to reach a node.
@@ -39,6 +38,8 @@ pub(crate) struct Reconnect {
     failure: Option<Error>,
     /// Why the last connection was lost or could not be made.
     last_loss: Option<Error>,
+    /// The node of the last handshake. Errors name it also when its connection is gone.
+    last_peer: Option<NodeId>,
 }
 
 impl Reconnect {
@@ -53,6 +54,7 @@ impl Reconnect {
             give_up_after: Duration::ZERO,
             failure: None,
             last_loss: None,
+            last_peer: None,
         }
     }
 
@@ -86,7 +88,10 @@ impl Reconnect {
         let was_up = self.is_up();
         let frame = self.inner.poll_event(now)?;
         match &frame {
-            Ok(Frame::Ready(_)) => self.token.on_accepted(),
+            Ok(Frame::Ready(peer)) => {
+                self.last_peer = Some(peer.node);
+                self.token.on_accepted();
+            }
             Err(ConnectionError::Theirs { code: ErrorCode::AUTH_FAILED, .. })
                 if self.side == Side::Dialler && self.token.renew(self.node.tokens()) =>
             {
@@ -117,9 +122,15 @@ impl Reconnect {
     /// attempt; `None` if no connection is wanted.
     pub(crate) fn lost(&mut self, why: Error, now: Instant) -> Option<(Error, Duration)> {
         let why = self.failure.take().filter(|_| self.inner.connection().is_some()).unwrap_or(why);
+        let why = self.name_peer(why);
         let wait = self.inner.on_lost(now)?;
         self.last_loss = Some(why.clone());
         Some((why, wait))
+    }
+
+    /// Adds the node of the last connection to an error.
+    pub(crate) fn name_peer(&self, error: Error) -> Error {
+        error.with_peer(self.last_peer)
     }
 
     /// Returns true if the token was refused, and another one is being tried.
@@ -128,7 +139,7 @@ impl Reconnect {
     }
 
     /// The error to report for `why`. If the program can make no other connection, it says why one side refused the last one.
-    pub(crate) fn error_of(&self, why: &DisconnectReason, about: impl fmt::Display) -> Error {
+    pub(crate) fn error_of(&self, why: &DisconnectReason, about: impl Subject) -> Error {
         let is_refusal =
             |why: &&Error| matches!(why.kind(), ErrorKind::Auth | ErrorKind::Version | ErrorKind::Denied);
         match (why, self.last_loss.as_ref().filter(is_refusal)) {
@@ -138,16 +149,14 @@ impl Reconnect {
     }
 
     /// The error after [`Passed::GivenUp`]. `about` is the channel.
-    pub(crate) fn given_up(&self, about: impl fmt::Display) -> Error {
+    pub(crate) fn given_up(&self, about: impl Subject) -> Error {
         let after = self.give_up_after;
         match &self.last_loss {
             Some(why) => {
                 let text = format!("{why}; gave up after {after:?} without a connection");
-                Error::new(ErrorKind::Unreachable, text).caused_by(Arc::new(why.clone()))
+                Error::new(ErrorKind::Unreachable, text).with_facts_of(why).caused_by(Arc::new(why.clone()))
             }
-            None => {
-                Error::new(ErrorKind::Unreachable, format!("no connection within {after:?}")).about(about)
-            }
+            None => Error::new(ErrorKind::Unreachable, format!("no connection within {after:?}")).of(about),
         }
     }
 }

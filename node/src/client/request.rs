@@ -4,7 +4,6 @@
 //! sent twice: a lost connection is an error, except where the request may [wait](PendingRequest::wait_until) and was not sent yet.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::task::Waker;
 
 use netchan_proto::conn::{Connection, ConnectionError, Event, Full};
@@ -87,7 +86,9 @@ impl PendingRequest {
     fn finish(&mut self, outcome: Result<Vec<Reply>, Error>) {
         if !self.is_over {
             self.is_over = true;
-            self.outcome = Some(outcome);
+            self.outcome = Some(
+                outcome.map_err(|error| self.reconnect.name_peer(error).with_channel(self.request.channel())),
+            );
         }
         self.reconnect.finish();
     }
@@ -125,7 +126,7 @@ impl PendingRequest {
                 self.finish(Ok(replies));
             }
             Event::StreamError(id, error) if self.stream == Some(id) => {
-                let told = Error::of_code(error.code, error.at, &error.text, self.about());
+                let told = Error::refusal(error.code, error.at, &error.text, self.about());
                 // A node that is stopping has not carried it out.
                 if error.code == ErrorCode::GOING_AWAY {
                     self.stream = None;
@@ -139,7 +140,7 @@ impl PendingRequest {
     }
 
     /// The node, and the channel if the request is about one.
-    fn about(&self) -> impl fmt::Display + use<> {
+    fn about(&self) -> String {
         match self.request.channel() {
             Some(name) => format!("{}: {name}", self.node),
             None => self.node.clone(),
@@ -150,7 +151,7 @@ impl PendingRequest {
         let told = match error {
             ConnectionError::Theirs { code: ErrorCode::UNKNOWN_CRITICAL, text } if self.stream.is_some() => {
                 Error::new(ErrorKind::Unsupported, format!("the node is too old for this request ({text})"))
-                    .about(self.about())
+                    .of(self.about())
             }
             error => connection_error(error, self.about()),
         };

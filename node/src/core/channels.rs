@@ -16,7 +16,7 @@ impl NodeCore {
     /// lacks; and errors of the disk.
     pub fn create(&self, change: &SettingsChange) -> Result<Description, Error> {
         let options = merge(&change.settings, &self.defaults());
-        check_compression(&options).map_err(|error| error.about(&change.name))?;
+        check_compression(&options).map_err(|error| error.of(&change.name))?;
         let count = options.partitions.filter(|_| change.name.partition().is_none());
         let log = match count.and_then(|count| Partitions::new(count.get()).ok()) {
             Some(count) => self.create_partitions(&change.name, count, &options)?,
@@ -25,7 +25,7 @@ impl NodeCore {
         let actual = settings(&log)?;
         if merge(&change.settings, &actual.options) != actual.options {
             let what = "the channel exists with other settings; nothing was changed";
-            return Err(Error::new(ErrorKind::Exists, what).about(&change.name));
+            return Err(Error::new(ErrorKind::Exists, what).of(&change.name));
         }
         Ok(self.description(&log, actual))
     }
@@ -40,11 +40,11 @@ impl NodeCore {
         let log = self.existing_log(&change.name)?;
         if let Some((setting, _)) = change.settings.iter().find(|(setting, _)| !setting.may_change()) {
             let what = format!("{} is fixed when a channel is created", setting.name());
-            return Err(Error::new(ErrorKind::Denied, what).about(&change.name));
+            return Err(Error::new(ErrorKind::Denied, what).of(&change.name));
         }
         check_compression(&merge(&change.settings, &LogOptions::default()))
-            .map_err(|error| error.about(&change.name))?;
-        log.change_settings(&change.settings).map_err(|error| Error::from(error).about(&change.name))?;
+            .map_err(|error| error.of(&change.name))?;
+        log.change_settings(&change.settings).map_err(|error| Error::from(error).of(&change.name))?;
         Ok(self.description(&log, settings(&log)?))
     }
 
@@ -62,15 +62,15 @@ impl NodeCore {
                     "offset {offset} is beyond the end of the channel, {}; nothing was deleted",
                     log.visible()
                 );
-                return Err(Error::new(ErrorKind::BeyondEnd, what).about(name));
+                return Err(Error::new(ErrorKind::BeyondEnd, what).of(name));
             }
             Before::Offset(offset) => offset,
             Before::Time(time) => {
-                log.resolve(&Start::Time(time)).map_err(|error| Error::from(error).about(name))?.start
+                log.resolve(&Start::Time(time)).map_err(|error| Error::from(error).of(name))?.start
             }
         };
         if before > Offset::ZERO {
-            log.truncate_before(before).map_err(|error| Error::from(error).about(name))?;
+            log.truncate_before(before).map_err(|error| Error::from(error).of(name))?;
         }
         Ok(self.description(&log, settings(&log)?))
     }
@@ -118,5 +118,5 @@ pub(crate) fn merge(settings: &Settings, options: &LogOptions) -> LogOptions {
 }
 
 pub(crate) fn settings(log: &Log) -> Result<ChannelSettings, Error> {
-    log.settings().map_err(|error| Error::from(error).about(log.name()))
+    log.settings().map_err(|error| Error::from(error).of(log.name()))
 }

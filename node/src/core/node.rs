@@ -395,7 +395,7 @@ impl NodeCore {
         };
         let what =
             format!("the records from offset {from} on could not be made durable, and may be lost ({why})");
-        Err(Error::new(kind, what).about(name).for_good())
+        Err(Error::new(kind, what).of(name).for_good())
     }
 
     /// Whether it was [shut down](NodeCore::shut_down).
@@ -491,7 +491,7 @@ impl NodeCore {
     /// [`ErrorKind::NoChannel`], and errors of the log. Sealing a sealed channel succeeds.
     pub fn seal(&self, name: &ChannelName) -> Result<Offset, Error> {
         let log = self.existing_log(name)?;
-        log.seal().map_err(|error| Error::from(error).about(name))
+        log.seal().map_err(|error| Error::from(error).of(name))
     }
 
     /// Deletes a channel, its records, and the notes of its producers. Blocks.
@@ -522,7 +522,7 @@ impl NodeCore {
         act: impl FnOnce(&Store) -> Result<T, StoreError>,
     ) -> Result<T, Error> {
         let store = self.store().ok_or_else(no_store)?;
-        act(store).map_err(|error| Error::from(error).about(name))
+        act(store).map_err(|error| Error::from(error).of(name))
     }
 }
 
@@ -536,7 +536,7 @@ pub(crate) fn agree(log: &Log, content: &Content) -> Result<(), Error> {
         Ok(false) => Err(content_error(log.content(), content)),
         Err(error) => Err(error.into()),
     }
-    .map_err(|error| error.about(log.name()))
+    .map_err(|error| error.of(log.name()))
 }
 
 /// The error for a channel whose payloads are not known to be `wanted`.

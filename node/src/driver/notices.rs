@@ -57,7 +57,7 @@ impl Notices {
                         self.read.extend(driver.machine.position().map(|position| (keeper, position)));
                     }
                     Next::Error(error) => match error.kind() {
-                        ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
+                        kind if kind.is_loss() => {}
                         ErrorKind::OtherLog if self.read.remove(&keeper).is_some() => {
                             driver.machine.seek(Start::Earliest)
                         }

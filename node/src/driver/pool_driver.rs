@@ -239,7 +239,7 @@ impl<Rt: Runtime> PoolDriver<Rt> {
             if matters && self.logs.options.follows {
                 self.logs.events.push(Event::HolderLost { holder: holder.clone(), why });
             } else if matters {
-                self.logs.fail(why.about(holder));
+                self.logs.fail(why.of(holder));
             }
         }
         Ok(())
@@ -282,7 +282,7 @@ impl<Rt: Runtime> PoolDriver<Rt> {
                 || (self.logs.options.follows && self.nodes.values().all(has_answered)));
         if is_missing {
             let missing = Error::new(ErrorKind::NoChannel, "there is no such channel");
-            self.logs.fail(missing.about(&self.search.selection));
+            self.logs.fail(missing.of(&self.search.selection));
         }
         is_missing
     }

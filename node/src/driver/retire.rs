@@ -95,7 +95,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                 page.readers.iter().find(|it| it.kind == ReaderKind::Publishes && is_meant(&it.channel))
             {
                 let text = "a sender is still connected; stop it first";
-                return Err(Error::new(ErrorKind::TimedOut, text).about(&sender.channel));
+                return Err(Error::new(ErrorKind::TimedOut, text).of(&sender.channel));
             }
         }
         Ok(())
@@ -131,7 +131,7 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
                     ),
                     None => format!("no collector has read it with the cursor {name}"),
                 };
-                return Err(Error::new(ErrorKind::TimedOut, text).about(&log.name));
+                return Err(Error::new(ErrorKind::TimedOut, text).of(&log.name));
             }
         }
         Ok(())

@@ -62,7 +62,7 @@ pub(super) fn with_labels(record: &Record, labels: &[(&str, String)]) -> NewReco
 /// The name of the channel of this kind, for the jobs in `log`.
 pub(super) fn name_beside(log: &Log, kind: &str) -> Result<ChannelName, Error> {
     let name = ChannelName::new(&format!("{}.{kind}", log.name().base()));
-    name.map_err(|error| Error::from(error).about(log.name()))
+    name.map_err(|error| Error::from(error).of(log.name()))
 }
 
 /// The channel of this kind, created with the settings of that with the jobs if it does not exist. Dead jobs are all kept.

@@ -412,15 +412,15 @@ impl<T: 'static> Form<T> {
 #[cold]
 pub(crate) fn not_encrypted(channel: &ChannelName) -> Error {
     let text = "this method would store bytes without encrypting them, so nothing was sent; use a method that takes a value";
-    Error::new(ErrorKind::Content, text).about(channel)
+    Error::new(ErrorKind::Content, text).of(channel)
 }
 
 fn encode_error(channel: &ChannelName, (name, error): Failure<'_>) -> Error {
-    Error::new(ErrorKind::Encode, format!("{channel}: the value was not sent: {name}: {error}"))
+    Error::new(ErrorKind::Encode, format!("the value was not sent: {name}: {error}")).of(channel)
 }
 
 fn decode_error(record: &Record, channel: &ChannelName, (name, error): Failure<'_>) -> Error {
     let offset = record.offset;
-    let text = format!("{channel}: cannot decode the record at offset {offset}: {name}: {error}");
-    Error::new(ErrorKind::Decode { offset }, text)
+    let text = format!("cannot decode the record at offset {offset}: {name}: {error}");
+    Error::new(ErrorKind::Decode { offset }, text).of(channel)
 }

@@ -62,6 +62,33 @@ pub enum FilterProblem {
     NotText,
 }
 
+pub(super) const FIELD: &str =
+    "a field (key, payload, size, offset, time, header.NAME, json.PATH), 'not' or '('";
+pub(super) const ESCAPES: &str = "one of \\\\ \\' \\\" \\n \\r \\t \\0 \\xHH \\u{H}";
+pub(super) const TEXT: &str = "a text in quotes";
+pub(super) const ORDERED_VALUE: &str = "a text in quotes, a number or a time";
+pub(super) const JSON_VALUE: &str = "a text in quotes, a number, a time, true, false or null";
+
+impl FilterProblem {
+    /// Returns true if the name of a field would be valid at the position.
+    #[must_use]
+    pub fn expects_field(self) -> bool {
+        self == FilterProblem::Expected(FIELD)
+    }
+
+    /// Returns true if a text in quotes would be valid at the position.
+    #[must_use]
+    pub fn expects_text(self) -> bool {
+        matches!(self, FilterProblem::Expected(TEXT | ORDERED_VALUE | JSON_VALUE))
+    }
+
+    /// Returns true if a backslash in a text is followed by no valid escape.
+    #[must_use]
+    pub fn expects_escape(self) -> bool {
+        self == FilterProblem::Expected(ESCAPES)
+    }
+}
+
 impl fmt::Display for FilterProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -7,7 +7,7 @@ use nom::error::{ErrorKind, ParseError};
 use nom::sequence::pair;
 use nom::{IResult, Parser};
 
-use super::error::FilterProblem;
+use super::error::{ESCAPES, FilterProblem, TEXT};
 use super::text::{ANY_ONE, ANY_RUN};
 use crate::rfc3339;
 
@@ -75,7 +75,7 @@ enum Unit {
 
 /// Parses a quoted string and calls `each` for its elements.
 fn quoted<'a>(input: &'a str, is_pattern: bool, mut each: impl FnMut(Unit)) -> Parsed<'a, ()> {
-    let Some(quote @ ('\'' | '"')) = input.chars().next() else { return expected(input, "a text in quotes") };
+    let Some(quote @ ('\'' | '"')) = input.chars().next() else { return expected(input, TEXT) };
     let mut rest = &input[1..];
     loop {
         let Some(c) = rest.chars().next() else {
@@ -124,8 +124,6 @@ fn escape<'a>(here: &'a str, input: &'a str, is_pattern: bool) -> Parsed<'a, Uni
     };
     Ok((rest, unit))
 }
-
-const ESCAPES: &str = "one of \\\\ \\' \\\" \\n \\r \\t \\0 \\xHH \\u{H}";
 
 /// Parses a quoted string and appends it to `out`.
 pub(super) fn text<'a>(input: &'a str, out: &mut Vec<u8>) -> Parsed<'a, ()> {

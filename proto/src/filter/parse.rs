@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::ast::{Ast, Field, Literal, Node, NodeId, Order, Span, Step, TextTest};
-use super::error::{FilterError, FilterProblem};
+use super::error::{FIELD, FilterError, FilterProblem, JSON_VALUE, ORDERED_VALUE};
 use super::eval::passes_of;
 use super::lex::{self, Parsed, after_space, expected, fail, keyword, sign};
 use super::regex::{Regex, RegexError};
@@ -15,7 +15,6 @@ use crate::limits::{
 };
 use crate::types::Timestamp;
 
-const FIELD: &str = "a field (key, payload, size, offset, time, header.NAME, json.PATH), 'not' or '('";
 const TEXT_OPERATOR: &str =
     "an operator (== != < <= > >= ^= $= ~ contains icontains matches imatches in exists)";
 const ORDER_OPERATOR: &str = "an operator (== != < <= > >= in exists)";
@@ -339,8 +338,8 @@ impl AstBuilder<'_> {
         let what = match field {
             Field::Size | Field::Offset => "a number",
             Field::Time => "a time like 2026-01-02T03:04:05Z",
-            Field::Json(_) if !is_ordered => "a text in quotes, a number, a time, true, false or null",
-            _ => "a text in quotes, a number or a time",
+            Field::Json(_) if !is_ordered => JSON_VALUE,
+            _ => ORDERED_VALUE,
         };
         if at.starts_with(['"', '\'']) && field.has_text() {
             let (rest, text) = self.text(at)?;

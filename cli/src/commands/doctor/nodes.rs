@@ -224,10 +224,10 @@ impl RemoteNode {
                     }
                     _ => "check the log of that node",
                 };
-                let why = format!("{error:#}");
-                let why = ["this machine: ", &format!("{}: ", self.address())]
-                    .iter()
-                    .fold(&*why, |why, prefix| why.strip_prefix(prefix).unwrap_or(why));
+                let why = match error.downcast_ref::<netchan::Error>() {
+                    Some(error) => error.clone().without("this machine").without(self.address()).to_string(),
+                    None => format!("{error:#}"),
+                };
                 Finding::problem("place", format!("{name}: {why}"), help)
             }
             Ok(Ok(answer)) => answer.finding(name),

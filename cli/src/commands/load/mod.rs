@@ -270,10 +270,11 @@ impl Loading<'_> {
                     return Ok(Ended::ToReopen);
                 }
                 Next::Records(Err(error)) => {
-                    if let ErrorKind::Truncated { end, .. } = error.kind() {
+                    if let ErrorKind::Truncated { .. } = error.kind() {
                         let positions = receiver.positions();
-                        // The error does not name its channel, but receiving goes on at `end` there.
-                        for (_, position) in positions.iter().filter(|(_, position)| position.offset == end) {
+                        for (_, position) in
+                            positions.iter().filter(|(_, position)| Some(position.log) == error.log())
+                        {
                             self.unlocked(|loader| loader.roll_back(*position)).await?;
                         }
                     }

@@ -15,7 +15,7 @@ use netchan_pipeline::sqlite::{
 
 use super::backlog::Backlog;
 use crate::terminal::formats;
-use crate::terminal::hints::at_node;
+use crate::terminal::hints::node_of;
 use crate::terminal::status::{self, Status};
 use crate::terminal::units::counted;
 
@@ -402,4 +402,9 @@ fn print_doubt(doubt: &Doubt, row: &str, status: Status) {
         ),
         other => status.warn(format_args!("{row}: {other:?}")),
     }
+}
+
+/// Puts the node of `target` before a text that begins with a channel's name.
+fn at_node(text: String, target: &str) -> String {
+    node_of(target).into_iter().fold(text, |text, node| format!("{node}/{text}"))
 }

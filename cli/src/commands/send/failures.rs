@@ -15,7 +15,7 @@ use super::sender::ChannelSender;
 use super::sources::OpenLogs;
 use crate::connect::timeout::ConnectTimeout;
 use crate::terminal::events::{self, reason};
-use crate::terminal::hints::SEALED;
+use crate::terminal::hints::{SEALED, with_outcome};
 use crate::terminal::status::Status;
 
 /// How long the disk must be full at least: retention may free space at once.
@@ -183,9 +183,10 @@ pub(super) fn with_advice(error: netchan::Error) -> anyhow::Error {
              Run this command again: it sends the present file, and says how to add the rotated ones"
         ),
         ErrorKind::Sealed => anyhow!("{error}; {SEALED}"),
-        ErrorKind::Deleted => anyhow!(
-            "{error}. The next run creates it again, and sends the file as it is, from its first line. To remove records and let \
-             senders go on where they are, use `netchan truncate CHANNEL --before now` instead of `netchan rm`"
+        ErrorKind::Deleted => with_outcome(
+            error.into(),
+            "The next run creates it again, and sends the file as it is, from its first line. To remove records and let \
+             senders go on where they are, use `netchan truncate CHANNEL --before now` instead of `netchan rm`",
         ),
         _ => error.into(),
     }

@@ -279,7 +279,7 @@ impl<'a> Query<'a> {
                 Ok(Ok(record)) => return Ok(record),
                 Ok(Err(error)) => match error.kind() {
                     // Reported when the records are received.
-                    ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => {}
+                    kind if kind.is_loss() => {}
                     ErrorKind::NoChannel => return Err(error.into()),
                     _ if source.continues_after_errors() => {}
                     _ => return Err(error.into()),

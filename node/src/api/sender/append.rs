@@ -109,7 +109,7 @@ impl Sender {
             self.accept_bytes()?;
             batch
                 .push(&record)
-                .map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()).about(self.name()))
+                .map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()).of(self.name()))
         });
         Append {
             records: Some((self.clone(), filled.map(|()| batch))),
@@ -127,7 +127,7 @@ impl Sender {
     ) -> Result<Appended, Error> {
         if batch.is_empty() && if_next.is_some() {
             return Err(Error::new(ErrorKind::Config, "an append with if_next needs at least one record")
-                .about(self.name()));
+                .of(self.name()));
         }
         if note.is_some() && !self.publisher().is_some_and(|publisher| publisher.queue().can_resume()) {
             return Err(no_producer(self.name()));
@@ -138,7 +138,7 @@ impl Sender {
                 Destination::Local { log, .. } => match append_to_log(log, &mut batch, if_next).await? {
                     Ok(first) => break Some(first),
                     Err(AppendError::Closed) if self.moved().is_some() => {}
-                    Err(error) => return Err(Error::from(error).about(log.name())),
+                    Err(error) => return Err(Error::from(error).of(log.name())),
                 },
                 Destination::Remote(publisher) => {
                     break publisher.queue().append(batch, if_next, note).await?.or(if_next);

@@ -188,7 +188,7 @@ fn start(
 ) -> Result<Arc<CallQueue>, Error> {
     let Some(callers) = callers else {
         let text = "only a sender that a node has opened can call workers";
-        return Err(Error::new(ErrorKind::Config, text).about(name));
+        return Err(Error::new(ErrorKind::Config, text).of(name));
     };
     callers.of_group(group)
 }
@@ -238,7 +238,7 @@ impl Sender {
     pub fn call(&self, job: impl AsRecord) -> Call {
         let job = job.as_record();
         let checked =
-            self.accept_bytes().and(job.check().map_err(|error| Error::from(error).about(self.name())));
+            self.accept_bytes().and(job.check().map_err(|error| Error::from(error).of(self.name())));
         Call {
             callers: self.callers.clone(),
             group: CursorName::new(DEFAULT_GROUP).map_err(Error::from),

@@ -187,14 +187,14 @@ impl Sender {
                 Destination::Local { log, .. } => match append(log, &record) {
                     Ok(offset) => Ok(Sent::local(log.clone(), offset)),
                     Err(AppendError::Closed) if self.moved().is_some() => continue,
-                    Err(error) => Err(Error::from(error).about(log.name())),
+                    Err(error) => Err(Error::from(error).of(log.name())),
                 },
                 Destination::Remote(publisher) => match publisher.queue().push(&record, None) {
                     Ok(sequence) => Ok(Sent::remote(Arc::clone(publisher.queue()), sequence)),
                     Err(Refused::Never(error)) => Err(error),
                     Err(Refused::Full) => {
                         let text = "the send queue is full; the record was not sent";
-                        Err(Error::new(ErrorKind::Full, text).about(publisher.name()))
+                        Err(Error::new(ErrorKind::Full, text).of(publisher.name()))
                     }
                 },
             };
@@ -250,7 +250,7 @@ impl Sender {
                         cx.waker().wake_by_ref();
                         return Poll::Pending;
                     }
-                    Err(error) => return Poll::Ready(Err(Error::from(error).about(log.name()))),
+                    Err(error) => return Poll::Ready(Err(Error::from(error).of(log.name()))),
                 }
             },
         }
@@ -316,7 +316,7 @@ impl Sender {
                 let log = log.clone();
                 jobs.run(move || {
                     let _stays = stays;
-                    log.seal().map_err(|error| Error::from(error).about(log.name()))
+                    log.seal().map_err(|error| Error::from(error).of(log.name()))
                 })
                 .await
             }
@@ -397,7 +397,7 @@ pub(crate) fn after(sent: usize, error: Error) -> Error {
 
 fn no_producer(name: &ChannelName) -> Error {
     let text = "this sender has no producer ID: set one with SenderBuilder::producer";
-    Error::new(ErrorKind::Config, text).about(name)
+    Error::new(ErrorKind::Config, text).of(name)
 }
 
 /// Ready when the record is queued. Made by [`Sender::send`].

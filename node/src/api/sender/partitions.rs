@@ -32,7 +32,7 @@ impl PartitionSenders {
     ) -> Result<PartitionSenders, Error> {
         if senders.len() != usize::from(count.get()) {
             let text = format!("{} senders for {count} partitions", senders.len());
-            return Err(Error::new(ErrorKind::Config, text).about(name));
+            return Err(Error::new(ErrorKind::Config, text).of(name));
         }
         Ok(PartitionSenders { name, count, senders, turn: AtomicUsize::new(first) })
     }
@@ -76,7 +76,7 @@ impl PartitionSenders {
     pub fn partition(&self, number: u16) -> Result<&Sender, Error> {
         self.senders.get(usize::from(number)).ok_or_else(|| {
             let text = format!("no partition {number}: the channel has {}, and the first is 0", self.count);
-            Error::new(ErrorKind::Config, text).about(&self.name)
+            Error::new(ErrorKind::Config, text).of(&self.name)
         })
     }
 }

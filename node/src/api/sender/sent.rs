@@ -127,7 +127,7 @@ impl Future for AckFuture {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match &mut self.0 {
             Wait::Local { log, mark, end } => {
-                log.poll_reached(*mark, *end, cx).map_err(|error| Error::from(error).about(log.name()))
+                log.poll_reached(*mark, *end, cx).map_err(|error| Error::from(error).of(log.name()))
             }
             Wait::Remote(reached) => Pin::new(reached).poll(cx),
             Wait::Both(both) => {

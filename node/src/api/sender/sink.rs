@@ -63,7 +63,7 @@ impl<R: AsRecord> Sink<R> for RecordSink<R> {
     fn start_send(mut self: Pin<&mut Self>, record: R) -> Result<(), Error> {
         if self.waiting.is_some() {
             let text = "the sink is not ready: call poll_ready first";
-            return Err(Error::new(ErrorKind::Full, text).about(self.sender.name()));
+            return Err(Error::new(ErrorKind::Full, text).of(self.sender.name()));
         }
         self.waiting = Some(record);
         self.flushing = None;

@@ -107,7 +107,7 @@ impl Sender {
                 match sent {
                     Ok(sent) => return Poll::Ready(Ok(sent)),
                     Err(AppendError::Full) => ready!(log.poll_capacity(cx)),
-                    Err(error) => return Poll::Ready(Err(Error::from(error).about(log.name()))),
+                    Err(error) => return Poll::Ready(Err(Error::from(error).of(log.name()))),
                 }
             }
         })
@@ -128,7 +128,7 @@ impl Sender {
                  data directory, or with a producer ID; flush() waits until the records are stored"
             }
         };
-        Err(Error::new(ErrorKind::Config, text).about(self.name()))
+        Err(Error::new(ErrorKind::Config, text).of(self.name()))
     }
 }
 
@@ -160,7 +160,7 @@ impl<'a> Met<'a> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Error>> {
         if let Poll::Ready(met) = self.waiting.poll(cx.waker()) {
             let closed = |_| Error::new(ErrorKind::Closed, "the node is shutting down");
-            return Poll::Ready(met.map_err(|over| closed(over).about(self.log.name())));
+            return Poll::Ready(met.map_err(|over| closed(over).of(self.log.name())));
         }
         self.forget();
         let seen = self.log.change_count();
@@ -172,7 +172,7 @@ impl<'a> Met<'a> {
                 }
                 Poll::Pending
             }
-            Poll::Ready(Err(error)) => Poll::Ready(Err(Error::from(error).about(self.log.name()))),
+            Poll::Ready(Err(error)) => Poll::Ready(Err(Error::from(error).of(self.log.name()))),
             Poll::Pending => {
                 self.waker = Some(cx.waker().clone());
                 Poll::Pending

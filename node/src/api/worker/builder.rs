@@ -239,7 +239,7 @@ impl<Rt: Runtime> WorkerBuilder<Rt> {
         let worker = worker.unwrap_or_else(|| format!("{:016x}", node.seed()));
         if worker.is_empty() || worker.len() > netchan_proto::limits::MAX_WORKER_NAME {
             let text = "a worker's name has 1 to 64 bytes";
-            return Err(Error::new(ErrorKind::Config, text).about(&name));
+            return Err(Error::new(ErrorKind::Config, text).of(&name));
         }
         let work = Work {
             name: name.clone(),

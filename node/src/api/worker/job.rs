@@ -182,7 +182,7 @@ impl<Rt: Runtime> Job<Rt> {
         Rt::run_or(std::convert::identity, async move {
             poll_fn(|cx| queue.poll_lost(id, Some(cx.waker()))).await;
             Error::new(ErrorKind::JobLost, "the worker has lost the job, or its contact to the node")
-                .about(queue.name())
+                .of(queue.name())
         })
     }
 

@@ -59,7 +59,7 @@ impl HoldersCore {
     pub fn take_outcome(&mut self) -> Option<Result<(), Error>> {
         if !self.has_cursor() {
             let error = Error::new(ErrorKind::Config, "this receiver has no cursor to commit to");
-            return Some(Err(error.about(&self.options.pattern)));
+            return Some(Err(error.of(&self.options.pattern)));
         }
         let Some(Commit { until, unanswered, errors }) = &mut self.commit else { return Some(Ok(())) };
         unanswered.retain(|(holder, moves)| {
@@ -78,9 +78,9 @@ impl HoldersCore {
                         core.position(&head.received.channel) != after
                     });
                     self.has_ended = false;
-                    errors.push(error.about(holder));
+                    errors.push(error.of(holder));
                 }
-                Some(outcome) => errors.extend(outcome.err().map(|error| error.about(holder))),
+                Some(outcome) => errors.extend(outcome.err().map(|error| error.of(holder))),
                 // The first loss may be that of an idle connection.
                 None if losses < 2 && self.now < *until => return true,
                 None => errors.extend(moves.then(|| unreachable(holder))),
@@ -101,5 +101,5 @@ impl HoldersCore {
 fn unreachable(holder: &Holder) -> Error {
     let text =
         "its cursors are not committed, since it cannot be reached; its last records may be received again";
-    Error::new(ErrorKind::Unreachable, text).about(holder)
+    Error::new(ErrorKind::Unreachable, text).of(holder)
 }

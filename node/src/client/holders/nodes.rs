@@ -220,7 +220,7 @@ impl HoldersCore {
                 Event::Lost { why, .. } => (part.losses, lost) = (part.losses.saturating_add(1), Some(why)),
                 Event::Connected { .. } | Event::GoingAway { .. } => {}
                 Event::Unavailable { channel, why } => {
-                    self.events.forward(Event::Unavailable { channel, why: why.about(&part.listed.holder) });
+                    self.events.forward(Event::Unavailable { channel, why: why.of(&part.listed.holder) });
                 }
                 event => {
                     self.may_have_matched = true;
@@ -256,7 +256,7 @@ impl HoldersCore {
     /// The receiver of a node has ended with an error. The others go on.
     pub(super) fn on_failed(&mut self, index: usize, error: Error, now: Instant) {
         let part = &mut self.parts[index];
-        let error = error.about(&part.listed.holder);
+        let error = error.of(&part.listed.holder);
         if error.kind() == ErrorKind::CursorTaken {
             self.failure.get_or_insert(error);
         } else if (part.matters() || error.kind() == ErrorKind::Auth)

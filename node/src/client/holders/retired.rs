@@ -142,4 +142,5 @@ fn loss(holder: &Holder, mut missed: Vec<String>) -> Error {
         ErrorKind::Retired,
         format!("{holder} has ended for good, and these are lost: {}", missed.join("; ")),
     )
+    .with_peer(Some(holder.node()))
 }

@@ -245,7 +245,7 @@ impl CallerRole {
         drop(state);
         for call in over {
             let error = Error::new(ErrorKind::TimedOut, "no worker has answered in time");
-            call.reply.send(Err(error.about(&self.queue.name)));
+            call.reply.send(Err(error.of(&self.queue.name)));
         }
     }
 }
@@ -297,7 +297,7 @@ impl Role for CallerRole {
         match message {
             JobMessage::Answer(record) => self.queue.finish_call(record.offset.0, Ok(record)),
             JobMessage::Refused(number, why) => {
-                let error = Error::new(ErrorKind::JobFailed, why).about(&self.queue.name);
+                let error = Error::new(ErrorKind::JobFailed, why).of(&self.queue.name);
                 self.queue.finish_call(number, Err(error));
             }
             JobMessage::Workers { count, next } => {

@@ -288,7 +288,7 @@ impl<R: Role> ConnectingMachine for JobClient<R> {
 impl<R: Role> Drop for JobClient<R> {
     fn drop(&mut self) {
         if !self.is_over {
-            self.finish(Some(Error::new(ErrorKind::Closed, "the node was stopped").about(&self.stream.name)));
+            self.finish(Some(Error::new(ErrorKind::Closed, "the node was stopped").of(&self.stream.name)));
         }
     }
 }

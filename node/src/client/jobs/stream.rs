@@ -77,7 +77,7 @@ impl<R: Role> JobStream<R> {
             match &opened.content {
                 Some(content) if *content == wanted.content => {}
                 None if wanted.trust || opened.next == Offset::ZERO => {}
-                content => return Err(content_error(content.as_ref(), &wanted.content).about(&self.name)),
+                content => return Err(content_error(content.as_ref(), &wanted.content).of(&self.name)),
             }
         }
         self.is_opened = true;
@@ -98,7 +98,7 @@ impl<R: Role> JobStream<R> {
             }
             Frame::Reply(..) => self.backlog.iter_mut().for_each(|it| it.on_frame(&frame, now)),
             Frame::StreamError(id, ref error) => {
-                let why = Error::of_code(error.code, error.at, &error.text, &self.name);
+                let why = Error::refusal(error.code, error.at, &error.text, &self.name);
                 if !error.retryable && !error.code.is_retryable() {
                     return Err(StreamEnd::Final(why));
                 }

@@ -415,7 +415,7 @@ impl WorkQueue {
 
     fn job_lost(&self, why: &str) -> Error {
         let text = format!("the answer has no effect: {why}, and the job is given to another worker");
-        Error::new(ErrorKind::JobLost, text).about(&self.name)
+        Error::new(ErrorKind::JobLost, text).of(&self.name)
     }
 }
 

@@ -132,7 +132,7 @@ impl PatternCore {
     pub fn take_outcome(&mut self) -> Option<Result<(), Error>> {
         if !self.stays_connected() {
             let error = Error::new(ErrorKind::Config, "this receiver has no cursor to commit to");
-            return Some(Err(error.about(&self.options.pattern)));
+            return Some(Err(error.of(&self.options.pattern)));
         }
         (!self.commits.is_committing()).then(|| self.commits.error.take().map_or(Ok(()), Err))
     }
@@ -203,7 +203,7 @@ impl PatternCore {
             let Some(subscription) = subscription.filter(may_commit) else {
                 if !is_deleted {
                     let text = "receiving has failed before the cursor was taken, so that it cannot be moved";
-                    self.commits.see_outcome(Err(Error::new(ErrorKind::Closed, text).about(&name)));
+                    self.commits.see_outcome(Err(Error::new(ErrorKind::Closed, text).of(&name)));
                 }
                 continue;
             };

@@ -165,7 +165,7 @@ impl PatternCore {
     fn on_watch_error(&mut self, error: &ErrorFrame, now: Instant) {
         self.watch = None;
         self.commits.search = None;
-        let why = Error::of_code(error.code, error.at, &error.text, &self.options.pattern);
+        let why = Error::refusal(error.code, error.at, &error.text, &self.options.pattern);
         if error.retryable || error.code.is_retryable() {
             self.forget_streams();
             self.reconnect.restart(why, now);
@@ -183,11 +183,8 @@ impl PatternCore {
         let was_ready = self.reconnect.connection().is_some_and(|connection| connection.peer().is_some());
         match error.code() {
             Some(ErrorCode::UNKNOWN_CRITICAL) if was_ready => {
-                let text = format!(
-                    "{}: the peer does not support patterns; receive each channel by its name",
-                    self.options.pattern
-                );
-                self.fail(Error::new(ErrorKind::Protocol, text));
+                let text = "the peer does not support patterns; receive each channel by its name";
+                self.fail(Error::new(ErrorKind::Protocol, text).of(&self.options.pattern));
             }
             _ if self.reconnect.is_final(error) => self.fail(why),
             _ => self.reconnect.fail(why, now),

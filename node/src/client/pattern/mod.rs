@@ -370,7 +370,7 @@ impl PatternCore {
                 return Some(Next::Record(Received { channel: channel.name.clone(), record }));
             }
             Next::Error(error) => match error.kind() {
-                ErrorKind::Gap { .. } | ErrorKind::Truncated { .. } => return Some(Next::Error(error)),
+                kind if kind.is_loss() => return Some(Next::Error(error)),
                 // A deleted channel is no error to somebody who reads a pattern.
                 ErrorKind::Deleted | ErrorKind::NoChannel | ErrorKind::OtherLog => {
                     self.end_channel(slot, true, now);
@@ -461,6 +461,7 @@ impl PatternCore {
 
     /// No other connection would cure this error.
     fn fail(&mut self, error: Error) {
+        let error = self.reconnect.name_peer(error);
         if matches!(self.phase, Phase::Reading) {
             tracing::debug!(pattern = %self.options.pattern, %error, "receiving failed; not retrying");
             self.phase = Phase::Failing(error.clone());

@@ -149,7 +149,7 @@ impl PublisherCore {
 
     /// Ends the publisher. Everything that is not acknowledged fails with `why`.
     pub(super) fn finish(&mut self, why: Error) {
-        let why = why.for_good();
+        let why = self.reconnect.name_peer(why).for_good();
         self.is_over = true;
         self.forget_connection();
         self.reconnect.finish();
@@ -240,7 +240,7 @@ impl ConnectingMachine for PublisherCore {
 
 impl Drop for PublisherCore {
     fn drop(&mut self) {
-        let text = format!("{}: the publisher was stopped", self.queue.name);
-        self.finish(Error::new(ErrorKind::Closed, text));
+        let text = "the publisher was stopped";
+        self.finish(Error::new(ErrorKind::Closed, text).of(&self.queue.name));
     }
 }

@@ -39,14 +39,14 @@ impl PublisherCore {
             }
             Frame::GoAway(go_away) => self.queue.events.push(Event::GoingAway { drain: go_away.drain }),
             Frame::StreamError(id, error) if self.publication.stream_id() != Some(id) => {
-                let error = Error::of_code(error.code, error.at, &error.text, &self.queue.name);
-                self.on_reply(id, Err(error));
+                let error = Error::refusal(error.code, error.at, &error.text, &self.queue.name);
+                self.on_reply(id, Err(self.reconnect.name_peer(error)));
             }
             Frame::Reply(id, Reply::Stat(info)) => self.on_reply(id, Ok(ReplyValue::Info(Box::new(info)))),
             Frame::Reply(id, Reply::Done(done)) => {
                 let reply = done.final_offset.map(ReplyValue::Sealed).ok_or_else(|| {
                     let text = "the node sealed the channel, but did not report the final offset";
-                    Error::new(ErrorKind::Protocol, text).about(&self.queue.name)
+                    Error::new(ErrorKind::Protocol, text).of(&self.queue.name)
                 });
                 self.on_reply(id, reply);
             }
@@ -61,9 +61,8 @@ impl PublisherCore {
             Ok(Some(PublisherEvent::Closed)) => self.finish(closed(&self.queue.name)),
             Ok(Some(PublisherEvent::Noted { next })) => self.queue.on_append_reply(Ok(next)),
             Ok(Some(PublisherEvent::Conflict { next })) => {
-                self.queue.on_append_reply(Err(
-                    Error::from(AppendError::Conflict { next }).about(&self.queue.name)
-                ));
+                self.queue
+                    .on_append_reply(Err(Error::from(AppendError::Conflict { next }).of(&self.queue.name)));
             }
             Ok(_) => {}
             Err(error) => self.on_error(&error, now),
@@ -101,11 +100,8 @@ impl PublisherCore {
             let refusal = match &reply {
                 Ok(ReplyValue::Sealed(at)) => {
                     self.is_sealed = true;
-                    let text = format!(
-                        "{}: the channel is sealed at offset {at}; the record was not sent",
-                        self.queue.name
-                    );
-                    Some(Error::new(ErrorKind::Sealed, text))
+                    let text = format!("the channel is sealed at offset {at}; the record was not sent",);
+                    Some(Error::new(ErrorKind::Sealed, text).of(&self.queue.name))
                 }
                 _ => None,
             };

@@ -205,14 +205,13 @@ impl SendQueue {
                 .next_sequence()
                 .map_or_else(|| "not known yet".to_owned(), |next| next.to_string());
             let text = format!(
-                "{}: the note is for sequence {next_sequence}, but the next sequence is {next}; nothing was stored",
-                self.name
+                "the note is for sequence {next_sequence}, but the next sequence is {next}; nothing was stored",
             );
-            return Err(Error::new(ErrorKind::Config, text));
+            return Err(Error::new(ErrorKind::Config, text).of(&self.name));
         }
         if !state.outbox.note(note) {
             let text = "an append with a condition or a note waits for its answer; the note was not stored";
-            return Err(Error::new(ErrorKind::Full, text).about(&self.name));
+            return Err(Error::new(ErrorKind::Full, text).of(&self.name));
         }
         let driver = state.driver_to_wake();
         drop(state);
@@ -233,11 +232,10 @@ impl SendQueue {
         let is_among = |lost: &&Range<u64>| lost.start <= sequence && first < lost.end;
         if let Some(lost) = state.lost.iter().find(is_among).filter(|_| level == AckLevel::Durable) {
             let text = format!(
-                "{}: the node had written record {}, but lost it before it was durable",
-                self.name,
+                "the node had written record {}, but lost it before it was durable",
                 lost.start.max(first)
             );
-            return Poll::Ready(Err(Error::new(ErrorKind::Poisoned, text)));
+            return Poll::Ready(Err(Error::new(ErrorKind::Poisoned, text).of(&self.name)));
         }
         let reached = if level == AckLevel::Durable { state.durable } else { state.written };
         // A flush may wait for sequences that a conflict has freed.
@@ -344,8 +342,8 @@ impl SendQueue {
             return reply;
         }
         if kind == RequestKind::Seal && state.refusal.is_none() {
-            let text = format!("{}: the channel is being sealed; the record was not sent", self.name);
-            state.refusal = Some(Error::new(ErrorKind::Sealed, text));
+            let text = "the channel is being sealed; the record was not sent";
+            state.refusal = Some(Error::new(ErrorKind::Sealed, text).of(&self.name));
         }
         state.requests.push(ChannelRequest { kind, reply: Arc::clone(&reply) });
         let driver = state.driver_to_wake();
@@ -603,7 +601,7 @@ impl State {
 }
 
 pub(super) fn closed(name: &ChannelName) -> Error {
-    Error::new(ErrorKind::Closed, format!("{name}: this sender is closed"))
+    Error::new(ErrorKind::Closed, "this sender is closed").of(name)
 }
 
 fn wake_one(waker: Option<Waker>) {

@@ -142,7 +142,7 @@ impl ReceiverCore {
 
     /// The outcome of the last [`commit`](Self::commit), once. An error if the receiver has no cursor.
     pub fn take_outcome(&mut self) -> Option<Result<(), Error>> {
-        self.subscription.take_outcome()
+        Some(self.subscription.take_outcome()?.map_err(|error| self.reconnect.name_peer(error)))
     }
 
     /// What happens beside the records. The handle remains valid when the receiver is gone.
@@ -237,6 +237,7 @@ impl ReceiverCore {
 
     /// No other connection would cure this error.
     fn fail(&mut self, error: Error) {
+        let error = self.reconnect.name_peer(error);
         self.subscription.fail(error);
         self.reconnect.finish();
     }

@@ -174,7 +174,7 @@ impl<Rt: Runtime> Finder<Rt> {
             true => "no member of the cluster has this channel",
             false => "there is no such channel, and this node knows no cluster",
         };
-        Error::new(ErrorKind::NoChannel, text).about(&self.wanted.name)
+        Error::new(ErrorKind::NoChannel, text).of(&self.wanted.name)
     }
 
     /// Whether the client begins to wait here at once, and looks further meanwhile.
@@ -271,7 +271,7 @@ impl<Rt: Runtime> Finder<Rt> {
             Err(error) if error.is_retryable() || (waits && error.kind() == ErrorKind::OtherLog) => {
                 Err(DisconnectReason::Io(error.to_string()))
             }
-            Err(error) => Err(DisconnectReason::Failed(error.about(name))),
+            Err(error) => Err(DisconnectReason::Failed(error.of(name))),
         }
     }
 
@@ -296,7 +296,7 @@ impl<Rt: Runtime> Finder<Rt> {
             Ok(found) => Ok(found.as_ref().map_or(Place::Here, Holding::place)),
             // A pattern goes on with a channel that was created again.
             Err(_) if self.wanted.is_pattern => Ok(Place::Here),
-            Err(error) => Err(error.about(&self.wanted.name)),
+            Err(error) => Err(error.of(&self.wanted.name)),
         }
     }
 

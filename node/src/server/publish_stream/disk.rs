@@ -49,7 +49,7 @@ pub(super) fn claim(
         None if !open.create => return Err(no_channel()),
         None => {
             cannot_create.map_or(Ok(()), Err)?;
-            check_compression(&options).map_err(|error| error.about(&open.name))?;
+            check_compression(&options).map_err(|error| error.of(&open.name))?;
             store.create_or_open(&open.name, &options).map_err(error_frame)?
         }
     };

@@ -327,8 +327,7 @@ impl Receiving {
         let available = poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, most))).await;
         if let Some(error) = self.ended.take() {
             // An error that nothing follows, or that is returned again, ended all channels.
-            let is_repeated =
-                matches!(&available, Poll::Ready(Err(again)) if again.to_string() == error.to_string());
+            let is_repeated = matches!(&available, Poll::Ready(Err(again)) if *again == error);
             if is_repeated || matches!(available, Poll::Ready(Ok(None))) {
                 return Err(error.into());
             }

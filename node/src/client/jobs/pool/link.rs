@@ -150,7 +150,7 @@ impl Link {
             Frame::Ready(peer) => self.on_ready(peer.node, now),
             Frame::Watched(id, watched) => self.on_watched(id, watched),
             Frame::StreamError(id, error) if self.watches.contains_key(&id) => {
-                let why = Error::of_code(error.code, error.at, &error.text, &self.selection);
+                let why = Error::refusal(error.code, error.at, &error.text, &self.selection);
                 if error.retryable || error.code.is_retryable() {
                     self.release_all(&why);
                     self.reconnect.restart(why, now);
@@ -212,7 +212,7 @@ impl Link {
             }
             if self.offered.len() >= MAX_MATCHES {
                 let text = format!("more than {MAX_MATCHES} channels match: use a narrower pattern");
-                return self.fail(Error::new(ErrorKind::TooLarge, text).about(&self.selection));
+                return self.fail(Error::new(ErrorKind::TooLarge, text).of(&self.selection));
             }
             if self.selection.has_jobs(&channel.name)
                 && self.offered.insert(channel.log, channel.name).is_none()

@@ -46,7 +46,7 @@ impl LogWorker {
         if opened.log != self.log {
             // The new log is announced by itself.
             return Err(StreamEnd::Final(
-                Error::new(ErrorKind::Deleted, "the channel was deleted").about(channel),
+                Error::new(ErrorKind::Deleted, "the channel was deleted").of(channel),
             ));
         }
         self.stream.on_opened(&opened, now).map_err(StreamEnd::Final)?;

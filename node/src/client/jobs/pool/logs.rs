@@ -165,7 +165,7 @@ impl Logs {
                 let text = format!(
                     "a worker has at most {MAX_WORKER_LOGS} logs: further ones wait until others are finished"
                 );
-                let why = Error::new(ErrorKind::Busy, text).about(name);
+                let why = Error::new(ErrorKind::Busy, text).of(name);
                 self.events.push(Event::Unavailable { channel: name.clone(), why });
             }
             return link.announced.push_front(log);
@@ -203,7 +203,7 @@ impl Logs {
             let lacks_log = |first: &Link| first.is_listed() && !first.offered.contains_key(&worker.log);
             if self.options.is_one_channel && links.first().is_some_and(lacks_log) {
                 self.failure.get_or_insert(
-                    Error::new(ErrorKind::Deleted, "the channel was deleted").about(&worker.stream.name),
+                    Error::new(ErrorKind::Deleted, "the channel was deleted").of(&worker.stream.name),
                 );
             }
             if now < worker.retry_at
@@ -248,9 +248,8 @@ impl Logs {
 
 impl Drop for Logs {
     fn drop(&mut self) {
-        self.pool.finish(Err(
-            Error::new(ErrorKind::Closed, "the node was stopped").about(&self.options.work.name)
-        ));
+        self.pool
+            .finish(Err(Error::new(ErrorKind::Closed, "the node was stopped").of(&self.options.work.name)));
         self.events.finish();
     }
 }

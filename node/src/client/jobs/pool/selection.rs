@@ -4,6 +4,8 @@ use std::fmt;
 
 use netchan_proto::{ChannelName, Pattern, retirement};
 
+use crate::error::{Error, Subject};
+
 /// The endings of the channels that workers write to.
 const OUTPUTS: [&str; 2] = [".results", ".dead"];
 
@@ -46,6 +48,15 @@ impl fmt::Display for Selection {
         match self {
             Selection::Name(name) => name.fmt(f),
             Selection::Pattern(pattern) => pattern.fmt(f),
+        }
+    }
+}
+
+impl Subject for Selection {
+    fn add_to(&self, error: Error) -> Error {
+        match self {
+            Selection::Name(name) => name.add_to(error),
+            Selection::Pattern(pattern) => pattern.add_to(error),
         }
     }
 }

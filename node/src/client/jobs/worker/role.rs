@@ -162,12 +162,11 @@ impl Role for WorkerRole {
             }
             JobMessage::Gone(from, to) => {
                 let text = format!(
-                    "{}: offsets {from}-{} are gone, and nobody has worked on them",
-                    self.queue.name,
+                    "offsets {from}-{} are gone, and nobody has worked on them",
                     to.saturating_sub(1)
                 );
                 let kind = ErrorKind::Gap { from: Offset(from), to: Offset(to), why: GapReason::Retention };
-                state.gaps.push_back(Error::new(kind, text));
+                state.gaps.push_back(Error::new(kind, text).of(&self.queue.name));
                 let taker = state.takers.pop().map(|(_, waker)| waker);
                 drop(state);
                 wake(taker);
@@ -211,7 +210,7 @@ impl Role for WorkerRole {
         let has_lost_answers = lock(&self.queue.state).has_lost_answers;
         let why = why.or_else(|| {
             let text = "the connection was lost before the last answers had taken effect: their jobs may be done again";
-            has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).about(&self.queue.name).for_good())
+            has_lost_answers.then(|| Error::new(ErrorKind::JobLost, text).of(&self.queue.name).for_good())
         });
         let lost = why.clone().unwrap_or_else(|| Error::new(ErrorKind::Closed, "the worker has ended"));
         self.lost(&lost, false);

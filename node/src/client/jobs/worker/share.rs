@@ -226,7 +226,7 @@ impl WorkQueue {
         let waiting: Vec<_> = state.answers.iter_mut().filter_map(|answer| answer.settled.take()).collect();
         drop(state);
         let text = "an answer has not reached the node, which is away; its job may be done again";
-        let error = Error::new(ErrorKind::JobLost, text).about(&self.name);
+        let error = Error::new(ErrorKind::JobLost, text).of(&self.name);
         waiting.iter().for_each(|settled| settled.send(Err(error.clone())));
         Some(error)
     }

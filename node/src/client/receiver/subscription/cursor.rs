@@ -89,18 +89,18 @@ impl ChannelSubscription {
         if is_outdated {
             let text = "the cursor was moved by somebody else; records read before that cannot be committed";
             cursor.commit = None;
-            cursor.outcome = Some(Err(Error::new(ErrorKind::CursorMoved, text).about(name)));
+            cursor.outcome = Some(Err(Error::new(ErrorKind::CursorMoved, text).of(name)));
             return;
         }
         if position.is_empty() {
-            let error = Error::new(ErrorKind::Config, "the position to commit is empty").about(name);
+            let error = Error::new(ErrorKind::Config, "the position to commit is empty").of(name);
             cursor.outcome = Some(Err(error));
             return;
         }
         if cursor.trails {
             let outcome = match position.only() {
                 None => {
-                    Some(Err(Error::new(ErrorKind::OtherLog, "the position is in several logs").about(name)))
+                    Some(Err(Error::new(ErrorKind::OtherLog, "the position is in several logs").of(name)))
                 }
                 position if cursor.commit.is_none() && cursor.position == position => {
                     cursor.repeats = (cursor.repeats + 1) % REPEATS_PER_SET;
@@ -124,7 +124,7 @@ impl ChannelSubscription {
             Some(cursor) => cursor.outcome.take(),
             None => {
                 let text = "this receiver has no cursor to commit to";
-                Some(Err(Error::new(ErrorKind::Config, text).about(self.name())))
+                Some(Err(Error::new(ErrorKind::Config, text).of(self.name())))
             }
         }
     }
@@ -231,7 +231,7 @@ impl ChannelSubscription {
         tracing::debug!(channel = %self.name(), generation = info.generation, at = ?info.position, "the cursor is taken");
         if info.position.len() > 1 {
             let text = "the cursor covers several logs, which this version cannot read as one";
-            return Err(StreamFailure::Final(Error::new(ErrorKind::Protocol, text).about(self.name())));
+            return Err(StreamFailure::Final(Error::new(ErrorKind::Protocol, text).of(self.name())));
         }
         if !ignores_position && !self.is_over() {
             self.receiver.reset_to(info.position.only().map_or(Start::ZERO, Start::Resume));
@@ -246,7 +246,7 @@ impl ChannelSubscription {
             return Ok(());
         }
         let text = "too many streams are open on the connection";
-        Err(self.retry_later(Error::new(ErrorKind::Busy, text).about(self.name())))
+        Err(self.retry_later(Error::new(ErrorKind::Busy, text).of(self.name())))
     }
 
     pub(super) fn on_cursor_error(
@@ -255,7 +255,7 @@ impl ChannelSubscription {
         error: &ErrorFrame,
         reconnect: &mut Reconnect,
     ) -> Result<(), StreamFailure> {
-        let why = Error::of_code(error.code, error.at, &error.text, self.name());
+        let why = Error::refusal(error.code, error.at, &error.text, self.name());
         let Some(cursor) = &mut self.cursor else { return Ok(()) };
         if cursor.take_request == Some(id) || cursor.set_request == Some(id) {
             (cursor.take_request, cursor.set_request) = (None, None);

@@ -163,19 +163,26 @@ impl ChannelSubscription {
             Step::Idle => match self.failure.take() {
                 Some(error) => {
                     self.receiver.finish(reconnect);
-                    Some(Next::Error(error))
+                    Some(self.report(error, reconnect))
                 }
                 None => Some(Next::Idle),
             },
-            Step::Gap { from, to, why } => Some(self.report_gap(from, to, why)),
+            Step::Gap { from, to, why } => {
+                let gap = self.gap(from, to, why);
+                Some(self.report(gap, reconnect))
+            }
             Step::Truncated { epoch, end, lost } => {
                 self.events.push(Event::Truncated { epoch, end });
                 let text = format!(
-                    "{}: the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
-                     {lost} of the records that this receiver has passed. Their sender may send them again; receiving continues at {end}",
-                    self.name()
+                    "the channel was rolled back to offset {end}, by a crash or a restored backup. The node has lost \
+                     {lost} of the records that this receiver has passed. Their sender may send them again; receiving continues at {end}"
                 );
-                Some(Next::Error(Error::new(ErrorKind::Truncated { epoch, end }, text)))
+                Some(
+                    self.report(
+                        Error::new(ErrorKind::Truncated { epoch, end }, text).of(self.name()),
+                        reconnect,
+                    ),
+                )
             }
             Step::Sealed { end } => {
                 self.events.push(Event::Sealed { end });
@@ -185,7 +192,13 @@ impl ChannelSubscription {
         })
     }
 
-    fn report_gap(&mut self, from: Offset, to: Offset, why: GapReason) -> Next {
+    /// Every error that comes in place of a record passes here, and gets its facts.
+    fn report(&self, error: Error, reconnect: &Reconnect) -> Next {
+        let log = self.position().map(|position| position.log);
+        Next::Error(reconnect.name_peer(error).with_channel(Some(self.name())).with_log(log))
+    }
+
+    fn gap(&mut self, from: Offset, to: Offset, why: GapReason) -> Error {
         self.events.push(Event::Gap { from, to, why });
         let reason = match why {
             GapReason::Retention => "deleted by retention or on request",
@@ -195,8 +208,8 @@ impl ChannelSubscription {
             last if last == from.0 => format!("record at offset {from} is"),
             last => format!("records from offset {from} to {last} are"),
         };
-        let text = format!("{}: the {records} gone: {reason}; receiving continues at {to}", self.name());
-        Next::Error(Error::new(ErrorKind::Gap { from, to, why }, text))
+        let text = format!("the {records} gone: {reason}; receiving continues at {to}");
+        Error::new(ErrorKind::Gap { from, to, why }, text).of(self.name())
     }
 
     /// Records an error that no other stream or connection would cure. It is given out after what was received before it.

@@ -72,7 +72,7 @@ impl<Rt: Runtime> Finder<Rt> {
                             .into()
                     }
                 };
-                return Err(Error::new(ErrorKind::Unreachable, text).about(name));
+                return Err(Error::new(ErrorKind::Unreachable, text).of(name));
             }
             self.runtime.pause(LONGEST_PAUSE).await;
         };
@@ -93,9 +93,9 @@ impl<Rt: Runtime> Finder<Rt> {
     ) -> Result<Arc<Finder<Rt>>, Error> {
         let place = lock(&self.state).place.clone().unwrap_or(Place::Here);
         let finder = Finder::new(&self.runtime, ByName::new(name), chosen);
-        let holding = finder.ask(place.addresses()).await.map_err(|error| error.about(&self.wanted.name))?;
+        let holding = finder.ask(place.addresses()).await.map_err(|error| error.of(&self.wanted.name))?;
         if holding.place() != place {
-            return Err(address_taken().about(&self.wanted.name));
+            return Err(address_taken().of(&self.wanted.name));
         }
         finder.keep_to(&holding)?;
         Ok(finder)
