@@ -108,6 +108,25 @@ def test_a_sender_repeats_only_the_records_that_the_node_lacks(stored, known_fro
         assert isinstance(session.error, resent)
 
 
+@pytest.mark.parametrize("first", [20, 8000])
+def test_a_sender_notices_a_rollback_at_a_node_that_has_forgotten_producers(first):
+    def opened(known_from, end):
+        node.send(Type.PUBLISH_OPENED, "<16sIB3xQQ2xHHQQ", LOG, 1, 2, 0, MIB, 0x12, 16, known_from, end)
+
+    node = Scripted(session := SenderSession("a", bytes(16)))
+    opened(0, 10)
+    for number, offset in enumerate([first, 9000]):
+        session.send(b"")
+        node.frames()
+        node.send(Type.PUBLISH_ACK, "<B3xIQQQ", 1, 1, number, 1, offset)
+    node.connect()
+    opened(5000, 7000)
+    if first < 5000:
+        assert isinstance(session.error, netchan.Uncertain)
+    else:
+        assert (len(node.frames()), session.error) == (2, None)
+
+
 def working(*jobs, **options):
     node = Scripted(session := WorkerSession("a", 42, **options))
     session.start(1)

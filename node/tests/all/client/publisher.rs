@@ -446,3 +446,25 @@ fn a_forgotten_publisher_neither_awaits_its_written_records_nor_reports_them_as_
         now(sender.flush()).unwrap().unwrap();
     }
 }
+
+/// NC-MIN-005
+#[test]
+fn written_records_are_sent_again_to_a_node_that_has_forgotten_only_others() {
+    let mut peer = ScriptedNode::new();
+    let (mut core, _handle, other) =
+        publisher(PublisherOptions { producer: netchan_proto::ProducerId([99; 16]), ..options() });
+    send(&other, 0..3);
+    Wire::new().run(&mut core, &mut peer);
+    peer.sync();
+    peer.disconnect();
+
+    let ((mut core, _handle, sender), mut wire) = (publisher(options()), Wire::new());
+    core.resend_written();
+    (peer.durability, peer.known) = (Durability::Os, known(3, 3));
+    send(&sender, 3..5);
+    wire.run(&mut core, &mut peer);
+    peer.disconnect();
+    peer.lose_power();
+    wire.run(&mut core, &mut peer);
+    assert_eq!(peer.published(), numbers(0..5));
+}

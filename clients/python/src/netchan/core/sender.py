@@ -56,6 +56,7 @@ class SenderSession(Session):
         self._next_ack: dict[int, int] = {}  # for each level, on this stream
         self._floor = 0  # F of NC-PUB-035
         self._origin = 0  # no record of this sender is before this offset
+        self._acknowledged_before = 0  # the offset after the last acknowledged record
         self._closing = False
         self._appends: deque[_Batch] = deque()  # sent on any stream, and without an answer
         self._conditional: Append | None = None  # nothing may follow it until it is answered (NC-APP-030)
@@ -184,6 +185,10 @@ class SenderSession(Session):
             self._origin = end
         # The node may have forgotten this producer, and would then store repeated records twice.
         forgotten = stored == 0 and known_from > self._origin
+        if forgotten and known_from < self._acknowledged_before:
+            raise Uncertain("the channel was rolled back, and lacks the last records of this sender")
+        if not forgotten and stored < self.acknowledged:  # the lost records get new offsets
+            self._origin, self._acknowledged_before = min(self._origin, end), 0
         if forgotten:
             stored = self.acknowledged
         self._sent += self._unsent
@@ -213,6 +218,9 @@ class SenderSession(Session):
             self.acknowledged = max(self.acknowledged, end)
             if offset != NO_OFFSET:
                 self._floor = max(self._floor, offset + count)
+                self._acknowledged_before = max(self._acknowledged_before, offset + count)
+                if first == 0:
+                    self._origin = offset
                 for sent in takewhile(lambda sent: sent.first < end, self._appends):
                     if sent.append and sent.first >= first:
                         sent.append.offset = offset + sent.first - first

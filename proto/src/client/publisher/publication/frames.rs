@@ -76,11 +76,12 @@ impl Publication {
             return Err(ClientError::ForeignRecords { next_sequence: reported });
         }
         let hides_unacked = self.may_hide_unacked(&opened);
+        let origin = self.channel.map_or(Offset::ZERO, |channel| channel.origin);
         let forgotten_before =
-            opened.known.map(|known| known.from).filter(|from| reported == 0 && from.0 > 0);
+            opened.known.map(|known| known.from).filter(|from| reported == 0 && *from > origin);
         let acked_before = self.channel.and_then(|channel| channel.acked_before);
         let is_forgotten = hides_unacked || (acked_before.is_some() && acked_before <= forgotten_before);
-        self.requeue_written(&opened);
+        self.requeue_written(&opened, origin);
         let first_unacked = self.outgoing.iter().find_map(Outgoing::batch).map(|batch| batch.first);
         let first_kept = first_unacked.unwrap_or(self.written);
         // Checked before the note, which a restore sets back too. No other program lowers the sequence.
@@ -105,6 +106,8 @@ impl Publication {
         self.channel = Some(OpenedChannel {
             log: opened.log,
             durability: opened.durability,
+            // After a rollback, its records may get lower offsets than before.
+            origin: opened.known.map_or(Offset::ZERO, |known| origin.min(known.end)),
             unacked_from: opened.known.map_or(Offset::ZERO, |known| known.end),
             acked_before: if reported > self.written {
                 opened.known.map(|known| known.end)
@@ -129,10 +132,10 @@ impl Publication {
     }
 
     /// Puts the kept records that the node has lost before the unacknowledged ones.
-    fn requeue_written(&mut self, opened: &PublishOpened) {
+    fn requeue_written(&mut self, opened: &PublishOpened, origin: Offset) {
         let Some(lost) = self.kept.as_mut().map(|kept| kept.take(opened.next_sequence)) else { return };
         // A node that has forgotten this producer would store them twice.
-        let knows_all = opened.known.map_or(self.durable == 0, |known| known.from == Offset::ZERO);
+        let knows_all = opened.known.map_or(self.durable == 0, |known| known.from <= origin);
         if opened.next_sequence > 0 || knows_all {
             for batch in lost.into_iter().rev() {
                 self.written = batch.first;
@@ -162,6 +165,9 @@ impl Publication {
         }
         if let (Some(channel), Some(offset)) = (&mut self.channel, ack.first_offset) {
             channel.unacked_from = channel.unacked_from.max(offset.plus(ack.count));
+            if ack.first_sequence == 0 {
+                channel.origin = offset;
+            }
             channel.acked_before = Some(channel.unacked_from);
         }
         self.written = self.written.max(end);

@@ -61,6 +61,8 @@ struct Stream {
 struct OpenedChannel {
     log: LogId,
     durability: Durability,
+    /// No record of this producer is before this offset.
+    origin: Offset,
     /// If a record that was sent and is not acknowledged is in the log, then at or after this offset.
     unacked_from: Offset,
     /// All acknowledged records are before this offset. It is `None` while there are none.
