@@ -84,6 +84,8 @@ pub(super) struct WorkStream {
     ready: Arc<Ready>,
     waker: Waker,
     listed: ListedStream,
+    /// It has come without room, and has yet to say which jobs it has from an earlier connection.
+    may_claim: bool,
 }
 
 #[derive(Debug)]
@@ -158,6 +160,7 @@ impl WorkStream {
             state: State::Opening,
             waker: Waker::from(Arc::clone(&ready)),
             ready,
+            may_claim: work.room == 0,
             listed: shared.list_stream(ReaderKind::Reads, &work.name),
             work,
         };
@@ -188,8 +191,11 @@ impl WorkStream {
     }
 
     pub(super) fn holds_jobs(&self) -> bool {
-        let State::Working(working) = &self.state else { return false };
-        working.settling.is_some() || working.group.holds_any(working.worker) || !self.is_drained()
+        let State::Working(working) = &self.state else { return !self.is_drained() };
+        self.may_claim
+            || working.settling.is_some()
+            || working.group.holds_any(working.worker)
+            || !self.is_drained()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -205,6 +211,7 @@ impl WorkStream {
 
     pub(super) fn on_data(&mut self, data: Bytes) {
         self.flow.received(data);
+        self.may_claim = false;
         self.ready.set();
     }
 

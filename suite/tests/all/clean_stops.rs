@@ -1,6 +1,8 @@
 //! A service that is stopped cleanly repeats no job. `NETCHAN_RESTARTS` sets the number of restarts.
 
+use std::fs;
 use std::future::poll_fn;
+use std::path::Path;
 use std::sync::mpsc;
 use std::task::Poll;
 use std::thread;
@@ -87,4 +89,36 @@ fn with_a_remote_queue_on_each_runtime() {
     restart::<Tokio>(true);
     restart::<Smol>(true);
     restart::<Std>(true);
+}
+
+#[test]
+fn a_shutdown_reports_records_that_their_node_has_lost_unless_a_flush_has() {
+    for flushes in [false, true] {
+        let (dir, address) = (tempfile::tempdir().unwrap(), netchan_suite::free_address().to_string());
+        let hub =
+            |name| Node::<Std>::builder().data_dir(dir.path().join(name)).listen(&address).start().unwrap();
+        let first = hub("data");
+        first.sender("a").open().unwrap();
+        first.shutdown(DEADLINE).unwrap();
+        copy_files(&dir.path().join("data"), &dir.path().join("backup"));
+        let (second, node) = (hub("data"), Node::<Std>::builder().start().unwrap());
+        let sender = node.sender(format!("{address}/a")).open().unwrap();
+        sender.send("lost").unwrap().durable().unwrap();
+        second.shutdown(DEADLINE).unwrap();
+        let _restored = hub("backup");
+        sender.send("kept").unwrap().durable().unwrap();
+        assert!(!flushes || sender.flush().is_err());
+        assert_eq!(node.shutdown(DEADLINE).unwrap().records, u64::from(!flushes));
+    }
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    if from.is_file() {
+        fs::copy(from, to).unwrap();
+    } else if from.is_dir() {
+        fs::create_dir(to).unwrap();
+        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            copy_files(&entry.path(), &to.join(entry.file_name()));
+        }
+    }
 }

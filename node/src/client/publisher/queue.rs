@@ -92,6 +92,8 @@ struct State {
     unsent: u64,
     acked: VecDeque<AckedRange>,
     lost: VecDeque<Range<u64>>,
+    /// The number of records that were lost since the program last got an error for such a loss.
+    lost_untold: u64,
     /// The last refusal for lack of space, and `written` at that time.
     shortage: Option<(Arc<str>, u64)>,
     /// From the first PUBLISH_OPENED.
@@ -235,6 +237,7 @@ impl SendQueue {
                 "the node had written record {}, but lost it before it was durable",
                 lost.start.max(first)
             );
+            state.lost_untold = 0;
             return Poll::Ready(Err(Error::new(ErrorKind::Poisoned, text).of(&self.name)));
         }
         let reached = if level == AckLevel::Durable { state.durable } else { state.written };
@@ -279,6 +282,11 @@ impl SendQueue {
     /// Adds the records that fail to `counter` in the end, and warns of them, unless the program has got their error.
     pub(crate) fn count_untold_in(&self, counter: Option<Arc<AtomicU64>>) {
         lock(&self.state).untold = counter;
+    }
+
+    /// The number of acknowledged records that the node has lost, unless the program has got an error for them.
+    pub(crate) fn lost_untold(&self) -> u64 {
+        lock(&self.state).lost_untold
     }
 
     /// The number of records that are not known to be durable.
@@ -505,6 +513,9 @@ impl SendQueue {
     /// The node had written these records, and has lost them.
     pub(super) fn mark_lost(&self, lost: Range<u64>) {
         let mut state = lock(&self.state);
+        // Until the sender stores a further record, each connection finds the same loss.
+        state.lost_untold +=
+            lost.end.saturating_sub(state.lost.back().map_or(0, |last| last.end).max(lost.start));
         if state.lost.len() == MAX_LOST_RANGES {
             state.lost.pop_front();
         }
@@ -559,7 +570,7 @@ impl SendQueue {
 
 impl Drop for SendQueue {
     fn drop(&mut self) {
-        let (records, state) = (self.unacknowledged(), lock(&self.state));
+        let (records, state) = (self.unacknowledged() + self.lost_untold(), lock(&self.state));
         if let (Some(counter), Some(error), 1..) = (&state.untold, &state.ended, records) {
             tracing::warn!(records, %error, "a sender has ended with records that may be lost");
             counter.fetch_add(records, Ordering::Relaxed);

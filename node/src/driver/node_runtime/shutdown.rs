@@ -85,6 +85,8 @@ impl Delivery {
     fn report(&self) -> u64 {
         self.queue.count_untold_in(None);
         let records = if self.was_closed { self.queue.unacknowledged() } else { self.queue.undurable() };
+        // The two may be the same records.
+        let records = records.max(self.queue.lost_untold());
         if records > 0 {
             tracing::warn!(channel = %self.queue.name(), records, "the node has shut down with records that may be lost");
         }
@@ -199,16 +201,17 @@ impl<Rt: Runtime> NodeRuntime<Rt> {
         let unfinished = || draining.iter().map(|queue| queue.unfinished() as u64).sum::<u64>();
         let late = unfinished();
         let deliveries = self.close_clients();
+        // Another program may go on with the queues at once, where remote workers cannot reach it to keep their jobs.
+        // They get half of the time that is left, since the groups still have to be saved.
+        let (node, dismissed_until) = (self.node(), self.now().plus(until.since(self.now()) / 2));
+        if self.settings.shared {
+            node.dismiss_workers();
+        }
         for tasks in [workers, publishers] {
             tasks.wait(began.plus(deadline - deadline / PEERS_PART), self.runtime.timer()).await;
         }
-        // Another program may go on with the queues at once, where these workers cannot reach it to keep their jobs.
-        if self.settings.shared {
-            let node = self.node();
-            node.dismiss_workers();
-            self.poll_until(began.plus(deadline - deadline / PEERS_PART), || node.remote_workers().is_zero())
-                .await;
-        }
+        self.poll_until(dismissed_until, || !node.dismisses_workers() || node.remote_workers().is_zero())
+            .await;
         self.correct_retirement().await;
 
         lock(&self.shutdown.state).stage = Stage::Closing;
