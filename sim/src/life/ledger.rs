@@ -1,6 +1,7 @@
 //! The oracle. It knows only what programs were told and which faults happened when, and looks into no node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use netchan_node::driver::ShutdownReport;
@@ -44,6 +45,7 @@ struct Sent {
     channel: String,
     at: Instant,
     acknowledged: Option<Instant>,
+    offset: Option<Offset>,
 }
 
 #[derive(Clone, Copy)]
@@ -63,8 +65,8 @@ pub(super) struct Ledger {
     arrivals: BTreeMap<(Flow, usize), Arrival>,
     /// The records that the open receiver of each flow has got since its last commit.
     uncommitted: BTreeMap<Flow, BTreeSet<usize>>,
-    /// The number of records in reported gaps.
-    reported: BTreeMap<Flow, u64>,
+    /// The reported gaps, each with its channel.
+    gaps: BTreeMap<Flow, Vec<(String, Range<Offset>)>>,
     jobs_begun: BTreeMap<usize, (Instant, Program)>,
     progress: BTreeMap<Role, Instant>,
 }
@@ -126,11 +128,12 @@ impl Ledger {
     pub(super) fn new_record(&mut self, channel: &str) -> (usize, String) {
         let id = self.sent.len();
         note(&format!("#{id} is sent to {channel}"));
-        self.sent.push(Sent { channel: channel.to_owned(), at: now(), acknowledged: None });
+        self.sent.push(Sent { channel: channel.to_owned(), at: now(), acknowledged: None, offset: None });
         (id, payload(id))
     }
 
-    pub(super) fn acknowledge(&mut self, id: usize) {
+    pub(super) fn acknowledge(&mut self, id: usize, offset: Option<Offset>) {
+        self.sent[id].offset = offset;
         note(&format!("#{id} is acknowledged"));
         self.sent[id].acknowledged = Some(now());
         self.report.count("acknowledged records");
@@ -194,7 +197,8 @@ impl Ledger {
     pub(super) fn told(&mut self, flow: Flow, error: Error) -> Result<(), Error> {
         match error.kind() {
             ErrorKind::Gap { from, to, .. } => {
-                *self.reported.entry(flow).or_default() += to.0 - from.0;
+                let channel = error.channel().expect("a gap names its channel").to_string();
+                self.gaps.entry(flow).or_default().push((channel, from..to));
                 self.report.count("gaps");
             }
             ErrorKind::Truncated { .. }
@@ -234,9 +238,12 @@ impl Ledger {
         note(&format!("{program:?}: {error}"));
         let is_remote = program.machine() != HUB;
         let is_other = |other: Program| other.machine() == HUB && (is_remote || other != program);
-        if !self.affected(since, |cause| {
-            cause.is_rough() || matches!(cause, Cause::Stopped(other) if is_other(*other))
-        }) {
+        let is_restored = report.records > 0 && self.is_undone(HUB, Instant(0), now());
+        if !is_restored
+            && !self.affected(since, |cause| {
+                cause.is_rough() || matches!(cause, Cause::Stopped(other) if is_other(*other))
+            })
+        {
             self.violate(format!("{program:?}, without a fault: {error}"));
         }
         if report.jobs > 0 {
@@ -290,8 +297,16 @@ impl Ledger {
         let Sent { at, acknowledged: Some(acknowledged), .. } = self.sent[id] else { return false };
         let home = if flow == Flow::Hosts { DEVICE } else { HUB };
         !self.arrivals.contains_key(&(flow, id))
+            && !self.is_in_gap(flow, &self.sent[id])
             && !self.is_undone(home, at, acknowledged)
             && !self.is_deleted(id)
+    }
+
+    fn is_in_gap(&self, flow: Flow, sent: &Sent) -> bool {
+        let mut gaps = self.gaps.get(&flow).into_iter().flatten();
+        gaps.any(|(channel, gap)| {
+            *channel == sent.channel && sent.offset.is_none_or(|offset| gap.contains(&offset))
+        })
     }
 
     pub(super) fn has_all_of(&self, room: &str) -> bool {
@@ -304,6 +319,9 @@ impl Ledger {
 
     /// Describes a flow that lacks more records than were reported as lost.
     pub(super) fn missing(&self, plan: &Plan) -> Option<String> {
+        if !plan.deletes_old_records() && !self.gaps.is_empty() {
+            return Some(format!("there are gaps without retention: {:?}", self.gaps));
+        }
         let mut owed: BTreeMap<Flow, Vec<usize>> = BTreeMap::new();
         for (id, sent) in self.sent.iter().enumerate() {
             for flow in plan.flows(&sent.channel, id).iter().filter(|flow| self.is_owed(**flow, id)) {
@@ -311,7 +329,10 @@ impl Ledger {
             }
         }
         owed.into_iter().find_map(|(flow, ids)| {
-            let (count, reported) = (ids.len() as u64, self.reported.get(&flow).copied().unwrap_or(0));
+            // Where a record was copied to, its offset is unknown. So gaps there only excuse as many records as they have.
+            let is_copy = |channel: &str| channel == "derived" || channel.starts_with("hosts/");
+            let gaps = self.gaps.get(&flow).into_iter().flatten().filter(|(channel, _)| is_copy(channel));
+            let (count, reported) = (ids.len() as u64, gaps.map(|(_, gap)| gap.end.0 - gap.start.0).sum());
             (count > reported).then(|| {
                 format!(
                     "{flow:?}: {count} records from #{} on never arrive, and {reported} are reported as lost",

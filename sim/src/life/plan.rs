@@ -133,6 +133,11 @@ impl Plan {
         }
     }
 
+    /// Returns false if no channel reaches its limits.
+    pub(super) fn deletes_old_records(&self) -> bool {
+        self.created.retention.max_age.is_some() || self.created.retention.max_bytes < Some(1 << 20)
+    }
+
     /// The flows in which a record of this channel must arrive.
     pub(super) fn flows(&self, channel: &str, id: usize) -> &'static [Flow] {
         let has_stage = self.roles.iter().any(|(role, _)| *role == Role::Stage);

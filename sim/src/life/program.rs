@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use netchan_node::driver::{TaskHandle, TlsMode};
-use netchan_node::{Limits, Node};
+use netchan_node::{ErrorKind, Limits, Node};
 use netchan_store::StoreOptions;
 
 use super::plan::{HUB, Program, Role};
@@ -88,6 +88,10 @@ impl Run {
         loop {
             let since = now();
             let Err(error) = self.play(role).await else { return };
+            assert!(
+                error.kind() != ErrorKind::TooManyCursors || !self.life.plan.reuses_names,
+                "with few names: {error}"
+            );
             self.life.ledger().failed(self.program, Some(role), since, &error);
             sleep(2 * SECOND).await;
         }
@@ -104,7 +108,7 @@ impl Run {
         }
         let is_complete = report.is_ok_and(|report| report.records == 0);
         if is_complete {
-            lock(&self.queued).iter().for_each(|id| ledger.acknowledge(*id));
+            lock(&self.queued).iter().for_each(|id| ledger.acknowledge(*id, None));
         }
         is_complete
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use netchan_node::api::Job;
-use netchan_node::{Error, ErrorKind, Sender};
+use netchan_node::{Error, ErrorKind, Sender, Sent};
 use netchan_proto::wire::Note;
 use netchan_proto::{NewRecord, ProducerId, Retention, Start};
 
@@ -69,16 +69,16 @@ impl Run {
         if channel == "jobs" { builder.retention(Retention::queue()) } else { builder }.open().await
     }
 
-    async fn queue(&self, sender: &Sender) -> Result<usize, Error> {
+    async fn queue(&self, sender: &Sender) -> Result<(usize, Sent), Error> {
         let (id, payload) = self.life.ledger().new_record(sender.name().as_str());
         let key = if id.is_multiple_of(self.life.plan.stage_takes) {
             "staged".to_owned()
         } else {
             (id % 5).to_string()
         };
-        sender.send(NewRecord::new(payload).key(key)).await?;
+        let sent = sender.send(NewRecord::new(payload).key(key)).await?;
         lock(&self.queued).insert(id);
-        Ok(id)
+        Ok((id, sent))
     }
 
     /// Sends a few records, and waits until they are durable.
@@ -91,8 +91,10 @@ impl Run {
             sender.flush().await
         }
         .await;
-        lock(&self.queued).retain(|id| !ids.contains(id));
-        outcome.map(|()| ids.into_iter().for_each(|id| self.life.ledger().acknowledge(id)))
+        lock(&self.queued).retain(|id| ids.iter().all(|(flushed, _)| flushed != id));
+        outcome.map(|()| {
+            ids.into_iter().for_each(|(id, sent)| self.life.ledger().acknowledge(id, sent.offset()))
+        })
     }
 
     async fn replace_a_room(&self) -> Outcome {

@@ -6,12 +6,14 @@ use netchan_sim::life::{KNOWN, run, run_with_hash};
 
 #[test]
 fn records_arrive_once_and_programs_recover() {
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut cut_short) = (BTreeSet::new(), 0);
     for seed in 0..100 {
         let report = run(seed, false);
         assert_eq!(report.violation, None, "replay with --life --seed {seed} --trace");
+        cut_short += KNOWN.iter().filter(|known| report.counts.contains_key(known.name)).count();
         seen.extend(report.counts.into_keys());
     }
+    assert!(cut_short < 20, "{cut_short} runs have ended at a listed finding, before their last checks");
     for what in [
         "arrivals",
         "jobs",
