@@ -20,6 +20,9 @@ pub(crate) const RECONNECT: Duration = Duration::from_secs(30);
 /// The shortest wait for a node on this machine to start: of two programs that start at once in one directory, one may
 /// connect before the other listens.
 const NODE_STARTS: Duration = Duration::from_secs(2);
+/// The shortest wait after the holder of the data directory has announced its end. It may be this command's own node, which returns the
+/// directory to `serve` within about three seconds: a short `--wait` must not end the command for that.
+const HANDOVER: Duration = Duration::from_secs(5);
 /// How long a channel may be missing before that is reported: a script may start its sender just after the receiver.
 const SENDER_STARTS: Duration = Duration::from_secs(1);
 /// How often to say that there is still no connection or no channel.
@@ -35,6 +38,9 @@ pub(crate) struct ConnectTimeout {
     later: Option<Duration>,
     was_connected: bool,
     is_local: bool,
+    /// The connection goes to the holder of the data directory, and that is changing.
+    uses_directory: bool,
+    is_handed_over: bool,
     /// Several channels are received: a connection is enough, unless a time to wait for one was given.
     is_pattern: bool,
     /// Since when there is no connection or no channel, and why.
@@ -82,6 +88,8 @@ impl ConnectTimeout {
             later,
             was_connected: false,
             is_local: false,
+            uses_directory: false,
+            is_handed_over: false,
             is_pattern: target.contains('*'),
             missing: None,
             report_at: None,
@@ -94,7 +102,7 @@ impl ConnectTimeout {
 
     /// For a node on this machine, which may just be starting: the first connection may take 2 s in any case.
     pub(crate) fn local(mut self, is_local: bool) -> ConnectTimeout {
-        self.is_local = is_local;
+        (self.is_local, self.uses_directory) = (is_local, is_local);
         self
     }
 
@@ -111,6 +119,7 @@ impl ConnectTimeout {
     /// Another program has `dir` open: [`expired`](Self::expired) warns once if it does not answer soon.
     pub(crate) fn warn_if_silent(mut self, dir: PathBuf) -> ConnectTimeout {
         self.silent_owner = Some(SilentOwner { dir, warn_at: Instant::now() + ANSWER });
+        self.uses_directory = true;
         self
     }
 
@@ -143,11 +152,13 @@ impl ConnectTimeout {
             Event::Connected { .. } if self.is_pattern => self.set_connected(),
             Event::Opened { .. } | Event::Resumed { .. } | Event::Joined { .. } => self.set_connected(),
             Event::Lost { why, .. } => {
+                self.is_handed_over |= self.uses_directory && why.kind() == ErrorKind::Busy;
                 // Most lost connections are back soon, and a node on this machine may be starting.
                 let is_brief = self.was_connected || self.is_local || self.silent_owner.is_some();
                 self.report_at.get_or_insert(if is_brief { now + NODE_STARTS } else { now });
                 self.set_missing(why.clone(), now);
             }
+            Event::GoingAway { .. } => self.is_handed_over = self.uses_directory,
             Event::Waiting => {
                 self.report_at.get_or_insert(now + SENDER_STARTS);
                 self.set_missing(Error::new(ErrorKind::NoChannel, "there is no such channel"), now);
@@ -180,6 +191,7 @@ impl ConnectTimeout {
 
     fn set_connected(&mut self) {
         (self.was_connected, self.missing, self.report_at) = (true, None, None);
+        self.is_handed_over = false;
     }
 
     fn set_missing(&mut self, why: Error, now: Instant) {
@@ -190,6 +202,7 @@ impl ConnectTimeout {
     fn limit(&self) -> Option<Duration> {
         let may_start = |(_, why): &(Instant, Error)| self.is_local && why.kind() == ErrorKind::Unreachable;
         match self.missing.as_ref().is_some_and(may_start) {
+            _ if self.was_connected && self.is_handed_over => self.later.map(|later| later.max(HANDOVER)),
             _ if self.was_connected => self.later,
             true => self.first.map(|first| first.max(NODE_STARTS)),
             false => self.first,

@@ -12,8 +12,8 @@ const MAX_BYTES: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     entries: Vec<Entry>,
-    /// Of each log: its channel, its name in messages, and the position of its first record.
-    logs: BTreeMap<LogId, (ChannelName, String, Position)>,
+    /// The name of each log in messages.
+    logs: BTreeMap<LogId, String>,
     bytes: usize,
 }
 
@@ -28,8 +28,7 @@ pub(crate) struct Entry {
 impl Batch {
     /// `label` names the channel in messages.
     pub(crate) fn push(&mut self, entry: Entry, label: impl FnOnce() -> String) {
-        let start = Position { offset: entry.record.offset, ..entry.after };
-        self.logs.entry(start.log).or_insert_with(|| (entry.channel.clone(), label(), start));
+        self.logs.entry(entry.after.log).or_insert_with(label);
         let record = entry.record.as_ref();
         self.bytes += size_of::<Entry>()
             + record.payload.len()
@@ -60,17 +59,12 @@ impl Batch {
         self.bytes >= MAX_BYTES
     }
 
-    /// The position of the first record of each log.
-    pub(crate) fn starts(&self) -> impl Iterator<Item = (&ChannelName, Position)> {
-        self.logs.values().map(|(channel, _, start)| (channel, *start))
-    }
-
     /// A message that the command has `ended` so for these records.
     pub(crate) fn failure(&self, ended: impl fmt::Display) -> String {
         let Some(Entry { after, record, .. }) = self.entries.first() else {
             return format!("the command {ended}");
         };
-        let (label, offset) = (self.logs.get(&after.log).map_or("", |(_, label, _)| label), record.offset);
+        let (label, offset) = (self.logs.get(&after.log).map_or("", String::as_str), record.offset);
         let records = match self.len() {
             1 if record.payload.trim_ascii().is_empty() => "the empty record at".to_owned(),
             1 => "the record at".to_owned(),

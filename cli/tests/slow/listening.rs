@@ -311,6 +311,34 @@ fn a_sender_gives_the_data_directory_back_to_serve_and_loses_nothing() {
 }
 
 #[test]
+fn a_command_that_waits_for_nothing_lives_through_returning_the_directory() {
+    for words in ["recv x --from earliest", "send x --follow in --acks"] {
+        let dir = TestDir::new();
+        dir.run_with_stdin("send x", b"1\n").success();
+        std::fs::write(dir.path("in"), "1\n").unwrap();
+        let command = dir.spawn(&format!("{words} --wait 0s"));
+        command.wait_for_stdout(2);
+        let mut node = dir.spawn("serve --listen none");
+        node.wait_for_line("to this machine");
+        crate::disks::shell(&dir, "echo 2 | tee -a in | $NC send x").success();
+        assert_eq!(command.wait_for_stdout(4), b"1\n2\n", "{words}");
+    }
+}
+
+#[test]
+fn a_sender_that_has_returned_the_directory_fails_at_a_full_channel_before_its_input_ends() {
+    let dir = TestDir::new();
+    let (sender, mut stdin) = dir.spawn_piped("send x --acks --ceiling 1M");
+    stdin.write_all(b"1\n").unwrap();
+    sender.wait_for_stdout(2);
+    let mut node = dir.spawn("serve --listen none");
+    node.wait_for_line("to this machine");
+    let line = "x".repeat(999) + "\n";
+    std::thread::spawn(move || while stdin.write_all(line.as_bytes()).is_ok() {});
+    assert!(sender.wait().code(1).stderr.contains("nothing more can be written"));
+}
+
+#[test]
 fn a_serve_that_waits_and_is_suspended_holds_up_no_sender() {
     let dir = TestDir::new();
     let first = keeper(&dir, "first", b"1\n");

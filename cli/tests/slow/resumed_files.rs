@@ -657,3 +657,16 @@ fn without_a_journal_a_numbered_log_is_not_taken_for_an_old_rotation() {
     let script = "echo 1 >d/w.log; send d; mv d/w.log d/w.log.1; echo 9 >d/w-2.log; sleep .05; echo 2 >d/w.log; send d/w.log";
     assert_eq!(received_after(&format!("{script}; rm -r data/followed; send d")), ["1", "2", "9"]);
 }
+
+#[tokio::test]
+async fn the_library_and_the_program_continue_each_other() {
+    let dir = begun();
+    let node = netchan::Node::builder().data_dir(dir.path("data")).start().await.unwrap();
+    let mut options = netchan_pipeline::follow::Options::new("x".parse().unwrap(), [dir.path("d")]);
+    options.files.follows = false;
+    netchan_pipeline::follow::run(&node, options, std::future::pending(), |_| {}).await.unwrap();
+    node.shutdown(std::time::Duration::from_secs(10)).await.unwrap();
+    assert_eq!(received(&dir), "12");
+    shell(&dir, "echo 3 >>d/a; $NC send x d --resume").success();
+    assert_eq!(received(&dir), "123");
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why an export, a query, a copy or a load has stopped. What was saved before stays valid.
+/// Why an export, a query, a copy, a load or the sending of files has stopped. What was saved before stays valid.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
@@ -84,6 +84,26 @@ pub enum Error {
     /// The message of any other error of SQLite.
     #[error("{0}")]
     Database(String),
+
+    /// A file cannot be sent.
+    #[error(transparent)]
+    File(netchan_tail::Error),
+    /// A line cannot be a record. Those before it are sent, and the next run begins with it.
+    #[error(transparent)]
+    InvalidLine(InvalidLine),
+}
+
+/// A line of a file that cannot be a record.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}, line {line}: {why}", file.display())]
+#[non_exhaustive]
+pub struct InvalidLine {
+    /// The file, by the name that it had when reading began.
+    pub file: PathBuf,
+    /// The number of the line or row, from 1.
+    pub line: u64,
+    /// What is wrong with it.
+    pub why: String,
 }
 
 #[cfg(feature = "sqlite")]

@@ -5,6 +5,7 @@
 // Hidden items serve netchan's own program, and may change in any release.
 pub mod copy;
 pub mod export;
+pub mod follow;
 pub mod query;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
@@ -17,4 +18,7 @@ mod source;
 pub use self::by::By;
 pub use self::error::Error;
 pub use self::selection::Selection;
-pub use self::source::{Source, trail};
+pub use self::source::{Next, Source, trail};
+
+#[cfg(test)]
+mod tests;

@@ -31,7 +31,7 @@ pub struct Selection {
     pub waits: Option<bool>,
     /// Leaves out the records that do not match.
     pub filter: Option<Filter>,
-    /// Begins at this cursor, which [`Source::commit`](crate::Source::commit) moves.
+    /// Begins at this cursor, which [`export::run`](crate::export::run()) and [`Source::commit`](crate::Source::commit) move.
     pub cursor: Option<CursorName>,
     /// In place of `cursor`: a [trailing cursor](netchan::ReceiverBuilder::trailing_cursor), which exports and collectors move once a second
     /// to what they have stored.

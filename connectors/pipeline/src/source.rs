@@ -18,7 +18,23 @@ pub(crate) const BEFORE_FIRST: Position =
 /// The time between two moves of a trailing cursor.
 pub(crate) const TRAIL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that such a move may hold up receiving.
-const TRAIL_TIME: Duration = Duration::from_secs(10);
+pub(crate) const TRAIL_TIME: Duration = Duration::from_secs(10);
+
+/// The next thing that a [`Source`] has.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Next<R = RecordBatch> {
+    /// Records, in the order of their channel.
+    Records(R),
+    /// Records are lost: there is a gap or a roll-back, or a node has retired with some. Receiving continues.
+    Loss(Error),
+    /// One of several channels or nodes has failed. The others continue.
+    Failed(Error),
+    /// An event of the connection.
+    Event(Event),
+    /// All records of the selection were returned.
+    End,
+}
 
 /// The open receiver of a [`Selection`].
 #[derive(Debug)]
@@ -50,19 +66,125 @@ impl Source {
         selection: &Selection,
         saved: Option<ChannelPositions>,
     ) -> Result<Source, Error> {
-        let has_trailing_cursor = selection.trailing_cursor.is_some();
         if selection.is_of_many() {
-            let receiver = selection.open_pattern(node, saved).await?;
-            return Ok(Source {
-                kind: Kind::Pattern { receiver, channel: None, holder: None },
-                has_trailing_cursor,
-            });
+            return Source::open_pattern(node, selection, saved).await;
         }
+        let has_trailing_cursor = selection.trailing_cursor.is_some();
         let target: Target = selection.target.parse()?;
         let saved = saved.and_then(|saved| saved.get(&target.name));
         let start = saved.map(|at| if at == BEFORE_FIRST { Start::ZERO } else { Start::Resume(at) });
         let receiver = selection.open_channel(node, start).await?;
         Ok(Source { kind: Kind::Channel { receiver, target, is_absent: false }, has_trailing_cursor })
+    }
+
+    /// Opens a receiver by pattern, also for a plain name. That one goes on when its channel is created again.
+    pub(crate) async fn open_pattern(
+        node: &Node,
+        selection: &Selection,
+        saved: Option<ChannelPositions>,
+    ) -> Result<Source, Error> {
+        let receiver = selection.open_pattern(node, saved).await?;
+        Ok(Source {
+            kind: Kind::Pattern { receiver, channel: None, holder: None },
+            has_trailing_cursor: selection.trailing_cursor.is_some(),
+        })
+    }
+
+    /// Waits for up to `most` records, or for whatever comes in their place. Events are returned only while no record is at hand.
+    ///
+    /// # Errors
+    /// The source has failed as a whole, and nothing follows.
+    ///
+    /// # Cancel safety
+    /// Cancel safe: nothing is lost.
+    pub async fn next(&mut self, most: usize) -> Result<Next, Error> {
+        match self.arrived(most).await {
+            Poll::Ready(next) => next,
+            Poll::Pending => poll_fn(|cx| self.poll_next(cx, most)).await,
+        }
+    }
+
+    /// Like [`next`](Self::next), for one record to keep.
+    pub(crate) async fn next_record(&mut self) -> Result<Next<Record>, Error> {
+        poll_fn(|cx| match self.poll_recv(cx) {
+            Poll::Ready(received) => Poll::Ready(self.classify(received)),
+            Poll::Pending => self.poll_event_or(cx, Source::poll_recv),
+        })
+        .await
+    }
+
+    /// The first half of [`next`](Self::next), which never waits. It leaves out events: looking for one drives the connection, which
+    /// would slow down each batch.
+    pub(crate) async fn arrived(&mut self, most: usize) -> Poll<Result<Next, Error>> {
+        poll_fn(|cx| Poll::Ready(self.poll_recv_borrowed(cx, most)))
+            .await
+            .map(|received| self.classify(received))
+    }
+
+    /// The second half of [`next`](Self::next).
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>, most: usize) -> Poll<Result<Next, Error>> {
+        self.poll_event_or(cx, |source, cx| source.poll_recv_borrowed(cx, most))
+    }
+
+    /// Like [`poll_next`](Self::poll_next), with all records that have arrived in any channel.
+    #[cfg(feature = "sqlite")]
+    pub(crate) fn poll_next_owned(
+        &mut self,
+        cx: &mut Context<'_>,
+        most: usize,
+    ) -> Poll<Result<Next<Vec<Received>>, Error>> {
+        self.poll_event_or(cx, |source, cx| {
+            let records = match &mut source.kind {
+                Kind::Pattern { receiver, .. } => receiver.poll_recv_batch(cx, most),
+                Kind::Channel { receiver, target, .. } => {
+                    receiver.poll_recv_batch(cx, most).map_ok(|records| {
+                        records
+                            .into_iter()
+                            .map(|record| Received { channel: target.name.clone(), record })
+                            .collect()
+                    })
+                }
+            };
+            records.map_ok(|records| Some(records).filter(|records| !records.is_empty()))
+        })
+    }
+
+    /// Records are polled last, since looking for an event may read some, and nothing would wake the task for those.
+    fn poll_event_or<R>(
+        &mut self,
+        cx: &mut Context<'_>,
+        records: impl FnOnce(&mut Source, &mut Context<'_>) -> Poll<Result<Option<R>, Error>>,
+    ) -> Poll<Result<Next<R>, Error>> {
+        let Poll::Ready(Some(event)) = self.poll_event(cx) else {
+            return records(self, cx).map(|received| self.classify(received));
+        };
+        if matches!(event, Event::Waiting) {
+            self.set_absent();
+        }
+        Poll::Ready(Ok(Next::Event(event)))
+    }
+
+    #[inline]
+    fn classify<R>(&mut self, received: Result<Option<R>, Error>) -> Result<Next<R>, Error> {
+        match received {
+            Ok(Some(records)) => Ok(Next::Records(records)),
+            Ok(None) => Ok(Next::End),
+            Err(error) if error.kind().is_loss() || error.kind() == ErrorKind::Retired => {
+                Ok(Next::Loss(error))
+            }
+            Err(error) if self.continues_after_errors() => Ok(Next::Failed(error)),
+            Err(error) => {
+                if error.kind() == ErrorKind::NoChannel {
+                    self.set_absent();
+                }
+                Err(error)
+            }
+        }
+    }
+
+    /// Waits for the next event, for a program that wants no records. `None` if the source has ended. Cancel safe.
+    pub async fn next_event(&mut self) -> Option<Event> {
+        poll_fn(|cx| self.poll_event(cx)).await
     }
 
     /// Waits for the next record. `None` at the end. Cancel safe.

@@ -53,7 +53,8 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    pub(crate) fn new(path: &Path, kind: impl Into<ErrorKind>) -> Error {
+    #[doc(hidden)]
+    pub fn new(path: &Path, kind: impl Into<ErrorKind>) -> Error {
         Error { path: path.to_owned(), kind: kind.into() }
     }
 }

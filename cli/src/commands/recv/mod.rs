@@ -1,14 +1,12 @@
 //! `netchan recv`: writes the records of one channel, or of all that match a pattern, to stdout, files or commands.
 //!
 //! Records are gathered while more are available and written when none is. Only written records move the saved position and the
-//! cursor. [`source`] is where records come from, [`output`] where they go, and [`receiving`] the loop in between. [`last`] finds where
+//! cursor. [`source`] is where records come from, [`output`] where they go, and [`receiving`] runs the library's export. [`last`] finds where
 //! the last N records begin, and [`event_time`] selects records by their event times. [`notices`] and [`latest`] say why records may be missing,
 //! the latter with [`misspelt`] and [`current`]. [`losses`] finds those that a sender has missed.
-//! [`handover`] gives the data directory back to `serve`.
 
 mod current;
 mod event_time;
-mod handover;
 mod last;
 mod latest;
 mod losses;
@@ -35,9 +33,8 @@ use netchan_proto::filter::terms::Operand;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use self::handover::Handover;
 use self::last::Bound;
-use self::receiving::{Ended, Receiving};
+use self::receiving::Receiving;
 use crate::args::{self, From};
 use crate::connect::members::Found;
 use crate::connect::timeout::{ConnectTimeout, no_answer};
@@ -251,7 +248,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
     if let Some(start) = began.filter(|_| is_remote || !args.can_ask()) {
         exporter.save_began(start)?;
     }
-    let mut node = start_node(args, is_remote).await?;
+    let node = start_node(args, is_remote).await?;
     source::check_partitions(&node, args).await?;
     let explains_start = status.is_verbose() && args.start.place().is_some() && args.can_ask();
     let has_exact_start = notices::has_exact_start(args) && args.can_ask();
@@ -315,35 +312,21 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         }
         source::keep_start(&node, args, status).await;
     }
-    let (source, bound) = source.map_err(|error| with_advice(error, args))?;
+    let (mut source, bound) = source.map_err(|error| with_advice(error, args))?;
     let (is_receiving, end) = oneshot::channel();
     let looked_for = args::Recv { current: args.current && !continues, ..args.clone() };
     let values = bound.as_ref().map(last::Bound::values).unwrap_or_default();
     let spelling = tokio::spawn(latest::mention(node.clone(), looked_for, values, end, status));
     let progress = progress(&source, &node, args, &stdout, status).await;
     let mut receiving =
-        Receiving::new(source, (exporter, exec), timeout, args, (stop, hangup), progress, status);
+        Receiving::new(&mut source, (&mut exporter, exec), timeout, args, (stop, hangup), progress, status);
     if let Some(bound) = bound {
         receiving.end_at(bound);
     }
     let (running, end) = oneshot::channel();
     let notice = is_named_alone(args)?
         .then(|| tokio::spawn(mention_other_nodes(node.clone(), args.clone(), end, status)));
-    let received = async {
-        loop {
-            match receiving.run(&mut reader_gone, Handover::new(&node, args, is_remote)).await? {
-                Ended::Done => return Ok(()),
-                Ended::AfterMove => {}
-                Ended::ForHandover => {
-                    node.shutdown(SHUTDOWN).await?;
-                    // It lets the waiting program go first.
-                    node = start_node(args, is_remote).await?;
-                }
-            }
-            receiving.reopen_source(&node, args).await?;
-        }
-    };
-    let ended = match received.await {
+    let ended = match receiving.run(&node, args, &mut reader_gone).await {
         Err(error) if is_output_closed(&error) => {
             if args.cursor.is_some() || args.position.is_some() {
                 status.warn(format_args!(
@@ -393,6 +376,7 @@ async fn receive(args: &args::Recv, status: Status) -> Result<Exit> {
         ));
     }
     drop(receiving);
+    drop((source, exporter));
     if ended.as_ref().is_err_and(last::is_absent) {
         source::keep_start(&node, args, status).await;
     }

@@ -1,6 +1,5 @@
 //! Where `recv` receives from: one channel, or all channels that match a pattern.
 
-use std::future::poll_fn;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -142,8 +141,7 @@ pub(super) async fn keep_start(node: &Node, args: &args::Recv, status: Status) {
         let target = args.target.replace("@*", "@0").replace('*', "_");
         let args = args::Recv { target, wait: Some(CURSOR_TIMEOUT), ..args.clone() };
         let mut receiver = Source::open(node, &selection(&args).from(Start::Earliest), None).await.ok()?;
-        while !matches!(poll_fn(|cx| receiver.poll_event(cx)).await?, Event::Waiting | Event::Opened { .. }) {
-        }
+        while !matches!(receiver.next_event().await?, Event::Waiting | Event::Opened { .. }) {}
         Some(())
     };
     if !matches!(timeout(CURSOR_TIMEOUT, stored).await, Ok(Some(()))) {
@@ -178,7 +176,7 @@ pub(super) async fn wait_for_match(
         for is_first in std::iter::once(true).chain(std::iter::repeat(false)) {
             let event = tokio::select! {
                 biased;
-                event = poll_fn(|cx| receiver.poll_event(cx)) => event,
+                event = receiver.next_event() => event,
                 error = timeout.expired(status) => return Err(error),
             };
             // Without events it has failed, which receiving will report.

@@ -122,6 +122,15 @@ pub(super) async fn disk_full(
     }
 }
 
+/// Waits for [`disk_full`] once `node` has returned the data directory. Until then a full channel refuses the next record, but afterwards
+/// sending would only wait for room in its queue.
+pub(super) async fn after_return(node: &Node, full: impl Future<Output = anyhow::Error>) -> anyhow::Error {
+    while node.is_holder() {
+        sleep(CLOSED_CHECK_INTERVAL).await;
+    }
+    full.await
+}
+
 /// Ready with the reason when one of `senders` takes no more records. A quiet log would show that only with its next line.
 pub(super) async fn closed(senders: OpenLogs) -> anyhow::Error {
     loop {

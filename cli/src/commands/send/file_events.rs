@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::anyhow;
 use netchan::Timestamp;
@@ -47,23 +49,31 @@ pub(super) struct Wording {
     pub(super) word: &'static str,
     pub(super) follows: bool,
     /// The channel had records at the start, so a file that is new to it may have been sent under another name.
-    pub(super) has_records: bool,
+    pub(super) has_records: AtomicBool,
+    /// The number of invalid lines of each log.
+    pub(super) skipped: Mutex<BTreeMap<PathBuf, u64>>,
     /// The only input of `--resume`, if it is a link.
     pub(super) link: Option<PathBuf>,
     pub(super) status: Status,
 }
 
 impl Wording {
+    pub(super) fn count_skipped(&self, log: &Path) {
+        *self.skipped.lock().unwrap_or_else(PoisonError::into_inner).entry(log.to_owned()).or_default() += 1;
+    }
+
     pub(super) fn print(&self, Event { path, kind, .. }: &Event) {
         let (file, Wording { target, word, status, .. }) = (path.display(), self);
-        if let (EventKind::New { .. }, true, Some(link)) = (kind, self.has_records, &self.link) {
+        if let (EventKind::New { .. }, true, Some(link)) =
+            (kind, self.has_records.load(Ordering::Relaxed), &self.link)
+        {
             status.warn(format_args!("only the present target of the link {} is sent: to miss none, give the directory of its targets instead", link.display()));
         }
         match kind {
             EventKind::Awaited => status.tell(format_args!("{file} does not exist yet: waiting for it, to send it to the channel {target}")),
             EventKind::Empty => status.tell(format_args!("{file}: there are no files yet: waiting for them, to send them to the channel {target}")),
             EventKind::New { has_appeared: true } => status.tell(format_args!("following the new file {file}")),
-            EventKind::New { .. } if self.has_records => status.tell_often("new file", format_args!("{file}: new to {target}, sending from the first line")),
+            EventKind::New { .. } if self.has_records.load(Ordering::Relaxed) => status.tell_often("new file", format_args!("{file}: new to {target}, sending from the first line")),
             EventKind::SentBefore { other, lines } => status.tell_often(
                 "sent before",
                 format_args!("{file} was sent to {target} before, as {} ({}): sending only what follows. --from-start sends all of it again", other.display(), counted(*lines, word)),
@@ -140,7 +150,8 @@ impl Wording {
     }
 
     /// Says how far the channel is behind each log. `skipped` has the numbers of their invalid lines.
-    pub(super) fn report(&self, mut logs: Vec<LogStatus>, skipped: &BTreeMap<PathBuf, u64>) {
+    pub(super) fn report(&self, mut logs: Vec<LogStatus>) {
+        let skipped = self.skipped.lock().unwrap_or_else(PoisonError::into_inner).clone();
         logs.retain(|log| log.is_there);
         let mut whole = 0;
         for LogStatus { path, unsent, at_risk, has_lost, .. } in &logs {

@@ -1,31 +1,43 @@
 //! The input of `send`, and the thread that reads it.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use anyhow::{Result, anyhow};
 use netchan::Target;
 use netchan_formats::{LineFormat, RecordBuilder, RecordDefaults};
+use netchan_pipeline::follow::{self, Logs};
 use netchan_proto::batch::known_headers::JOB_DELAY;
 use netchan_tail::{Options, names};
+use tokio::sync::mpsc;
 
+use super::file_events::Wording;
 use super::followed::{self, MAX_FILES};
 use super::following::Following;
 use super::forgotten;
-use super::message::{Message, READ_AHEAD, Reply, Steps};
 use super::options::{split, written};
 use super::sender::{Channel, ChannelSender};
-use super::sending::Logs;
 use crate::args;
 use crate::input::files::{self, Reading, Source};
-use crate::input::on_a_thread;
+use crate::input::{Step, on_a_thread};
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::status::Status;
+
+/// Steps that the reading thread may be ahead of the sender.
+const READ_AHEAD: usize = 8;
+
+/// The steps of an [`Input`].
+pub(super) enum Steps {
+    Once(mpsc::Receiver<Result<Step>>),
+    Logs(Logs),
+}
 
 pub(super) enum Input {
     /// Read from beginning to end.
     Once(Vec<Source>),
     /// Files that are sent over several runs. Their steps wait for [`read`](Self::read).
-    Logs(Following, Option<Steps>),
+    Logs(Following, Option<follow::Steps>),
 }
 
 impl Input {
@@ -46,6 +58,14 @@ impl Input {
         let files = files::inputs(&args.files, &written(args), status)?;
         mention_order(&files[..files.len().min(MAX_FILES)], status);
         files::sources(&files).map(Input::Once)
+    }
+
+    /// Prints the messages about files that are sent over several runs.
+    pub(super) fn wording(&self) -> Option<Arc<Wording>> {
+        match self {
+            Input::Once(_) => None,
+            Input::Logs(following, _) => Some(Arc::clone(&following.wording)),
+        }
     }
 
     /// Returns true if a part of it can be read only once.
@@ -73,28 +93,24 @@ impl Input {
         channel: Channel<'_>,
         options: &Options,
         status: Status,
-    ) -> Result<(Steps, Option<Logs>)> {
+    ) -> Result<Steps> {
         let sources = match self {
             Input::Once(sources) => std::mem::take(sources),
             Input::Logs(following, steps) => {
                 sender.reached().await?;
                 let id = channel.id(sender).await?;
                 forgotten::check_logs(channel, options, &following.followed, id)?;
-                let logs = Logs::new(following.replies.clone(), id);
-                if sender.has_records().await {
-                    logs.reply(Reply::HasRecords);
-                }
-                return Ok((steps.take().ok_or_else(|| anyhow!("the input was read already"))?, Some(logs)));
+                following.wording.has_records.store(sender.has_records().await, Ordering::Relaxed);
+                let steps = steps.take().ok_or_else(|| anyhow!("the input was read already"))?;
+                return Ok(Steps::Logs(Logs::new(following.reader.clone(), steps, id)));
             }
         };
         let files: Vec<_> = sources.iter().filter_map(Source::path).collect();
         followed::check(&files, options, channel, sender, status).await?;
         let Options { split, limit, needs_utf8, skips_invalid: skips, .. } = options.clone();
         let steps = on_a_thread(READ_AHEAD, move |out| {
-            let mut give = |step| {
-                out.blocking_send(Ok(Message::Once(step)))
-                    .map_err(|_| anyhow!("the input is not needed any more"))
-            };
+            let mut give =
+                |step| out.blocking_send(Ok(step)).map_err(|_| anyhow!("the input is not needed any more"));
             // Nobody is left to tell if the sender has gone.
             if let Err(error) =
                 files::read(sources, &Reading { split, limit, needs_utf8, skips, status }, &mut give)
@@ -102,14 +118,13 @@ impl Input {
                 let _ = out.blocking_send(Err(error));
             }
         })?;
-        Ok((steps, None))
+        Ok(Steps::Once(steps))
     }
 
     /// Has the steps of `--follow` end after the lines that the files have. [`stop`](Self::stop) then names the unsent ones.
     pub(super) fn drain(&self) {
         if let Input::Logs(following, _) = self {
-            // The thread ends only with the command.
-            let _ = following.replies.send(Reply::Drain);
+            following.drain();
         }
     }
 

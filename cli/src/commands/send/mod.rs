@@ -3,8 +3,8 @@
 //! The steps: open the [input], connect to the node or be it, [send](sending), wait until all is durable, seal, serve.
 //! [`order`] finds a file in the channel's place. [`failures`] ends the waiting when the [`connections`] show that it would be in vain;
 //! [`full`] waits for space, and explains it.
-//! [`acks`], [`invalid`] and [`named_fields`] report what was sent, and what not, as [`marked`] does to receivers. The [`stand_in`] serves while `serve` is down.
-//! [`following`] runs `netchan_tail` with the command's [`options`], and prints its [`file_events`]. [`forgotten`] and [`followed`] refuse a command that
+//! [`acks`], [`invalid`] and [`named_fields`] report what was sent, and what not, as [`marked`] does to receivers.
+//! [`following`] starts the library's reader with the command's [`options`], and prints its [`file_events`]. [`forgotten`] and [`followed`] refuse a command that
 //! contradicts an earlier one.
 
 mod acks;
@@ -18,7 +18,6 @@ mod full;
 mod input;
 mod invalid;
 mod marked;
-mod message;
 mod named_fields;
 mod options;
 mod order;
@@ -26,7 +25,6 @@ mod rate;
 mod sender;
 mod sending;
 mod sources;
-mod stand_in;
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -39,23 +37,24 @@ use tokio::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::connections::Connections;
-use self::input::{Input, record_builder};
-use self::message::Steps;
+use self::input::{Input, Steps, record_builder};
 use self::options::split;
 use self::sender::{Channel, ChannelSender};
 use self::sending::Sending;
-use self::stand_in::{SHUTDOWN, StandIn};
 use crate::args;
 use crate::commands::kept_settings;
 use crate::connect::existing;
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
 use crate::http::MetricsPort;
-use crate::settings::node;
+use crate::settings::{node, reload, tokens};
 use crate::stop::{Hangup, Stop};
 use crate::terminal::hints::with_outcome;
 use crate::terminal::status::Status;
 use crate::terminal::units::counted;
+
+/// How long a node may take to close its connections.
+const SHUTDOWN: Duration = Duration::from_secs(2);
 
 /// How long a stop may take until all that was sent is known to be durable.
 const CONFIRMATION: Duration = Duration::from_secs(5);
@@ -66,7 +65,7 @@ const FOLLOW_CONFIRMATION: Duration = Follower::DRAIN_TIME.saturating_add(Durati
 /// How long a pipe is read on after a stop. Its writer may have got the same signal, and what it has written is nowhere else.
 const DRAIN_TIME: Duration = Duration::from_millis(250);
 
-/// How long a stopped guest waits for its node, which may have got the same signal. Without the last place, the next run begins earlier.
+/// How long a stopped command waits for this machine's node, which may have got the same signal. Without the last place, the next run begins earlier.
 const LAST_PLACE: Duration = Duration::from_millis(500);
 
 /// How long `--acks` waits for records that are under way when sending fails. An older node that is full reports them only on the
@@ -118,7 +117,6 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
         connect_timeout(&args, &target, &node)?,
         announcement(&node, &args, &target),
     );
-    let (node, mut stand_in) = StandIn::start(node, (&args, &target), &connections, status).await?;
     let channel = Channel { node: &node, args: &args, target: &target, connections: &connections };
     // In a cluster this may wait for a takeover.
     let sender = tokio::select! {
@@ -135,7 +133,6 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     let reading = tokio::select! {
         reading = input.read(&sender, channel, &options, status) => reading,
         error = &mut lost => Err(with_outcome(error, "Nothing was sent")),
-        error = stand_in.failed() => Err(with_outcome(error, "Nothing was sent")),
         exit = stop.wait() => {
             if args.follow {
                 input.drain();
@@ -148,17 +145,17 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if reading.is_err() {
         input.stop().await;
     }
-    let (steps, logs) = reading?;
+    let steps = reading?;
     status.say(beginning);
     let dropped = forgotten::mention(&args, &target, &options, status);
 
-    let mut sending = Sending::new((sender, marked), logs, &builder, (&args, &options), progress, status)?;
+    let mut sending =
+        Sending::new((sender, marked), input.wording(), &builder, (&args, &options), progress, status)?;
     let logs = sending.logs();
     let end = tokio::select! {
         biased;
         end = deliver(&mut sending, (&input, steps, is_piped), channel, &mut stop) => Ok(end),
         error = &mut lost => Err(error),
-        error = stand_in.failed() => Err(error),
         never = full::report(&node, &target, logs, waits_for_space(&args), status) => match never {},
     };
     sending.hide_progress();
@@ -184,8 +181,8 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     if let Ok(End::Complete | End::Stopped(_)) = &end {
         sending.report();
     }
-    let deadline =
-        if matches!(end, Ok(End::Stopped(_))) && stand_in.has_guest() { LAST_PLACE } else { SHUTDOWN };
+    let is_guest = !args.is_remote(&target) && !node.is_holder();
+    let deadline = if matches!(end, Ok(End::Stopped(_))) && is_guest { LAST_PLACE } else { SHUTDOWN };
     let done = match end {
         Ok(End::Complete) => {
             sending.remember_files(channel, &options).await;
@@ -233,13 +230,12 @@ pub(crate) async fn run(args: args::Send, status: Status) -> Result<Exit> {
     }
     // The node's own end is no lost connection.
     drop(lost);
-    let stopped = (node.shutdown(deadline).await, stand_in.finish().await);
+    let stopped = node.shutdown(deadline).await;
     // The shutdown may have delivered further records.
     sending.finish_acks(Duration::ZERO).await;
     // An error of the shutdown would hide why sending failed.
     let exit = done?;
-    stopped.0?;
-    stopped.1?;
+    stopped?;
     Ok(exit)
 }
 
@@ -298,7 +294,7 @@ async fn apply_settings_later(
     args: args::Send,
     status: Status,
 ) -> Result<bool> {
-    match sender.producer().await {
+    match sender.first_log()?.producer().await {
         Ok(_) => kept_settings::apply(&node, &target, &args.keeping, args.partitions, status).await,
         Err(_) => Ok(false), // sending reports it
     }
@@ -310,7 +306,12 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
         (None, _) if args.in_cluster => Ok(existing::finder(&args.home, &args.cluster)?.start().await?),
         (None, Some(_)) => args.home.reach(target).await,
         (None, None) => {
-            let node = stand_in::start_node(args, status).await?;
+            // Records are not held up by a grant that is meant for `serve`.
+            let grant =
+                tokens::without_ended(&args.home, args.listen.grant.clone(), |warning| status.tell(warning));
+            let node = node::start(&args.home, &args::Listen { grant, ..args.listen.clone() }, &args.cluster)
+                .await?;
+            spawn(reload::keep_current(node.clone(), args.home.clone(), status));
             if args.serve {
                 node.hold().await.map_err(node::listen_error)?;
             } else if let Some(address) =
@@ -329,7 +330,11 @@ async fn start_node(args: &args::Send, target: &Target, status: Status) -> Resul
 fn connect_timeout(args: &args::Send, target: &Target, node: &Node) -> Result<ConnectTimeout> {
     let timeout = ConnectTimeout::new(&args.target, args.wait, args.via.is_some(), true);
     let has_owner = !args.is_remote(target) && !node.is_holder();
-    Ok(if has_owner { timeout.warn_if_silent(args.home.data_dir()?) } else { timeout })
+    Ok(if has_owner {
+        timeout.warn_if_silent(args.home.data_dir()?)
+    } else {
+        timeout.local(!args.is_remote(target))
+    })
 }
 
 fn announcement(node: &Node, args: &args::Send, target: &Target) -> String {
@@ -366,15 +371,18 @@ fn mention_unserved(node: &Node, args: &args::Send, target: &Target, status: Sta
 /// Not all of the input was sent, or not all that was sent is known to be durable. The message says how much.
 async fn deliver(
     sending: &mut Sending,
-    (input, steps, is_piped): (&Input, Steps, bool),
+    (input, mut steps, is_piped): (&Input, Steps, bool),
     channel: Channel<'_>,
     stop: &mut Stop,
 ) -> Result<End> {
     let Channel { node, args, target, connections } = channel;
     let (closed, deleted) = (failures::closed(sending.logs()), failures::deleted(sending.logs()));
+    let data_dir = args.home.data_dir().unwrap_or_default();
+    let full = failures::disk_full(sending.sender().clone(), node, target, data_dir.clone(), args.wait);
+    let is_direct = !args.follow && sending.sender().first_log()?.publisher().is_none();
     let mut confirmation = CONFIRMATION;
     let sent = {
-        let mut all = pin!(sending.send_all(steps, channel));
+        let mut all = pin!(sending.send_all(&mut steps, channel));
         tokio::select! {
             sent = &mut all => sent.map(|()| None),
             exit = stop.wait() => match is_piped {
@@ -393,6 +401,7 @@ async fn deliver(
                 false => Ok(Some(exit)),
             },
             error = closed, if args.follow => return Err(error),
+            error = failures::after_return(node, full), if is_direct => Err(error),
             error = deleted, if is_piped => Err(error.into()),
         }
     };
@@ -405,7 +414,6 @@ async fn deliver(
         }
         sent => sent,
     };
-    let data_dir = args.home.data_dir().unwrap_or_default();
     // After an error there was time enough.
     let wait = args.wait.filter(|_| sent.is_ok());
     let disk_full = failures::disk_full(sending.sender().clone(), node, target, data_dir, wait);
@@ -425,7 +433,7 @@ async fn deliver(
     };
     let durable = tokio::select! {
         biased;
-        durable = sending.finish() => durable,
+        durable = sending.finish(steps) => durable,
         error = disk_full => Err(error),
         exit = stopped => return Ok(End::Unconfirmed(exit)),
     };

@@ -10,6 +10,7 @@ use anyhow::{Result, anyhow};
 use netchan::Target;
 use netchan_formats::csv::Table;
 use netchan_formats::{RecordBuilder, Split};
+use netchan_pipeline::follow;
 use netchan_tail::{Identity, Options};
 use regex::bytes::Regex;
 
@@ -19,16 +20,16 @@ use crate::input::{STATE_DIR, files};
 /// # Errors
 /// `--columns` is no header.
 pub(super) fn options(args: &args::Send, target: &Target, builder: &RecordBuilder) -> Result<Options> {
-    let mut options = Options::new(target.name.clone(), &args.files);
+    let mut options = follow::Options::new(target.clone(), &args.files).files;
     // Saved state is found by the address and the rules, so their texts stay as they are.
-    options.address = format!("{target} {}", args.via.as_deref().unwrap_or_default());
+    options.address += args.via.as_deref().unwrap_or_default();
     let args::Send { csv, columns, json, key, key_field, event_time, .. } = args;
     let lenient = if args.allow_bad_time { " lenient" } else { "" };
     options.rules =
         format!("{csv} {columns:?} {json} {} {key_field:?} {event_time:?}{lenient}", key.is_some());
     options.identity = match &args.source {
         Some(source) => Identity::Source(source.to_string()),
-        None if args.is_remote(target) => options.identity,
+        None if args.is_remote(target) => Identity::of_machine(),
         None => Identity::Local,
     };
     options.excluded = written(args).into_iter().map(|(path, _)| path).collect();

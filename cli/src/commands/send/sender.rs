@@ -6,8 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use anyhow::{Context as _, Result};
 use netchan::{
-    AckFuture, AsRecord, Error, ErrorKind, LogId, Node, Note, PartitionedSender, Producer, Sender, Sent,
-    Target, Tokio,
+    AckFuture, AsRecord, Error, ErrorKind, LogId, Node, PartitionedSender, Sender, Sent, Target, Tokio,
 };
 use netchan_proto::ProducerId;
 
@@ -151,19 +150,11 @@ impl ChannelSender {
         self.logs().iter().find_map(Sender::shortage)
     }
 
-    /// The state of a file's producer. Such files exclude partitions.
-    pub(super) async fn producer(&self) -> Result<Producer, Error> {
+    /// The sender into the first log. Files that are sent over several runs exclude partitions, and so have no other.
+    pub(super) fn first_log(&self) -> Result<Sender, Error> {
         match self {
-            ChannelSender::One(sender) => sender.producer().await,
-            ChannelSender::Partitions(sender) => sender.partition(0)?.producer().await,
-        }
-    }
-
-    /// Saves a note with the producer, before the record with this sequence.
-    pub(super) async fn note(&self, next_sequence: u64, note: Note) -> Result<(), Error> {
-        match self {
-            ChannelSender::One(sender) => sender.note(next_sequence, note).await,
-            ChannelSender::Partitions(sender) => sender.partition(0)?.note(next_sequence, note).await,
+            ChannelSender::One(sender) => Ok(sender.clone()),
+            ChannelSender::Partitions(sender) => sender.partition(0),
         }
     }
 }

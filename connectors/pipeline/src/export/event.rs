@@ -1,9 +1,13 @@
-//! Events of an export that concern its files.
+//! Events of an export that do not end it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// An output or position file was not as expected. The export goes on.
+use netchan::ChannelName;
+
+/// A file or a channel was not as expected. The export goes on.
+///
+/// The events about channels and connections come only from [`run`](super::run()).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -35,6 +39,16 @@ pub enum Event {
     PositionDeleted(PathBuf),
     /// The position file belonged to output files, and is [taken over](super::Options::takes_over).
     TakenOver(PathBuf),
+    /// Records are lost: there is a gap or a roll-back, or a node has retired with some. The output keeps what was rolled back.
+    Loss(netchan::Error),
+    /// One of several channels or nodes has failed. The others continue.
+    Failed(netchan::Error),
+    /// A node or a channel cannot be reached, and is tried again.
+    Retrying(netchan::Error),
+    /// A channel of the pattern was deleted, with any records that were not read yet.
+    ChannelDeleted(ChannelName),
+    /// The cursor was set to another position, where the export continues.
+    CursorMoved(netchan::Error),
 }
 
 /// The callback that gets the events.

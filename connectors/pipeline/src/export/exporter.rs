@@ -3,17 +3,12 @@
 //! The order of writes, which decides what a SIGKILL can repeat, is that of [`position`](crate::export::position).
 
 use std::fs::File;
-use std::future::poll_fn;
 use std::path::Path;
-use std::task::Poll;
 use std::time::Duration;
 
-use netchan::{
-    BorrowedRecord, ChannelName, ChannelPositions, ErrorKind, Filter, Position, Record, RecordBatch, Start,
-    Timestamp,
-};
+use netchan::{BorrowedRecord, ChannelName, ChannelPositions, Filter, Position, Record, Start, Timestamp};
 use netchan_formats::time;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::event::{Event, Events};
 use super::options::Options;
@@ -21,12 +16,10 @@ use super::position::{PositionFile, Saved, Scope};
 use super::sink::{Opening, Sink};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::{Source, TRAIL_INTERVAL};
+use crate::source::Source;
 
 /// How often a position is saved that belongs to output files: they are synced each time.
 const SAVE_INTERVAL: Duration = Duration::from_millis(200);
-/// How often positions are looked at while no record comes: those that the filter leaves out move them too.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An output, and the position file that goes with it.
 ///
@@ -107,69 +100,12 @@ impl Exporter {
         Ok(exporter)
     }
 
-    /// Writes the records of `source` until that ends or returns an error, and saves the positions after them. It takes the source's events.
-    ///
-    /// # Errors
-    /// [`Error::Channel`] has that of the source: after a gap or a roll-back, call this again. After other errors, open both anew.
-    ///
-    /// # Cancel safety
-    /// All records that were taken from the source are written.
-    pub async fn run(&mut self, source: &mut Source) -> Result<()> {
-        // Until the node has answered, an empty list of positions would say that it has no channels, and that all later ones are new.
-        let mut is_reached = false;
-        let mut trail_due = Instant::now() + TRAIL_INTERVAL;
-        loop {
-            if source.has_trailing_cursor && Instant::now() >= trail_due {
-                self.flush(source.positions(), is_reached)?;
-                self.trail(source).await?;
-                trail_due = Instant::now() + TRAIL_INTERVAL;
-            }
-            let next = match poll_fn(|cx| Poll::Ready(source.poll_recv_borrowed(cx, usize::MAX))).await {
-                Poll::Ready(next) => Next::Records(next),
-                Poll::Pending => {
-                    self.flush(source.positions(), is_reached)?;
-                    let due = self.save_due().unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
-                    let Ok(next) = timeout_at(due, next(source)).await else { continue };
-                    next
-                }
-            };
-            match next {
-                Next::Event(netchan::Event::Lost { .. }) => {}
-                Next::Event(netchan::Event::Waiting) => source.set_absent(),
-                Next::Event(_) => is_reached = true,
-                Next::Records(Ok(Some(batch))) => {
-                    for record in &batch {
-                        if !self.has_room_for_borrowed(&record) || self.file.is_some() && self.saved.is_none()
-                        {
-                            self.flush(source.positions_at(record.offset), true)?;
-                        }
-                        self.push_borrowed(source, &record)?;
-                    }
-                }
-                Next::Records(end) => {
-                    if end.as_ref().is_err_and(|error| error.kind() == ErrorKind::NoChannel) {
-                        source.set_absent();
-                        is_reached = true;
-                    }
-                    self.flush(source.positions(), is_reached)?;
-                    self.close()?;
-                    end?;
-                    return if source.has_trailing_cursor { self.trail(source).await } else { Ok(()) };
-                }
-            }
-        }
+    pub(super) fn has_position_file(&self) -> bool {
+        self.file.is_some()
     }
 
-    /// Moves the trailing cursors past all that was taken from the source, which must be written.
-    async fn trail(&mut self, source: &mut Source) -> Result<()> {
-        self.save_now()?;
-        self.sync()?;
-        Ok(source.trail(&source.positions()).await?)
-    }
-
-    fn flush(&mut self, positions: ChannelPositions, is_reached: bool) -> Result<()> {
-        self.write(|| positions.clone())?;
-        if is_reached || !positions.is_empty() { self.save(|| positions) } else { self.save_now() }
+    pub(super) fn events(&self) -> Events {
+        self.events.clone()
     }
 
     /// Saves the lengths of the output files with the last position, unless they are saved: a file is new, or others have changed it. After a kill at the first write
@@ -420,19 +356,6 @@ impl Exporter {
             Sink::RecordFiles(_) | Sink::None => Ok(()),
         }
     }
-}
-
-enum Next {
-    Event(netchan::Event),
-    Records(Result<Option<RecordBatch>, netchan::Error>),
-}
-
-async fn next(source: &mut Source) -> Next {
-    poll_fn(|cx| match source.poll_event(cx) {
-        Poll::Ready(Some(event)) => Poll::Ready(Next::Event(event)),
-        _ => source.poll_recv_borrowed(cx, usize::MAX).map(Next::Records),
-    })
-    .await
 }
 
 /// Writes the position file, unless it holds just that.

@@ -1,12 +1,14 @@
 //! Writes records to files or a pipe, and saves where the next run continues.
 //!
 //! With a position file, output files have each record once, after a kill or a power failure too. A pipe may get its last 64 KiB again.
-//! Writes and syncs block the calling thread.
+//! [`run`](run()) does a whole export, and an [`Exporter`] has its parts. Writes and syncs block the calling thread.
 //!
 //! ```
+//! use std::future::pending;
+//!
 //! use netchan::Start;
-//! use netchan_pipeline::export::{Exporter, Options, Output};
-//! use netchan_pipeline::{Selection, Source};
+//! use netchan_pipeline::export::{self, Options, Output};
+//! use netchan_pipeline::Selection;
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -19,9 +21,7 @@
 //!
 //!     let mut options = Options::new(Output::File(file.clone()));
 //!     options.position = Some(dir.path().join("orders.position"));
-//!     let mut exporter = Exporter::open(&selection, options, |event| eprintln!("{event:?}"))?;
-//!     let mut source = Source::open(&node, &selection, exporter.saved_positions()).await?;
-//!     exporter.run(&mut source).await?;
+//!     export::run(&node, &selection, options, pending(), |event| eprintln!("{event:?}")).await?;
 //! }
 //! assert_eq!(std::fs::read_to_string(file)?, "tea\nmilk\n");
 //! # Ok(())
@@ -29,6 +29,7 @@
 //! ```
 
 mod channel_files;
+mod commit_schedule;
 mod event;
 mod exporter;
 mod file;
@@ -36,7 +37,9 @@ mod length;
 mod options;
 mod position;
 mod record_files;
+mod run;
 mod sink;
+mod steps;
 mod stream;
 
 pub use self::event::Event;
@@ -44,6 +47,9 @@ pub use self::exporter::Exporter;
 pub use self::file::is_cut_off;
 pub use self::options::{Options, Output};
 pub use self::position::{first_run_began, positions_in_partitions, resave_position};
+pub use self::run::run;
+#[doc(hidden)]
+pub use self::steps::{Choice, Chooser, Export, Step};
 
 #[cfg(test)]
 mod tests;

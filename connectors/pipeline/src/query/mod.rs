@@ -34,8 +34,6 @@ mod by_event;
 mod newest;
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
 use netchan::{
@@ -48,7 +46,7 @@ use self::newest::Newest;
 use crate::by::By;
 use crate::error::{Error, Result};
 use crate::selection::Selection;
-use crate::source::Source;
+use crate::source::{Next, Source};
 
 /// The most records or keys that a query finds. Each of the last records takes 24 bytes of memory.
 pub const MAX_RECORDS: u64 = 1_000_000;
@@ -271,20 +269,13 @@ impl<'a> Query<'a> {
     /// The next record; `None` at the end.
     async fn next(&mut self, source: &mut Source) -> Result<Option<Record>> {
         loop {
-            let next = poll_fn(|cx| match source.poll_recv(cx) {
-                Poll::Ready(received) => Poll::Ready(Ok(received)),
-                Poll::Pending => source.poll_event(cx).map(Err),
-            });
-            match next.await {
-                Ok(Ok(record)) => return Ok(record),
-                Ok(Err(error)) => match error.kind() {
-                    // Reported when the records are received.
-                    kind if kind.is_loss() => {}
-                    ErrorKind::NoChannel => return Err(error.into()),
-                    _ if source.continues_after_errors() => {}
-                    _ => return Err(error.into()),
-                },
-                Err(event) => event.into_iter().for_each(&mut self.on_event),
+            match source.next_record().await? {
+                Next::Records(record) => return Ok(Some(record)),
+                Next::End => return Ok(None),
+                Next::Failed(error) if error.kind() == ErrorKind::NoChannel => return Err(error.into()),
+                // These are reported when the records are received.
+                Next::Loss(_) | Next::Failed(_) => {}
+                Next::Event(event) => (self.on_event)(event),
             }
         }
     }

@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use netchan::{ChannelPositions, Filter, Position, Received};
+use netchan::{ChannelPositions, CursorName, Filter, Position, Received};
 use netchan_formats::FieldPath;
 
 use super::held::Held;
@@ -45,6 +45,12 @@ pub struct Options {
     pub rewrites: bool,
     /// Creates what is missing at the start. By default that waits for the first position, so that a mistyped channel leaves nothing behind.
     pub creates_at_once: bool,
+    /// [`Loader::run`] waits for new records at the end, until a single channel is sealed. Off by default.
+    pub follows: bool,
+    /// A [trailing cursor](netchan::PatternBuilder::trailing_cursor) that [`Loader::run`] moves once a second to what is loaded.
+    pub trailing_cursor: Option<CursorName>,
+    /// For [`Loader::run`], like [that of a selection](crate::Selection::patience).
+    pub patience: Option<Duration>,
 }
 
 impl Options {
@@ -66,6 +72,9 @@ impl Options {
             decimal_comma: None,
             rewrites: false,
             creates_at_once: false,
+            follows: false,
+            trailing_cursor: None,
+            patience: None,
         }
     }
 
@@ -113,12 +122,13 @@ pub struct Resumed {
     pub changed_options: Option<(String, String)>,
 }
 
-/// Loads batches of records into a table.
+/// Loads records into a table. [`run`](Self::run) does a whole load, and the other methods are its parts.
 ///
-/// The database alone knows where to continue, and each transaction checks that. Any method fails with [`Error::Locked`] if another program
+/// The database alone knows where to continue, and each transaction checks that. Each part fails with [`Error::Locked`] if another program
 /// has it locked for a second, and can be called again.
 #[derive(Debug)]
 pub struct Loader {
+    pub(super) options: Options,
     table: Table,
     saved: Saved,
     held: Held,
@@ -142,7 +152,14 @@ impl Loader {
         let table = options.table(by, options.decimal_comma.map_or_else(|| last.had(DECIMAL_COMMA), Ok)?)?;
         let saved = table.begin(options.creates_at_once)?;
         let is_from_start = options.rewrites || saved.is_outdated;
-        Ok(Loader { table, saved, held: Held::default(), is_from_start, checked: None })
+        Ok(Loader {
+            options: options.clone(),
+            table,
+            saved,
+            held: Held::default(),
+            is_from_start,
+            checked: None,
+        })
     }
 
     /// Reads the positions again after [`Error::Moved`]. A table that is gone is created as it was. Open a new receiver then.

@@ -1,11 +1,10 @@
 //! Loads JSON records into a SQLite table: a row for each ID, written in one transaction with the position after its record.
 //!
 //! A later record of an ID replaces its row. A record that cannot be a row goes into the table `NAME_rejects`. `docs/load.md` in the
-//! repository has the rules. All calls block.
+//! repository has the rules. Transactions block the calling thread.
 //!
 //! ```
-//! use netchan::Start;
-//! use netchan_pipeline::sqlite::{Change, Loader, Options, Outcome};
+//! use netchan_pipeline::sqlite::{Change, Event, Loader, Options, Outcome};
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -17,16 +16,12 @@
 //! }
 //!
 //! let mut loader = Loader::open(&Options::new("orders", dir.path().join("shop.db"), "orders", "id".parse()?))?;
-//! let mut receiver = node.receiver_of("orders").from(Start::ZERO).resume(loader.start()).follow(false).open().await?;
 //! let mut outcomes = Vec::new();
-//! loop {
-//!     let records = receiver.recv_batch(loader.batch_len()).await?;
-//!     if records.is_empty() {
-//!         break;
-//!     }
-//!     outcomes.extend(loader.load(&records, &receiver.positions())?.outcomes);
-//! }
-//! loader.release(&receiver.positions())?;
+//! let on_event = |event: Event<'_>| match event {
+//!     Event::Loaded { loaded, .. } => outcomes.extend(loaded.outcomes),
+//!     other => eprintln!("{other:?}"),
+//! };
+//! loader.run(&node, on_event).await?;
 //! assert!(matches!(outcomes[..], [Outcome::Taken(_, Change::New), Outcome::Taken(_, Change::Repeat), Outcome::Rejected { .. }]));
 //! # Ok(())
 //! # }
@@ -36,6 +31,7 @@
 // its fields, and `upsert` writes it or `rejects` keeps it.
 mod column;
 mod columns;
+mod event;
 mod functions;
 mod held;
 mod loaded;
@@ -45,6 +41,7 @@ mod positions;
 mod rejects;
 mod row;
 mod rows;
+mod run;
 mod schema;
 mod table;
 mod upsert;
@@ -53,8 +50,10 @@ mod versions;
 use netchan::Offset;
 use netchan_formats::headers::MAY_REPEAT;
 
+pub use self::event::Event;
 pub use self::loaded::{Cause, Change, Doubt, Loaded, Outcome, Reason};
 pub use self::loader::{Loader, Options, Resumed};
+pub use self::run::unlocked;
 
 /// The header that names the file of a record.
 const FILE: &str = "file";

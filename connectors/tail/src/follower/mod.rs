@@ -54,7 +54,7 @@ pub struct LogStatus {
 
 /// Reads logs so that a channel gets each record once, over rotations and restarts.
 ///
-/// All methods block on the file system, and none waits for time or for the channel. The [crate's page](crate) has the loop that drives it.
+/// All methods block on the file system, and none waits for time or for the channel. The [crate's page](crate) describes the loop that drives it.
 pub struct Follower {
     cx: Context,
     /// Each journal of channels with this name, also those of other commands, unless it is unloaded.

@@ -6,6 +6,7 @@ mod formats;
 mod histories;
 mod limits;
 mod names;
+mod own_loop;
 mod rows;
 mod scripts;
 mod world;

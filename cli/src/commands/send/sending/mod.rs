@@ -3,26 +3,28 @@
 mod logs;
 mod refusals;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use netchan::{AsRecord, Error, ErrorKind, Sent, Timestamp};
+use netchan::{Error, ErrorKind, Sent};
 use netchan_formats::csv::{Doubt, Table};
-use netchan_formats::headers::{AFTER_LOSS, LOST_SINCE};
 use netchan_formats::{Chunk, Counts, LineTimes, Piece, RecordBuilder, Split};
+use netchan_pipeline::follow::Lines;
 use netchan_tail::once::{self, ReadFile};
 use netchan_tail::{Options, Records};
+use tokio::sync::mpsc;
 
-pub(super) use self::logs::Logs;
 use self::refusals::AboveHeader;
 use super::acks::Acks;
 use super::failures::with_advice;
+use super::file_events::Wording;
 use super::followed::MAX_FILES;
 use super::full;
+use super::input::Steps;
 use super::invalid::InvalidLines;
 use super::marked::Marked;
-use super::message::{Message, Reply, Steps};
 use super::named_fields::NamedFields;
 use super::rate::RateLimit;
 use super::sender::{Channel, ChannelSender};
@@ -37,9 +39,6 @@ use crate::terminal::units::counted;
 /// The records between two updates of the progress bar and, with `--acks`, between two acknowledgements.
 const STRIDE: u64 = 256;
 
-/// The time in which the last acknowledgements reach the thread that saves the journals.
-const LAST_ANSWERS: Duration = Duration::from_millis(250);
-
 /// Records being sent.
 pub(super) struct Sending {
     sources: Sources<Source>,
@@ -53,7 +52,9 @@ pub(super) struct Sending {
     /// With `--csv`, what a new source gets.
     table: Option<Table>,
     /// With `--follow` or `--resume`. Otherwise there is one source, with the number 0.
-    logs: Option<Logs>,
+    logs: Option<Arc<Wording>>,
+    /// The channel has records of these logs from earlier runs.
+    has_earlier_records: bool,
     follows: bool,
     /// Records sent by this run.
     sent: u64,
@@ -79,34 +80,14 @@ pub(super) struct Sending {
 /// A sender, and where its input is.
 struct Source {
     sender: ChannelSender,
-    builder: RecordBuilder,
-    /// The builder for lines up to a number, which may have been sent from an earlier version of the file.
-    repeating: RecordBuilder,
-    repeats_until: u64,
-    /// The next record is to say that lines may be lost, since the last ones were written.
-    is_after_loss: bool,
-    sent_until: Option<Timestamp>,
-    /// The log, once a file of it has begun.
-    log: Option<PathBuf>,
-    /// With `--csv`.
-    table: Option<Table>,
+    lines: Lines,
     /// The file, for messages.
     name: String,
     /// The value of `--file-header`.
     path: Option<String>,
-    /// Lines of the file that were read.
-    lines: u64,
-    /// The sequence of the next record.
-    sequence: u64,
-    /// The next records that are in the channel already.
-    skip: u64,
     /// A line of its current file was skipped.
     has_invalid: bool,
-    /// A part of a line that is too long has come, and its end has not.
-    is_in_excess: bool,
     above: AboveHeader,
-    /// The event times, if they are in the text.
-    times: Option<LineTimes>,
     /// How long a record may wait for space.
     wait: Option<Duration>,
 }
@@ -118,7 +99,7 @@ impl Sending {
     /// The acknowledgements or the invalid lines have nowhere to go.
     pub(super) fn new(
         (first, marked): (ChannelSender, Option<ChannelSender>),
-        logs: Option<Logs>,
+        logs: Option<Arc<Wording>>,
         builder: &RecordBuilder,
         (args, options): (&args::Send, &Options),
         progress: Progress,
@@ -134,6 +115,7 @@ impl Sending {
             split: options.split.clone(),
             table: options.table.clone(),
             logs,
+            has_earlier_records: false,
             follows: args.follow,
             sent: 0,
             acks: args.acks.then(Acks::start).transpose()?,
@@ -158,22 +140,11 @@ impl Sending {
     fn add(&mut self, at: usize, sender: ChannelSender) {
         let source = Source {
             sender,
-            builder: self.builder.clone(),
-            repeating: self.builder.clone(),
-            repeats_until: 0,
-            is_after_loss: false,
-            sent_until: None,
-            log: None,
-            path: None,
-            table: None,
+            lines: Lines::new(&self.builder, &self.split),
             name: String::new(),
-            lines: 0,
-            sequence: 0,
-            skip: 0,
+            path: None,
             has_invalid: false,
-            is_in_excess: false,
             above: AboveHeader::default(),
-            times: self.builder.line_times().map(|times| times.split_by(&self.split)),
             wait: self.wait,
         };
         self.sources.add(at, source.sender.logs(), source);
@@ -183,11 +154,10 @@ impl Sending {
     fn begin_file(&mut self, at: usize, name: String, path: &str) {
         let source = &mut self.sources[at];
         if let Some(header) = &self.file_header {
-            (source.builder, source.path) =
+            (source.lines.builder, source.path) =
                 (self.builder.clone().header(header, path), Some(path.to_owned()));
         }
-        (source.name, source.lines, source.has_invalid) = (name, 0, false);
-        (source.table, source.above) = (self.table.clone(), AboveHeader::default());
+        (source.name, source.has_invalid, source.above) = (name, false, AboveHeader::default());
     }
 
     /// The first sender. It stands for all in what concerns the channel.
@@ -229,7 +199,7 @@ impl Sending {
             Some(queued.saturating_sub(durable?))
         };
         let pending: Option<u64> =
-            self.sources.iter().map(|source| pending(&source.sender, source.sequence)).sum();
+            self.sources.iter().map(|source| pending(&source.sender, source.lines.sequence())).sum();
         let acknowledged = pending.map(|pending| self.sent.saturating_sub(pending));
         let next = if self.logs.is_some() {
             "; the next run sends the rest, as far as the files still have it"
@@ -259,27 +229,10 @@ impl Sending {
     ///
     /// # Cancel safety
     /// If it is dropped, the records counted so far were sent, and no others.
-    pub(super) async fn send_all(&mut self, mut steps: Steps, channel: Channel<'_>) -> Result<()> {
-        while let Some(message) = self.next_message(&mut steps).await? {
-            match message {
-                Message::Once(Step::File(name)) => {
-                    let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
-                    self.begin_file(0, name, &path.to_string_lossy());
-                    self.sources[0].times.iter_mut().for_each(|times| times.begin(b""));
-                }
-                Message::Once(Step::End(file)) => {
-                    self.files.extend((self.files.len() < MAX_FILES).then_some(file))
-                }
-                Message::Once(Step::Chunk(chunk)) => self.send_chunk(0, &chunk, None).await?,
-                Message::Once(Step::Excess(bytes)) => self.keep_excess(0, &bytes)?,
-                Message::Once(Step::TooLong(error)) => self.refuse_too_long(0, &error).await?,
-                Message::Log(producer, step) => self.take_step(producer, step, channel).await?,
-                Message::Unreadable(file, why) => {
-                    let file = file.to_string_lossy();
-                    self.mark_file(None, &file, &format!("{file} is not sent: {why}")).await?;
-                }
-                Message::Lost => self.has_lost = true,
-            }
+    pub(super) async fn send_all(&mut self, steps: &mut Steps, channel: Channel<'_>) -> Result<()> {
+        match steps {
+            Steps::Once(steps) => self.send_once(steps).await?,
+            Steps::Logs(logs) => self.send_logs(logs, channel).await?,
         }
         if self.sent == 0 {
             // An empty input creates the channel too, and fails as others do.
@@ -288,16 +241,23 @@ impl Sending {
         Ok(())
     }
 
-    /// Fails if the channel refuses a log for which the reading thread waits.
-    async fn next_message(&mut self, steps: &mut Steps) -> Result<Option<Message>> {
-        let Some(logs) = &mut self.logs else { return steps.recv().await.transpose() };
-        let message = tokio::select! {
-            biased;
-            Err(error) = logs.answered() => Err(error),
-            message = steps.recv() => message.transpose(),
-        };
-        logs.reply(Reply::Taken);
-        message
+    async fn send_once(&mut self, steps: &mut mpsc::Receiver<Result<Step>>) -> Result<()> {
+        while let Some(step) = steps.recv().await {
+            match step? {
+                Step::File(name) => {
+                    let path = Path::new(&name).canonicalize().unwrap_or_else(|_| name.clone().into());
+                    self.begin_file(0, name, &path.to_string_lossy());
+                    let lines = &mut self.sources[0].lines;
+                    (lines.read, lines.table) = (0, self.table.clone());
+                    lines.times.iter_mut().for_each(|times| times.begin(b""));
+                }
+                Step::End(file) => self.files.extend((self.files.len() < MAX_FILES).then_some(file)),
+                Step::Chunk(chunk) => self.send_chunk(0, &chunk, None).await?,
+                Step::Excess(bytes) => self.keep_excess(0, &bytes)?,
+                Step::TooLong(error) => self.refuse_too_long(0, &error).await?,
+            }
+        }
+        Ok(())
     }
 
     /// Says how many lines were not sent, or without what they should have.
@@ -330,31 +290,28 @@ impl Sending {
     }
 
     async fn send_chunk(&mut self, at: usize, chunk: &Chunk, records: Option<&Records>) -> Result<()> {
-        let source = &self.sources[at];
-        let is_plain = source.builder.is_plain()
-            && source.lines >= source.repeats_until
-            && source.skip == 0
-            && self.table.is_none();
+        let is_plain = self.sources[at].lines.is_plain();
         let mut shown = 0;
         for (piece, index) in chunk.pieces().zip(0..) {
             let source = &mut self.sources[at];
-            source.lines += 1;
+            source.lines.read += 1;
             // Plain payloads, the most frequent input, are sent without building a record.
-            let sent = if is_plain && !piece.unterminated && !source.is_after_loss {
+            let sent = if is_plain && !piece.unterminated {
                 full::send(&source.sender, piece.payload, source.wait).await
             } else {
                 let sent = source.send_built(piece, &mut self.fields, self.marked.as_mut()).await;
-                if let Some(warning) = source.times.as_mut().and_then(LineTimes::take_warning) {
+                if let Some(warning) = source.lines.times.as_mut().and_then(LineTimes::take_warning) {
                     let Source { name, lines, .. } = source;
                     self.status.warn_often(
                         "event time",
                         formats::warning(
-                            format_args!("{name}, {}", self.split.name_of(*lines, piece.payload)),
+                            format_args!("{name}, {}", self.split.name_of(lines.read, piece.payload)),
                             warning,
                         ),
                     );
                 }
-                if let Some(Doubt { row, name, .. }) = source.table.as_mut().and_then(Table::take_doubt) {
+                if let Some(Doubt { row, name, .. }) = source.lines.table.as_mut().and_then(Table::take_doubt)
+                {
                     self.status.warn(format_args!(
                         "{}: the first row is taken as the header and not sent, though {name} looks like a value. Add a header to the \
                          file, or remove a title above it. With --key-field, the header is the first row that has that column",
@@ -363,10 +320,12 @@ impl Sending {
                     let why = format!("{}: taken as the header, though it looks like values", source.name);
                     self.invalid.iter_mut().try_for_each(|invalid| invalid.add_left_out(&why, &row))?;
                 }
-                if let Some(warning) = source.table.as_mut().and_then(Table::take_warning) {
+                if let Some(warning) = source.lines.table.as_mut().and_then(Table::take_warning) {
                     let Source { name, lines, .. } = source;
-                    self.status
-                        .warn_often("row", formats::warning(format_args!("{name}, row {lines}"), warning));
+                    self.status.warn_often(
+                        "row",
+                        formats::warning(format_args!("{name}, row {}", lines.read), warning),
+                    );
                 }
                 match sent.map_err(formats::invalid) {
                     Ok(Some(sent)) => sent,
@@ -376,8 +335,10 @@ impl Sending {
                     }
                     Err(why) => {
                         let Err(error) = self.refuse_line(at, &why, piece.payload).await else { continue };
-                        let note = records
-                            .and_then(|records| records.note_before(piece, index, self.sources[at].sequence));
+                        let note = records.and_then(|records| {
+                            records.note_before(piece, index, self.sources[at].lines.sequence())
+                        });
+                        self.sync_invalid()?;
                         self.store_note(at, note).await?;
                         return Err(error);
                     }
@@ -392,8 +353,7 @@ impl Sending {
                 Err(error) if self.logs.is_some() => return Err(with_advice(error)),
                 Err(error) => return Err(error.into()),
             };
-            source.sequence += 1;
-            source.is_after_loss = false;
+            source.lines.count_sent();
             self.sent += 1;
             if let Some(acks) = &mut self.acks {
                 acks.add(sent);
@@ -422,7 +382,15 @@ impl Sending {
     ///
     /// # Errors
     /// They may not be durable.
-    pub(super) async fn finish(&mut self) -> Result<()> {
+    pub(super) async fn finish(&mut self, steps: Steps) -> Result<()> {
+        let logs = match steps {
+            Steps::Logs(logs) => Some(logs),
+            // The thread is to take nothing more from a pipe.
+            Steps::Once(steps) => {
+                drop(steps);
+                None
+            }
+        };
         self.flush_marked().await?;
         for source in self.sources.iter() {
             source.sender.flush().await.map_err(|error| {
@@ -433,9 +401,8 @@ impl Sending {
                 }
             })?;
         }
-        if let Some(logs) = &mut self.logs {
-            // An answer for a log that was not begun may never come.
-            let _ = tokio::time::timeout(LAST_ANSWERS, logs.answered()).await;
+        if let Some(mut logs) = logs {
+            self.has_earlier_records = logs.settle().await;
         }
         if let Some(acks) = &mut self.acks {
             self.acks_error = acks.finish().await.err();
@@ -494,7 +461,7 @@ impl Sending {
 
 /// Adds the event times of a source to a count.
 fn sum(all: Counts, source: &Source) -> Counts {
-    let Counts { own, before, none } = source.times.as_ref().map(LineTimes::counts).unwrap_or_default();
+    let Counts { own, before, none } = source.lines.times.as_ref().map(LineTimes::counts).unwrap_or_default();
     Counts { own: all.own + own, before: all.before + before, none: all.none + none }
 }
 
@@ -509,33 +476,14 @@ impl Source {
         fields: &mut NamedFields,
         marked: Option<&mut Marked>,
     ) -> Result<Option<Result<Sent, Error>>, netchan_formats::Error> {
-        let object = match self.table.as_mut().map(|table| table.read(piece.payload)).transpose()? {
-            Some(None) => return Ok(None),
-            object => object.flatten(),
-        };
-        let piece = object.as_ref().map_or(piece, |object| Piece::new(object));
-        let builder = if self.lines <= self.repeats_until { &self.repeating } else { &self.builder };
-        let after_loss = self.log.as_ref().filter(|_| self.is_after_loss).map(|log| {
-            let marked = builder.clone().header(AFTER_LOSS, &log.to_string_lossy());
-            self.sent_until
-                .into_iter()
-                .fold(marked, |marked, time| marked.header(LOST_SINCE, &time.to_rfc3339()))
-        });
-        let Some(record) = after_loss.as_ref().unwrap_or(builder).build_with(piece, self.times.as_mut())?
-        else {
-            return Ok(None);
-        };
-        if self.skip > 0 {
-            // One that was too large is not in the channel.
-            self.skip -= u64::from(record.as_record().check().is_ok());
-            return Ok(None);
-        }
+        let line = self.lines.read;
+        let Some(record) = self.lines.record(piece)? else { return Ok(None) };
         if let Some(marked) = marked
             && let Err(error) = marked.flush().await
         {
             return Ok(Some(Err(error)));
         }
-        fields.count(&record, &self.name, self.lines);
+        fields.count(&record, &self.name, line);
         Ok(Some(full::send(&self.sender, record, self.wait).await))
     }
 }

@@ -10,7 +10,6 @@ use netchan_tail::names::is_table;
 
 use super::{Sending, Source};
 use crate::commands::send::failures::with_advice;
-use crate::commands::send::message::Reply;
 
 /// With `--mark-invalid`, the rows of a chunk that come before a header. Only what follows tells whether they are titles.
 #[derive(Default)]
@@ -24,14 +23,14 @@ pub(super) struct AboveHeader {
 impl Sending {
     /// The last line that was read is invalid.
     pub(super) async fn refuse_line(&mut self, at: usize, why: &str, line: &[u8]) -> Result<()> {
-        let Source { lines, builder, table, skip, above, .. } = &mut self.sources[at];
-        let advice = match self.sent == 0 && builder.expects_payload_field(line) {
+        let Source { lines, above, .. } = &mut self.sources[at];
+        let advice = match self.sent == 0 && lines.builder.expects_payload_field(line) {
             true => ". For plain JSON Lines, leave out --json (or use --key-field)",
             false => "",
         };
-        let number = self.split.name_of(*lines, line);
+        let number = self.split.name_of(lines.read, line);
         let why = format!("{number}: {why}{advice}");
-        match table.as_ref().filter(|_| self.marked.is_some() && *skip == 0) {
+        match lines.table.as_ref().filter(|_| self.marked.is_some() && !lines.is_behind()) {
             Some(table) if !table.has_columns() => above.rows.push((line.to_vec(), why)),
             Some(table) if table.is_footer(line) => {
                 self.leave_out(at, line, "a footer or a line of totals")?
@@ -47,12 +46,12 @@ impl Sending {
 
     /// Decides about the rows above the header, if that has come.
     pub(super) async fn pass_titles(&mut self, at: usize) -> Result<()> {
-        let Source { table, above, .. } = &mut self.sources[at];
-        if !table.as_ref().is_some_and(Table::has_columns) {
+        let Source { lines, above, .. } = &mut self.sources[at];
+        if !lines.table.as_ref().is_some_and(Table::has_columns) {
             return Ok(());
         }
         for (row, why) in std::mem::take(&mut above.rows) {
-            if self.sources[at].table.as_ref().is_some_and(|table| table.is_title(&row)) {
+            if self.sources[at].lines.table.as_ref().is_some_and(|table| table.is_title(&row)) {
                 self.leave_out(at, &row, "a title")?;
             } else {
                 self.refuse(at, &why, &row).await?;
@@ -100,16 +99,15 @@ impl Sending {
     /// Keeps the next bytes of a line that is too long.
     pub(super) fn keep_excess(&mut self, at: usize, bytes: &[u8]) -> Result<()> {
         let source = &mut self.sources[at];
-        if !std::mem::replace(&mut source.is_in_excess, true) {
-            source.times.iter_mut().for_each(|times| times.pass(bytes));
-        }
-        self.invalid.iter_mut().filter(|_| source.skip == 0).try_for_each(|invalid| invalid.keep(bytes))
+        source.lines.pass_excess(bytes);
+        self.invalid
+            .iter_mut()
+            .filter(|_| !source.lines.is_behind())
+            .try_for_each(|invalid| invalid.keep(bytes))
     }
 
     pub(super) async fn refuse_too_long(&mut self, at: usize, error: &InputError) -> Result<()> {
-        let source = &mut self.sources[at];
-        (source.is_in_excess, source.lines) = (false, source.lines + 1);
-        source.is_after_loss |= source.log.is_some() && source.skip == 0;
+        self.sources[at].lines.pass_too_long();
         // The message has the number.
         self.refuse(at, &error.to_string(), &[]).await?;
         self.flush_marked().await
@@ -123,15 +121,15 @@ impl Sending {
     /// A line that is no record: an error, unless such lines are skipped or marked. `why` begins with its number, and `rest` are its bytes
     /// that were not kept yet.
     pub(super) async fn refuse(&mut self, at: usize, why: &str, rest: &[u8]) -> Result<()> {
-        if self.sources[at].skip > 0 {
+        if self.sources[at].lines.is_behind() {
             // An earlier run has sent lines after it.
             return Ok(());
         }
         let why = self.skip(at, why, rest)?;
-        let Source { sender, builder, table, repeating, repeats_until, lines, .. } = &self.sources[at];
+        let Source { sender, lines, .. } = &self.sources[at];
         let Some(marked) = &mut self.marked else { return Ok(()) };
-        let builder = if lines <= repeats_until { repeating } else { builder };
-        let key = table.as_ref().and_then(|table| table.key_of(rest));
+        let builder = lines.last_builder();
+        let key = lines.table.as_ref().and_then(|table| table.key_of(rest));
         marked.send(sender, (trim(rest), key), &why, |line| builder.bare(line)).await
     }
 
@@ -143,8 +141,8 @@ impl Sending {
             self.advice = (self.split != Split::Whole).then(|| self.how_to_send_the_others(at));
             bail!("{why}")
         };
-        if let Some((logs, log)) = self.logs.as_ref().zip(source.log.as_ref()) {
-            logs.reply(Reply::Skipped(log.clone()));
+        if let Some((logs, log)) = self.logs.as_ref().zip(source.lines.log()) {
+            logs.count_skipped(log);
         }
         let is_first = !std::mem::replace(&mut source.has_invalid, true);
         let advice = match self.table.is_none() {
@@ -167,9 +165,10 @@ impl Sending {
             "To go on from there, correct the line, or run the same command again with --skip-invalid".into()
         } else {
             format!(
-                "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {lines} on. \
+                "To skip such lines, add --skip-invalid. The same input would repeat what was sent, so continue from {name}, {} {} on. \
                  With a FILE, --resume from the first run on does that for you",
-                self.split.word()
+                self.split.word(),
+                lines.read
             )
         }
     }
@@ -183,6 +182,6 @@ impl Sending {
     pub(in crate::commands::send) fn has_only_invalid(&self) -> bool {
         self.invalid.as_ref().is_some_and(|invalid| !invalid.is_empty())
             && self.sent == 0
-            && self.logs.as_ref().is_none_or(|logs| !logs.has_records)
+            && !self.has_earlier_records
     }
 }

@@ -1,4 +1,4 @@
-//! When `recv --cursor` commits: after records were written, at most once per interval, and at the end.
+//! When an export commits its cursor: after records were written, at most once per interval, and at the end.
 //!
 //! The output is written first, the position committed second. A process killed in between receives some records again, and
 //! skips none.
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The position to commit, and when.
 #[derive(Clone, Debug)]
-pub(crate) struct CommitSchedule {
+pub(super) struct CommitSchedule {
     every: Duration,
     due: Instant,
     /// After the last record of each channel that was written.
@@ -22,47 +22,48 @@ pub(crate) struct CommitSchedule {
 
 impl CommitSchedule {
     /// Commits at most once per `every`.
-    pub(crate) fn new(every: Duration) -> CommitSchedule {
+    pub(super) fn new(every: Duration) -> CommitSchedule {
         let due = Instant::now() + every;
         let (written, committed) = Default::default();
         CommitSchedule { every, due, written, committed, is_fresh: false }
     }
 
     /// All records before these positions were written.
-    pub(crate) fn set_written(&mut self, positions: ChannelPositions) {
+    pub(super) fn set_written(&mut self, positions: ChannelPositions) {
         self.is_fresh |= self.written != positions;
         self.written = positions;
     }
 
     /// When to commit again although nothing new was written: that finds out whether the cursor is still this receiver's.
-    pub(crate) fn due(&self) -> Instant {
+    pub(super) fn due(&self) -> Instant {
         self.due
     }
 
     /// Whether something new is to be committed now.
-    pub(crate) fn is_due(&mut self) -> bool {
+    pub(super) fn is_due(&mut self) -> bool {
         std::mem::take(&mut self.is_fresh) && (self.every.is_zero() || Instant::now() >= self.due)
     }
 
     /// The positions to commit at the end, unless they are committed already.
-    pub(crate) fn uncommitted(&self) -> Option<&ChannelPositions> {
+    pub(super) fn uncommitted(&self) -> Option<&ChannelPositions> {
         (self.written != self.committed).then_some(&self.written)
     }
 
     /// Starts a commit: returns the positions, also if they are committed already.
-    pub(crate) fn begin(&mut self) -> Option<ChannelPositions> {
+    pub(super) fn begin(&mut self) -> Option<ChannelPositions> {
+        self.is_fresh = false;
         // With an interval of 0 each write is committed; while there is none, once a second is enough.
         self.due = Instant::now() + if self.every.is_zero() { Duration::from_secs(1) } else { self.every };
         (!self.written.is_empty()).then(|| self.written.clone())
     }
 
     /// The positions are committed.
-    pub(crate) fn set_committed(&mut self, positions: ChannelPositions) {
+    pub(super) fn set_committed(&mut self, positions: ChannelPositions) {
         self.committed = positions;
     }
 
     /// Forgets what was written: the cursor was moved elsewhere, and receiving continues from there.
-    pub(crate) fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         (self.written, self.committed, self.is_fresh) = Default::default();
     }
 }
