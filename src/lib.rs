@@ -61,6 +61,8 @@ compile_error!(
     "netchan needs a runtime: enable its feature `tokio` (on by default), `smol`, or `blocking` for plain threads"
 );
 
+#[doc(hidden)]
+pub use netchan_node::api::lane;
 #[cfg(feature = "smol")]
 pub use netchan_smol as smol;
 #[cfg(feature = "blocking")]

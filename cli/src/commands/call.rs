@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use netchan::{Error, Event, NewRecord, Node, Record, Sender, Target};
+use netchan::{Error, ErrorKind, Event, NewRecord, Node, Record, Sender, Target};
 use netchan_formats::Split;
 use netchan_proto::limits::MAX_PAYLOAD;
 use tokio::sync::mpsc;
@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args;
-use crate::commands::copy::connection_lost;
+use crate::commands::copy::watch_connection;
 use crate::connect::members::{self, Found};
 use crate::connect::timeout::ConnectTimeout;
 use crate::exit::Exit;
@@ -108,11 +108,27 @@ pub(crate) async fn run(args: args::Call, status: Status) -> Result<Exit> {
     };
     let exit = tokio::select! {
         exit = calling => exit?,
-        error = connection_lost(&sender, unreachable, args.target.clone(), status) => return Err(error),
+        Err(error) = watch_sender(&sender, unreachable, args.target.clone(), status) => return Err(error),
         exit = stop.wait() => return Ok(exit),
     };
     node.shutdown(SHUTDOWN).await?;
     Ok(exit)
+}
+
+/// Fails when the channel's node cannot be reached, or has ended the sender.
+async fn watch_sender(
+    sender: &Sender,
+    timeout: ConnectTimeout,
+    target: String,
+    status: Status,
+) -> Result<()> {
+    watch_connection(sender, timeout, target, status).await?;
+    sender.flush().await?;
+    // No record was waiting, so only `close` tells why it has ended.
+    match sender.close().await {
+        Err(error) if error.kind() != ErrorKind::Sealed => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Reads the jobs on a thread of its own.

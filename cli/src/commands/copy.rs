@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use netchan::{ErrorKind, Node, Offset, Pattern, Sender, Settings, Target, parse_pattern};
+use netchan::{Node, Offset, Pattern, Sender, Settings, Target, parse_pattern};
 use netchan_formats::time::{self, When};
 use netchan_pipeline::copy::{Collector, Copier, Event, Options};
 use netchan_pipeline::{Error, Selection};
@@ -165,7 +165,7 @@ async fn copy(nodes: Nodes, from: Target, to: Target, args: args::Copy, status: 
     };
     let copied = tokio::select! {
         copied = copying => copied?,
-        error = connection_lost(&sender, timeout(&to), to.to_string(), status) => return Err(error),
+        Err(error) = watch_connection(&sender, timeout(&to), to.to_string(), status) => return Err(error),
     };
     status.say(format_args!(
         "{} copied from {from} to {}: durable",
@@ -208,7 +208,7 @@ async fn collect(nodes: &Nodes, to: Target, args: &args::Copy, status: Status) -
         ConnectTimeout::new(&args.to, args.wait, !args.follow, args.follow).local(to.remote.is_none());
     let records = tokio::select! {
         records = copying => records?,
-        error = connection_lost(&sender, timeout, to.to_string(), status) => return Err(error),
+        Err(error) = watch_connection(&sender, timeout, to.to_string(), status) => return Err(error),
     };
     status.say(format_args!(
         "{} copied from {} to {}: durable",
@@ -282,13 +282,13 @@ fn print(event: Event, from: &str, to: &Target, status: Status) -> Exit {
     Exit::Done
 }
 
-/// Ready with an error when there was no connection to the channel `target` for too long.
-pub(super) async fn connection_lost(
+/// Prints the events of a sender until it ends. Fails when there was no connection to the channel `target` for too long.
+pub(super) async fn watch_connection(
     sender: &Sender,
     mut timeout: ConnectTimeout,
     target: String,
     status: Status,
-) -> anyhow::Error {
+) -> Result<()> {
     loop {
         tokio::select! {
             biased;
@@ -297,17 +297,9 @@ pub(super) async fn connection_lost(
                     timeout.see(&event, Instant::now());
                     events::print(&event, &target, status);
                 }
-                // The sender has ended, or is one that has no connection.
-                None => match sender.flush().await {
-                    Err(error) => return error.into(),
-                    // No record was waiting, so only `close` tells why it has ended.
-                    Ok(()) => match sender.close().await {
-                        Err(error) if error.kind() != ErrorKind::Sealed => return error.into(),
-                        _ => std::future::pending().await,
-                    },
-                },
+                None => return Ok(()),
             },
-            error = timeout.expired(status) => return error,
+            error = timeout.expired(status) => return Err(error),
         }
     }
 }

@@ -6,6 +6,8 @@
 pub mod blocking;
 mod failure;
 mod handles;
+#[doc(hidden)]
+pub mod lane;
 mod members;
 mod node;
 mod node_builder;

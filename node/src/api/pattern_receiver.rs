@@ -20,6 +20,7 @@ use crate::api::receiver::{at_once, out_of_line, take_arrived};
 use crate::api::time_limit::time_left;
 use crate::api::{Receiver, blocking};
 use crate::client::pattern::{ChannelPositions, Received};
+use crate::client::payloads::Payloads;
 use crate::client::receiver::Next;
 use crate::driver::pattern_driver::PatternDriver;
 use crate::error::{Error, ErrorKind};
@@ -220,6 +221,11 @@ impl<Rt: Handles, R> PatternReceiver<Rt, R> {
     /// Polls for what `next_event` returns.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Event>> {
         self.driver().poll_until(cx, PatternDriver::take_event)
+    }
+
+    /// Returns what the payloads of the logs that were opened so far have in common.
+    pub(super) fn payloads(&mut self) -> Payloads {
+        self.driver().payloads()
     }
 
     fn driver(&mut self) -> &mut PatternDriver<Rt> {

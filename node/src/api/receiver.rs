@@ -8,9 +8,10 @@ use std::task::{Context, Poll, Waker, ready};
 
 use futures_core::Stream;
 use netchan_proto::batch::RecordView;
-use netchan_proto::{ChannelName, Position, Positions, Record, RecordBatch, Start};
+use netchan_proto::{ChannelName, Offset, Position, Positions, Record, RecordBatch, Start};
 
 use crate::api::failure::Failure;
+use crate::client::payloads::Payloads;
 use crate::client::receiver::{Next, ReceiverCore};
 use crate::driver::client_driver::ClientDriver;
 use crate::driver::{Connector, NodeRuntime, Runtime};
@@ -332,6 +333,25 @@ impl<Rt: Runtime> Receiver<Rt> {
             let event = core.poll_event();
             (event.is_some() || core.is_over()).then_some(event)
         })
+    }
+
+    /// Returns an event that has happened already. Unlike `poll_event`, it does not read the socket.
+    pub(super) fn queued_event(&mut self) -> Option<Event> {
+        self.driver().machine.poll_event()
+    }
+
+    /// Returns the format of the log's payloads. Call it after `recv` has returned something.
+    pub(super) async fn payloads(&mut self) -> Result<Payloads, Error> {
+        let known = self.driver().machine.take_payloads().unwrap_or(Payloads::Undecided);
+        let begun = self.position().filter(|position| position.offset > Offset::ZERO);
+        let (Payloads::Undecided, Some(position)) = (&known, begun) else { return Ok(known) };
+        // The log was empty when it was opened. A node announces no content later, but each release repeats it in its answer to a seek.
+        self.seek(Start::Resume(position));
+        let answer = |core: &mut ReceiverCore| match core.take_payloads() {
+            Some(payloads) => Some(Ok(payloads)),
+            None => core.failure().cloned().map(Err),
+        };
+        poll_fn(|cx| self.driver().poll_until(cx, answer)).await
     }
 
     fn driver(&mut self) -> &mut ClientDriver<ReceiverCore, Rt> {

@@ -8,6 +8,7 @@ mod failure;
 pub mod holders;
 pub mod jobs;
 pub mod pattern;
+pub(crate) mod payloads;
 pub mod publisher;
 pub mod receiver;
 pub(crate) mod reconnect;

@@ -8,6 +8,7 @@ use netchan_proto::{ChannelName, Holder, Instant, NodeId, Pattern, Position, Rec
 
 use crate::client::holders::HoldersCore;
 use crate::client::pattern::{ChannelPositions, PatternCore, Received};
+use crate::client::payloads::Payloads;
 use crate::client::receiver::Next;
 use crate::driver::client_driver::{ClientDriver, ClientLink};
 use crate::driver::route::Roster;
@@ -150,6 +151,15 @@ impl<Rt: Runtime> PatternDriver<Rt> {
         match self {
             PatternDriver::One(driver) => driver.machine.position(channel),
             PatternDriver::All(driver) => driver.machine.position(holder?, channel),
+        }
+    }
+
+    pub(crate) fn payloads(&mut self) -> Payloads {
+        match self {
+            PatternDriver::One(driver) => driver.machine.payloads.clone(),
+            PatternDriver::All(driver) => {
+                driver.machine.machines().fold(Payloads::Undecided, |all, (_, core)| all.and(&core.payloads))
+            }
         }
     }
 

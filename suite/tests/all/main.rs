@@ -5,6 +5,8 @@
 mod borrowing;
 mod builders;
 mod clean_stops;
+#[cfg(unix)]
+mod copies;
 mod in_memory;
 mod moved_values;
 mod scenarios;

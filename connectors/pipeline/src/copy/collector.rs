@@ -5,16 +5,15 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
+use netchan::lane::{self, Lane};
 use netchan::{
     AsRecord, ChannelName, ChannelPositions, ErrorKind, Holder, LogId, NewRecord, Node, Position, ProducerId,
     Record, Sender, Settings, Start, Target,
 };
-use netchan_proto::copy::producer_id;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
-use super::lane::Lane;
-use super::{Event, content, has_records};
+use super::{Event, has_records};
 use crate::error::{Error, Result};
 use crate::selection::Selection;
 use crate::source::{Source, TRAIL_INTERVAL};
@@ -122,15 +121,16 @@ impl<'a> Collector<'a> {
             Err(error) if error.kind() == ErrorKind::Permission => LogId::NONE,
             info => info?.id,
         };
-        while !self.copy(own).await? {}
-        Ok(self.copied + self.lanes.values().map(|(_, _, lane)| lane.progress.copied()).sum::<u64>())
+        let sender = self.sender.clone();
+        while !lane::watch(&sender, self.copy(own)).await? {}
+        Ok(self.copied + self.lanes.values().map(|(_, _, lane)| lane.copied()).sum::<u64>())
     }
 
     /// Copies from where the lanes are. Returns false if a log turns up that an earlier run has begun: receiving has to begin again, there.
     async fn copy(&mut self, own: LogId) -> Result<bool> {
         let mut copied = ChannelPositions::default();
         for (holder, channel, lane) in self.lanes.values() {
-            if let Some(position) = lane.progress.position() {
+            if let Some(position) = lane.position() {
                 copied.set_on(holder.clone(), channel.clone(), position);
             }
         }
@@ -156,6 +156,7 @@ impl<'a> Collector<'a> {
                 biased;
                 () = &mut is_due => {
                     self.settle(&mut source, false).await?;
+                    self.check_lanes()?;
                     is_due.as_mut().reset(Instant::now() + TRAIL_INTERVAL);
                     continue;
                 }
@@ -182,8 +183,7 @@ impl<'a> Collector<'a> {
                 return Ok(false);
             }
             if !std::mem::replace(&mut self.is_declared, true) {
-                let content = content::of_all(self.source, &self.from);
-                content::declare(self.destination, &self.to, &self.sender, content).await?;
+                self.declare_content().await?;
             }
             let Some((_, channel, lane)) = self.lanes.get_mut(&at.log) else { continue };
             let sent = match record.headers().get(FROM_NODE) {
@@ -196,6 +196,20 @@ impl<'a> Collector<'a> {
         }
     }
 
+    /// Gives a new destination the content that all logs have in common.
+    async fn declare_content(&mut self) -> Result<()> {
+        // The collector's own receiver may not have opened all logs yet, and has opened others while they were empty.
+        let logs = self.source.receiver_of(&self.from.target).all().follow(false);
+        let content = async { Ok(lane::common_content(logs.open().await?).await) };
+        Ok(lane::declare(&self.sender, self.destination.sender(self.to.to_string()), content).await?)
+    }
+
+    /// Handles the lanes that have failed while they had nothing to send.
+    fn check_lanes(&mut self) -> Result<()> {
+        let failed = self.lanes.iter().filter_map(|(log, (_, _, lane))| Some((*log, lane.failure()?)));
+        Vec::from_iter(failed).into_iter().try_for_each(|(log, error)| self.on_failed(log, error))
+    }
+
     fn is_new(&self, log: LogId) -> bool {
         !self.lanes.contains_key(&log) && !self.forgotten.contains(&log)
     }
@@ -204,13 +218,14 @@ impl<'a> Collector<'a> {
     async fn settle(&mut self, source: &mut Source, is_end: bool) -> Result<()> {
         let mut positions = source.positions();
         let read: BTreeSet<LogId> = positions.iter().map(|(_, position)| position.log).collect();
+        // A cursor lets the source delete records, so it moves only after their copies are durable.
         let needs_all = is_end || self.from.trailing_cursor.is_some();
         let due = self.lanes.iter().filter(|(log, _)| needs_all || !read.contains(log));
-        let flushes: Vec<_> = due.map(|(log, (_, _, lane))| (*log, lane.sender.flush())).collect();
+        let flushes: Vec<_> = due.map(|(log, (_, _, lane))| (*log, lane.sender().flush())).collect();
         for (log, flush) in flushes {
             flush.await.or_else(|error| self.on_failed(log, error))?;
             if !read.contains(&log) {
-                self.copied += self.lanes.remove(&log).map_or(0, |(_, _, lane)| lane.progress.copied());
+                self.copied += self.lanes.remove(&log).map_or(0, |(_, _, lane)| lane.copied());
             }
         }
         positions.retain(|_, _, position| self.lanes.contains_key(&position.log));
@@ -250,11 +265,11 @@ impl<'a> Collector<'a> {
             let mut senders = Vec::new();
             for (log, _) in logs {
                 let builder = self.destination.sender(self.to.to_string());
-                senders.push(builder.producer(producer_id(&self.to.name, *log)).open().await?);
+                senders.push(Lane::open_sender(builder, *log).await?);
             }
             for (sender, (log, (holder, channel))) in senders.into_iter().zip(logs) {
-                let lane = Lane::resume(sender, *log).await?;
-                was_begun |= lane.progress.position().is_some();
+                let lane = Lane::resume(sender, *log, Error::Unusable).await?;
+                was_begun |= lane.position().is_some();
                 self.lanes.insert(*log, (holder.clone(), channel.clone(), lane));
             }
         }

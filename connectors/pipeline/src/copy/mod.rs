@@ -25,24 +25,12 @@
 //! ```
 
 mod collector;
-mod content;
-mod lane;
 
-use std::future::poll_fn;
-use std::task::Poll;
-
-use netchan::{
-    Epoch, ErrorKind, LogId, Node, Offset, Position, Receiver, Record, RecordBatch, Sender, Settings, Start,
-    Target,
-};
-use netchan_proto::copy::producer_id;
+use netchan::lane::{self, Arrival, Lane, Records, Stop};
+use netchan::{ErrorKind, LogId, Node, Offset, Position, Receiver, Record, Sender, Settings, Start, Target};
 
 pub use self::collector::Collector;
-use self::lane::Lane;
 use crate::error::{Error, Result};
-
-/// The next records, or none at the end.
-type Records = Result<Option<RecordBatch>, netchan::Error>;
 
 /// The options of a [`Copier`].
 #[derive(Clone, Debug)]
@@ -96,7 +84,6 @@ pub enum Event {
 /// The receiver and the sender of a copy.
 #[derive(derive_more::Debug)]
 pub struct Copier<'a> {
-    source: Node,
     destination: Node,
     receiver: Receiver,
     log: LogId,
@@ -126,7 +113,7 @@ impl<'a> Copier<'a> {
         let mut receiver =
             source.receiver(from.to_string()).from(Start::Earliest).follow(*follows).open().await?;
         // The first records tell which log it is, and so does a gap before them.
-        let first = match next(&mut receiver, &mut on_event).await {
+        let first = match lane::read(&mut receiver, |arrival| on_event(event_of(arrival))).await {
             Err(error) if !matches!(error.kind(), ErrorKind::Gap { .. }) => return Err(error.into()),
             first => Some(first),
         };
@@ -138,18 +125,9 @@ impl<'a> Copier<'a> {
             .into());
         };
         let sender = destination.sender(to.to_string()).settings(options.settings.clone());
-        let sender = sender.producer(producer_id(&to.name, log)).open().await?;
-        let (source, destination) = (source.clone(), destination.clone());
-        Ok(Copier {
-            source,
-            destination,
-            receiver,
-            log,
-            first,
-            sender,
-            options,
-            on_event: Box::new(on_event),
-        })
+        let sender = Lane::open_sender(sender, log).await?;
+        let destination = destination.clone();
+        Ok(Copier { destination, receiver, log, first, sender, options, on_event: Box::new(on_event) })
     }
 
     /// Returns the sender of the destination, for its events, or to seal it. A record that is sent through it would count as a copied one.
@@ -160,56 +138,47 @@ impl<'a> Copier<'a> {
     /// Copies records until the source ends and all are durable.
     ///
     /// # Errors
-    /// The destination has other records, or one of the channels fails.
+    /// The destination has other records, or one of the channels fails, also while the copy waits for new records.
     ///
     /// # Cancel safety
     /// The next copier continues after the records that have reached the destination.
     pub async fn run(mut self) -> Result<Copied> {
-        let mut lane = Lane::resume(self.sender.clone(), self.log).await?;
-        if let Some(position) = lane.progress.position() {
+        let mut lane = Lane::resume(self.sender.clone(), self.log, Error::Unusable).await?;
+        if let Some(position) = lane.position() {
             self.receiver.seek(Start::Resume(position));
             self.first = None;
         } else if !self.options.appends && has_records(&self.sender).await? {
             return Err(Error::NotEmpty(self.options.to.to_string()));
-        } else if let Some(at) = self.receiver.position() {
-            let Options { from, to, follows, .. } = &self.options;
-            let content = content::of_log(&self.source, from, at, *follows);
-            content::declare(&self.destination, to, &self.sender, content).await?;
+        } else {
+            let to = self.destination.sender(self.options.to.to_string());
+            lane::declare(&self.sender, to, lane::content_of(&mut self.receiver)).await?;
         }
         if let Some(Ok(Some(first))) = &self.first {
             (self.on_event)(Event::First(first.first().to_record()));
         }
         loop {
-            let records = match self.first.take() {
-                Some(first) => first,
-                None => next(&mut self.receiver, &mut self.on_event).await,
-            };
-            match records {
-                Ok(None) => break,
-                Ok(Some(records)) => {
-                    let epoch = self.receiver.position().map_or(Epoch(0), |position| position.epoch);
-                    for record in &records {
-                        lane.send(&record, Position { log: self.log, epoch, offset: record.offset }).await?;
-                    }
-                }
-                Err(error) => self.report(error, lane.progress.position().map(|at| at.offset)).await?,
+            let on_arrival = |arrival| (self.on_event)(event_of(arrival));
+            match lane.copy(&mut self.receiver, self.first.take(), on_arrival).await? {
+                Stop::End => break,
+                Stop::Loss(error) => self.report(error, lane.position().map(|at| at.offset)).await?,
+                Stop::Failed(error) => return Err(error.into()),
             }
         }
         self.sender.flush().await?;
         let end = self.receiver.position().map_or(Offset::ZERO, |position| position.offset);
-        Ok(Copied { records: lane.progress.copied(), end })
+        Ok(Copied { records: lane.copied(), end })
     }
 
-    /// Reports a gap or a roll-back of a source that is `copied` up to this offset. Returns any other error.
+    /// Reports a gap or a roll-back of a source that is `copied` up to this offset.
     async fn report(&mut self, error: netchan::Error, copied: Option<Offset>) -> Result<()> {
         let event = match (error.kind(), copied) {
             (ErrorKind::Truncated { end, .. }, Some(copied)) => {
+                // The end of the destination marks the place only once all earlier records have arrived.
                 self.sender.flush().await?;
                 let before = self.sender.info().await.ok().map(|info| info.next);
                 Event::RolledBack { end, lost: copied.0.saturating_sub(end.0), before }
             }
-            (ErrorKind::Gap { .. } | ErrorKind::Truncated { .. }, _) => Event::Missing(error),
-            _ => return Err(error.into()),
+            _ => Event::Missing(error),
         };
         (self.on_event)(event);
         Ok(())
@@ -226,26 +195,17 @@ pub struct Copied {
     pub end: Offset,
 }
 
-async fn next(receiver: &mut Receiver, on_event: &mut impl FnMut(Event)) -> Records {
-    poll_fn(|cx| {
-        // Looking for events reads the socket, which would cost more than a small batch.
-        let next = receiver.poll_recv_borrowed(cx, usize::MAX);
-        if let Poll::Ready(Ok(Some(_))) = next {
-            return next;
-        }
-        while let Poll::Ready(Some(event)) = receiver.poll_event(cx) {
-            on_event(Event::Connection(event));
-        }
-        if next.is_ready() { next } else { receiver.poll_recv_borrowed(cx, usize::MAX) }
-    })
-    .await
-    .inspect(|records| on_event(Event::Received(records.as_ref().map_or(0, RecordBatch::len))))
+fn event_of(arrival: Arrival) -> Event {
+    match arrival {
+        Arrival::Event(event) => Event::Connection(event),
+        Arrival::Records(count) => Event::Received(count),
+    }
 }
 
 /// Returns whether anything was ever sent to the channel.
 async fn has_records(sender: &Sender) -> Result<bool> {
-    match sender.info().await {
-        Err(error) if error.kind() == ErrorKind::Permission => Err(Error::CannotCheck(error)),
-        info => Ok(info?.next > Offset::ZERO),
-    }
+    lane::has_records(sender).await.map_err(|error| match error.kind() {
+        ErrorKind::Permission => Error::CannotCheck(error),
+        _ => error.into(),
+    })
 }

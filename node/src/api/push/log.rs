@@ -1,16 +1,15 @@
-//! Copies one log to the hub, from where the hub says that the copy is (spec/30-fleets.md).
+//! Opens the [`Lane`] of one log to the hub, and reports what happens to it.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 
-use netchan_proto::copy::{Progress, producer_id};
 use netchan_proto::wire::{Reply, Request};
-use netchan_proto::{ChannelName, Content, LogInfo, Offset, Position, Start};
+use netchan_proto::{ChannelName, Content, LogInfo, Start};
 
 use super::Push;
+use crate::api::lane::{Lane, Stop, has_records};
 use crate::api::sender::Sender;
 use crate::api::{ReceiverBuilder, SenderBuilder};
 use crate::client::receiver::Wanted;
@@ -25,6 +24,8 @@ impl<Rt: Runtime> Push<Rt> {
         if self.is_a_copy(log).await? {
             return Ok(());
         }
+        // The sender declares the codec as it opens, which saves a connection to the hub. A receiver could tell it too, but would
+        // then stay unread for as long as the hub is away.
         let content = match self.ask(&self.source, Request::Describe(log.name.clone())).await {
             Ok(Some(Reply::Description(found))) if found.log == log.id => found.content,
             Err(error) if !is_deleted(&error) => return Err(error),
@@ -34,10 +35,14 @@ impl<Rt: Runtime> Push<Rt> {
             }
         };
         let sender = self.open_sender(log, content).await?;
-        let (mut copying, mut watching) = (pin!(self.copy_records(log, &sender)), pin!(self.watch(&sender)));
-        poll_fn(|cx| match copying.as_mut().poll(cx) {
-            Poll::Pending => watching.as_mut().poll(cx).map(Err),
-            copied => copied,
+        let (mut copying, mut reporting) =
+            (pin!(self.copy_records(log, &sender)), pin!(self.report_outages(&sender)));
+        poll_fn(|cx| {
+            let copied = copying.as_mut().poll(cx);
+            if copied.is_pending() {
+                let _ = reporting.as_mut().poll(cx);
+            }
+            copied
         })
         .await
     }
@@ -67,50 +72,40 @@ impl<Rt: Runtime> Push<Rt> {
         let name = ChannelName::new(&name).map_err(|error| Error::from(error).about(&name))?;
         let to = Target { remote: self.hub.clone(), name: name.clone() };
         let mut builder = SenderBuilder::new(Arc::clone(&self.runtime), &to.to_string())
-            .settings(self.options.settings.clone())
-            .producer(producer_id(&name, log.id));
+            .settings(self.options.settings.clone());
         if let Some(content) = content {
             builder = builder.sending(Wanted { content, trust: false });
         }
+        // The hub creates all partitions together. Their number comes with the refusal to treat the whole channel as one log.
         if name.partition().is_some()
             && let Err(whole) = self.ask(&self.source, Request::Stat(log.name.base())).await
         {
             builder = builder.of_partition(name, whole.partitions().ok_or(whole)?);
         }
-        self.options.patience.into_iter().fold(builder, SenderBuilder::give_up_after).opened().await
+        let builder = self.options.patience.into_iter().fold(builder, SenderBuilder::give_up_after);
+        Lane::open_sender(builder, log.id).await
     }
 
     async fn copy_records(&self, log: &LogInfo, sender: &Sender) -> Result<(), Error> {
-        let mut progress = self.resume(log, sender).await?;
+        let mut lane = self.resume(log, sender).await?;
         let from = Target { remote: self.source.clone(), name: log.name.clone() };
+        // A new copy asks for offset 0, so that records which retention has deleted before the first push are reported as a gap.
         let builder = ReceiverBuilder::new(Arc::clone(&self.runtime), &from.to_string())
-            .from(progress.position().map_or(Start::ZERO, Start::Resume))
+            .from(lane.position().map_or(Start::ZERO, Start::Resume))
             .follow(self.options.follows)
             .wait(false);
         let mut receiver =
             self.options.patience.into_iter().fold(builder, ReceiverBuilder::give_up_after).opened().await?;
         loop {
-            let received = receiver.recv_borrowed(usize::MAX).await;
-            match (received, receiver.position()) {
-                (Ok(None), _) => break,
-                (Ok(Some(records)), Some(after)) if after.log == log.id => {
-                    for record in &records {
-                        if let Some((sequence, note)) =
-                            progress.advance(Position { offset: record.offset, ..after })
-                        {
-                            sender.note(sequence, note).await?;
-                        }
-                        sender.send(&record).await?;
-                    }
-                    self.sent.fetch_add(records.len() as u64, Ordering::Relaxed);
-                }
-                (Err(error), _)
-                    if matches!(error.kind(), ErrorKind::Gap { .. } | ErrorKind::Truncated { .. }) =>
-                {
-                    self.report(error)
-                }
-                (Err(error), _) if !is_deleted(&error) => return Err(error),
-                _ => {
+            let before = lane.copied();
+            let stop = lane.copy(&mut receiver, None, drop).await;
+            // A run that is superseded tries again, and its result includes the records of this attempt.
+            self.sent.fetch_add(lane.copied() - before, Ordering::Relaxed);
+            match stop? {
+                Stop::End => break,
+                Stop::Loss(error) => self.report(error),
+                Stop::Failed(error) if !is_deleted(&error) => return Err(error),
+                Stop::Failed(_) => {
                     self.report(deleted(log));
                     break;
                 }
@@ -119,22 +114,19 @@ impl<Rt: Runtime> Push<Rt> {
         sender.flush().await
     }
 
-    async fn resume(&self, log: &LogInfo, sender: &Sender) -> Result<Progress, Error> {
+    async fn resume(&self, log: &LogInfo, sender: &Sender) -> Result<Lane, Error> {
         let other_records = |text: String| Error::new(ErrorKind::Exists, text).about(sender.name());
-        let earlier = sender.producer().await?;
-        let progress = Progress::resume(log.id, earlier.next_sequence, &earlier.note)
-            .map_err(|error| other_records(error.to_string()))?;
-        if progress.position().is_none() && !self.options.appends && sender.info().await?.next > Offset::ZERO
-        {
+        let lane = Lane::resume(sender.clone(), log.id, other_records).await?;
+        if lane.position().is_none() && !self.options.appends && has_records(sender).await? {
             return Err(other_records(
                 "it has other records already, of another sender or an earlier disk".into(),
             ));
         }
-        Ok(progress)
+        Ok(lane)
     }
 
-    /// Reports each outage of the hub. Returns why the sender has ended, which a copy that waits for records would not notice.
-    async fn watch(&self, sender: &Sender) -> Error {
+    /// Reports each outage of the hub once. It never returns, because the lane tells why a sender has ended.
+    async fn report_outages(&self, sender: &Sender) {
         let mut is_lost = false;
         while let Some(event) = sender.next_event().await {
             match event {
@@ -143,16 +135,10 @@ impl<Rt: Runtime> Push<Rt> {
                     self.report(Error::new(ErrorKind::Unreachable, format!("{hub}{why}; retrying")));
                 }
                 Event::Opened { .. } | Event::Resumed { .. } => is_lost = false,
-                // Only a hub whose durability is not `sync` loses them.
-                Event::RolledBack { .. } => {
-                    return Error::new(ErrorKind::Poisoned, "the hub has lost records in a power failure")
-                        .about(sender.name());
-                }
                 _ => {}
             }
         }
-        let closed = Error::new(ErrorKind::Closed, "the sender is closed").about(sender.name());
-        sender.flush().await.and(sender.close().await).err().unwrap_or(closed)
+        pending().await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Pushes all channels that match a pattern to a hub. [`run`] decides which logs are copied now, and [`log`] copies one.
+//! Pushes all channels that match a pattern to a hub. [`run`] decides which logs are copied now, and [`log`] runs the lane of one.
 
 mod log;
 mod run;

@@ -14,14 +14,15 @@ use crate::driver::{BoxFuture, Runtime};
 use crate::error::{Error, ErrorKind};
 use crate::target::{Names, meant_by};
 
-/// The pause between two looks for new channels.
+/// The pause between two looks for new channels. Only a channel's first record waits for it.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before a push that follows tries a failed channel again.
+/// The pause before a push that follows tries a failed channel again. Each attempt dials the hub, and most causes need a person.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// The pause before the same error of a channel is reported again.
+/// The pause before the same error of a channel is reported again, so that the attempts do not fill a device's log.
 const REPORT_PAUSE: Duration = Duration::from_secs(600);
-/// Logs that are copied at the same time, if the push follows and if it does not.
+/// Logs that a push follows at the same time. Each keeps its place and its connection until it is sealed or deleted.
 const MAX_FOLLOWED: usize = 1024;
+/// Logs that are copied at the same time otherwise. Few are enough, since each copy ends and makes room for the next.
 const MAX_AT_ONCE: usize = 32;
 
 pub(super) async fn run<Rt: Runtime>(push: Arc<Push<Rt>>) -> Result<u64, Error> {

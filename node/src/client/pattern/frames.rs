@@ -8,6 +8,7 @@ use netchan_proto::{ErrorCode, Instant, LogId, Start};
 use super::cursors::ends_all;
 use super::state::ActiveChannel;
 use super::{MAX_OPENS, PatternCore, Phase};
+use crate::client::payloads::Payloads;
 use crate::client::receiver::subscription::StreamFailure;
 use crate::error::{Error, ErrorKind};
 use crate::event::Event;
@@ -67,6 +68,7 @@ impl PatternCore {
         let opened = match &frame {
             Frame::Opened(id, opened) => {
                 channel.opened = Some(*id);
+                self.payloads = Payloads::of(opened).and(&self.payloads);
                 Some((opened.log, opened.next))
             }
             _ => None,

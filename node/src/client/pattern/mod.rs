@@ -48,6 +48,7 @@ pub(crate) use self::share::Logs;
 use self::share::Share;
 use self::state::{ActiveChannel, ChannelState, MatchingChannel};
 use super::receiver::options::Next;
+use crate::client::payloads::Payloads;
 use crate::client::reconnect::{Passed, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::{Error, ErrorKind};
@@ -135,6 +136,8 @@ pub struct PatternCore {
     phase: Phase,
     is_settled: bool,
     share: Option<Share>,
+    /// What the payloads of all channels that were opened have in common.
+    pub(crate) payloads: Payloads,
 }
 
 impl PatternCore {
@@ -176,6 +179,7 @@ impl PatternCore {
             phase: Phase::Reading,
             is_settled: false,
             share: None,
+            payloads: Payloads::Undecided,
         }
     }
 

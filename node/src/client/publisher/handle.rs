@@ -131,6 +131,12 @@ impl Publisher {
         Reached::new(Arc::clone(self.queue()), records, AckLevel::Durable)
     }
 
+    /// Ready when the publisher has ended, or the node has lost some of its records.
+    pub(crate) fn failed(&self) -> impl Future<Output = Error> + Send + use<> {
+        let mut waiting = StateWait { queue: Arc::clone(self.queue()), ticket: None };
+        poll_fn(move |cx| waiting.queue.poll_failure(&mut waiting.ticket, cx.waker()))
+    }
+
     /// Accepts no more records. Ready when all records are acknowledged and the publisher has ended.
     ///
     /// # Errors

@@ -336,6 +336,21 @@ impl SendQueue {
         }
     }
 
+    /// Returns an error if the publisher has ended, or the node has lost some of its records.
+    pub(crate) fn failure(&self) -> Option<Error> {
+        lock(&self.state).failure(&self.name)
+    }
+
+    /// Ready when there is such a [`failure`](Self::failure).
+    pub(super) fn poll_failure(&self, ticket: &mut Option<Ticket>, waker: &Waker) -> Poll<Error> {
+        let mut state = lock(&self.state);
+        if let Some(error) = state.failure(&self.name) {
+            return Poll::Ready(error);
+        }
+        state.waiting_state.wait(0, ticket, waker);
+        Poll::Pending
+    }
+
     pub(super) fn leave_state(&self, ticket: Ticket) {
         lock(&self.state).waiting_state.leave(ticket);
     }
@@ -521,6 +536,7 @@ impl SendQueue {
         }
         let mut woken = Vec::new();
         state.waiting_durable.take_below(lost.end, &mut woken);
+        state.waiting_state.take_all(&mut woken);
         state.lost.push_back(lost);
         drop(state);
         wake(woken);
@@ -582,6 +598,15 @@ impl State {
     /// Why the publisher has ended, for the program.
     fn tell_end(&mut self) -> Option<Error> {
         self.ended.clone().inspect(|_| self.untold = None)
+    }
+
+    fn failure(&mut self, name: &ChannelName) -> Option<Error> {
+        if self.lost.is_empty() {
+            return self.tell_end();
+        }
+        self.lost_untold = 0;
+        // Only a channel whose durability is not `sync` loses them.
+        Some(Error::new(ErrorKind::Poisoned, "the node has lost records in a power failure").about(name))
     }
 
     fn waiting_for(&mut self, level: AckLevel) -> &mut Waiters {

@@ -17,6 +17,7 @@ use netchan_proto::{ChannelName, CursorName, ErrorCode, Instant, Offset, Positio
 pub use self::options::{Next, ReceiverOptions, Wanted};
 use self::subscription::{ChannelSubscription, StreamFailure};
 use crate::client::chosen_log::{ChosenLog, ServedLog};
+use crate::client::payloads::Payloads;
 use crate::client::reconnect::{Passed, Reconnect};
 use crate::core::node::NodeCore;
 use crate::error::Error;
@@ -114,6 +115,11 @@ impl ReceiverCore {
     /// said where reading begins.
     pub fn position(&self) -> Option<Position> {
         self.subscription.position()
+    }
+
+    /// Takes what the node last said about the payloads. It says so again after a seek.
+    pub(crate) fn take_payloads(&mut self) -> Option<Payloads> {
+        self.subscription.payloads.take()
     }
 
     /// The channel's visible end, as the sender last reported it.

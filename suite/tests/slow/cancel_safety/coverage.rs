@@ -19,6 +19,9 @@ const SOURCES: &[&str] = &[
 /// Only the fuzz targets call the functions of this file, which has no handle.
 const FOR_FUZZING: &str = "node/src/driver/fuzzing.rs";
 
+/// This folder has no handle either, and is no public API. The schedule for `PushBuilder::run` drops a lane as a whole.
+const FOR_COPIES: &str = "node/src/api/lane";
+
 /// A public function that returns a future.
 #[derive(Debug)]
 pub(crate) struct Listed {
@@ -80,7 +83,7 @@ fn says_of_type(texts: &[String], future: &str) -> bool {
 }
 
 fn read(path: &Path, into: &mut Vec<String>) {
-    if path.is_dir() {
+    if path.is_dir() && !path.ends_with(FOR_COPIES) {
         let mut entries: Vec<_> = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).collect();
         entries.sort();
         entries.iter().for_each(|entry| read(entry, into));

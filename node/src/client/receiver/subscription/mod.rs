@@ -12,12 +12,13 @@ use netchan_proto::client::parts::Step;
 use netchan_proto::client::{ClientError, Receiver};
 use netchan_proto::conn::Event as Frame;
 use netchan_proto::subscription::{Subscription, SubscriptionError};
-use netchan_proto::wire::{GapReason, Reply};
+use netchan_proto::wire::{GapReason, Reply, Seeked};
 use netchan_proto::{ChannelName, Instant, Offset, Position, Start};
 
 use self::cursor_state::CursorState;
 use super::options::{Next, ReceiverOptions, Wanted, window_grows};
 use crate::client::failure::client_error;
+use crate::client::payloads::Payloads;
 use crate::client::reconnect::Reconnect;
 use crate::error::{Error, ErrorKind};
 use crate::event::{Event, Events};
@@ -42,6 +43,8 @@ pub(crate) struct ChannelSubscription {
     events: Events,
     /// To be reported after what was received before it.
     failure: Option<Error>,
+    /// What the node said about the payloads when it last opened the stream or answered a seek.
+    pub(crate) payloads: Option<Payloads>,
     /// An attempt to open a stream has failed, or a stream was lost.
     has_failed: bool,
     /// A stream was opened before, so that the next one resumes.
@@ -67,6 +70,7 @@ impl ChannelSubscription {
             cursor: cursor.map(|name| CursorState::new(name, start)),
             events,
             failure: None,
+            payloads: None,
             has_failed: false,
             was_opened: false,
             is_paused: false,
@@ -114,6 +118,11 @@ impl ChannelSubscription {
         now: Instant,
     ) -> Result<(), StreamFailure> {
         let stream = self.receiver.stream_id();
+        if let Frame::Opened(id, opened) | Frame::Seeked(id, Seeked { opened, .. }) = &frame
+            && stream == Some(*id)
+        {
+            self.payloads = Some(Payloads::of(opened));
+        }
         let event = match &frame {
             Frame::Reply(id, Reply::Cursor(info)) => return self.on_cursor_reply(*id, info, reconnect, now),
             Frame::StreamError(id, error) if self.is_cursor_request(*id) => {

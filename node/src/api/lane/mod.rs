@@ -1,0 +1,187 @@
+//! Copies one log into a channel, each record once (spec/30-fleets.md). This is no public API.
+//!
+//! A push, and the `Copier` and `Collector` of netchan-pipeline, choose the logs and report what happens. A [`Lane`] does the copying.
+//!
+//! Only the destination stores how far a copy is: it counts the records of the lane's producer, and keeps a note that maps this count
+//! to a position in the source. So no crash can separate the position from the records.
+//!
+//! A lane counts a record before its sender has taken it. After an error of the destination, or a future that was dropped, drop the lane
+//! too, and resume with a new sender.
+
+mod content;
+
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::task::Poll;
+
+use netchan_proto::copy::{Progress, producer_id};
+use netchan_proto::{AsRecord, LogId, Offset, Position, RecordBatch};
+
+pub use self::content::{common_content, content_of, declare};
+use crate::api::sender::Sender;
+use crate::api::{Receiver, SenderBuilder};
+use crate::driver::Runtime;
+use crate::error::{Error, ErrorKind};
+use crate::event::Event;
+
+/// The next records of a source, or none at its end.
+pub type Records = Result<Option<RecordBatch>, Error>;
+
+/// What a source has delivered.
+#[derive(Debug)]
+pub enum Arrival {
+    /// An event of its connection.
+    Event(Event),
+    /// So many records, or 0 at its end.
+    Records(usize),
+}
+
+/// Why the source has stopped [`Lane::copy`].
+#[derive(Debug)]
+pub enum Stop {
+    /// It has no more records.
+    End,
+    /// It has a gap, or was rolled back. The next call continues after that.
+    Loss(Error),
+    /// It cannot be read any more.
+    Failed(Error),
+}
+
+/// The copy of one log: a producer in the destination, and how far it is.
+#[derive(Debug)]
+pub struct Lane {
+    log: LogId,
+    sender: Sender,
+    progress: Progress,
+}
+
+impl Lane {
+    /// Opens the sender for a copy of `log`. All runs have the same producer ID, so each supersedes the one before.
+    ///
+    /// It does not wait for an answer, so that the round trips of many lanes can overlap.
+    pub async fn open_sender<Rt: Runtime>(to: SenderBuilder<Rt>, log: LogId) -> Result<Sender, Error> {
+        let producer = producer_id(&to.target.clone()?.name, log);
+        to.producer(producer).opened().await
+    }
+
+    /// Asks the destination how far that sender has copied `log`. `unusable` makes the error for a note that no copy has written.
+    pub async fn resume<E: From<Error>>(
+        sender: Sender,
+        log: LogId,
+        unusable: impl FnOnce(String) -> E,
+    ) -> Result<Lane, E> {
+        let earlier = sender.producer().await?;
+        let progress = Progress::resume(log, earlier.next_sequence, &earlier.note);
+        Ok(Lane { log, sender, progress: progress.map_err(|error| unusable(error.to_string()))? })
+    }
+
+    /// Returns the position in the source after the last record that any run has copied, or `None` for a new copy.
+    pub fn position(&self) -> Option<Position> {
+        self.progress.position()
+    }
+
+    /// Returns the number of records that this run has sent.
+    pub fn copied(&self) -> u64 {
+        self.progress.copied()
+    }
+
+    /// Returns the sender, to flush it. A record that is sent through it would count as a copied one.
+    pub fn sender(&self) -> &Sender {
+        &self.sender
+    }
+
+    /// Sends the record that the source has `at` this position.
+    #[inline]
+    pub async fn send(&mut self, record: impl AsRecord, at: Position) -> Result<(), Error> {
+        // The note goes first. A run that found the record without it would count from the note before, and resume in the wrong place.
+        if let Some((sequence, note)) = self.progress.advance(at) {
+            self.sender.note(sequence, note).await?;
+        }
+        self.sender.send(record).await.map(drop)
+    }
+
+    /// Sends the records of `receiver` until that stops. `first` is what the caller has [`read`] from it already.
+    ///
+    /// Only errors of the destination are an `Err`, because a kind such as [`ErrorKind::Deleted`] can come from either side.
+    pub async fn copy<Rt: Runtime>(
+        &mut self,
+        receiver: &mut Receiver<Rt>,
+        mut first: Option<Records>,
+        mut on_arrival: impl FnMut(Arrival),
+    ) -> Result<Stop, Error> {
+        let sender = self.sender.clone();
+        let copying = async {
+            loop {
+                let records = match first.take() {
+                    Some(first) => first,
+                    None => read(receiver, &mut on_arrival).await,
+                };
+                let records = match records {
+                    Ok(Some(records)) => records,
+                    Ok(None) => return Ok(Stop::End),
+                    Err(error) if error.kind().is_loss() => return Ok(Stop::Loss(error)),
+                    Err(error) => return Ok(Stop::Failed(error)),
+                };
+                // A new copy opens its source by name, and that may be another log by now, with a producer of its own.
+                let Some(after) = receiver.position().filter(|after| after.log == self.log) else {
+                    let error = Error::new(ErrorKind::OtherLog, "it was deleted and created again");
+                    return Ok(Stop::Failed(error.about(receiver.name())));
+                };
+                // A batch has one epoch, so one look at the position serves all its records.
+                for record in &records {
+                    self.send(&record, Position { offset: record.offset, ..after }).await?;
+                }
+            }
+        };
+        watch(&sender, copying).await
+    }
+
+    /// Returns the error that [`watch`] would return now, for a caller with too many lanes to wait for each.
+    pub fn failure(&self) -> Option<Error> {
+        self.sender.publisher()?.queue().failure()
+    }
+}
+
+/// Waits for the next batch of a source.
+pub async fn read<Rt: Runtime>(receiver: &mut Receiver<Rt>, mut on_arrival: impl FnMut(Arrival)) -> Records {
+    let records = poll_fn(|cx| {
+        let records = receiver.poll_recv_borrowed(cx, usize::MAX);
+        // Events wait while records flow, because a batch may be a single record, and the queue of events has a lock.
+        if !matches!(records, Poll::Ready(Ok(Some(_)))) {
+            while let Some(event) = receiver.queued_event() {
+                on_arrival(Arrival::Event(event));
+            }
+        }
+        records
+    })
+    .await?;
+    on_arrival(Arrival::Records(records.as_ref().map_or(0, RecordBatch::len)));
+    Ok(records)
+}
+
+/// Runs `copying` until `sender` ends or its node loses records. A copy that waits for its source would notice neither.
+///
+/// The events of the sender are left to the program.
+pub async fn watch<T, E: From<Error>>(
+    sender: &Sender,
+    copying: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let failed = async {
+        let Some(publisher) = sender.publisher() else { return pending().await };
+        let error = publisher.failed().await;
+        // The error of a flush also says which records are affected.
+        sender.flush().await.err().unwrap_or(error)
+    };
+    let (mut copying, mut failed) = (pin!(copying), pin!(failed));
+    // The copy goes first: one that is complete has succeeded, and one that is busy pays nothing for the watch.
+    poll_fn(|cx| match copying.as_mut().poll(cx) {
+        Poll::Pending => failed.as_mut().poll(cx).map(|error| Err(error.into())),
+        copied => copied,
+    })
+    .await
+}
+
+/// Returns whether anything was ever sent to the channel. The token needs the right to read.
+pub async fn has_records(sender: &Sender) -> Result<bool, Error> {
+    Ok(sender.info().await?.next > Offset::ZERO)
+}
